@@ -1,4 +1,4 @@
-//! The mirrored WAL as two models that a checker walks through all their states. Tests only.
+//! The mirrored WAL and the spool as three models that a checker walks through all their states. Tests only.
 //!
 //! ```text
 //!   segment   one segment: an owner, its copies, crashes, lost and rotten disks, a roll, two recoveries at once
@@ -7,6 +7,10 @@
 //!                v
 //!   chain     segments one after the other, objects, trims, takeovers and hand-overs of one partition
 //!             C H O T L: what was acknowledged stays readable, in order, through all leaders
+//!                │ assumes that a committed object survives by itself, which is shown in
+//!                v
+//!   spool     one object on brokers' disks while the store is away: lagging images, movers, repairs, brokers that leave
+//!             R M S U: what is committed is where readers look for it
 //! ```
 //!
 //! The invariants are those of `docs/durability.md`. A model's *bug* switches one rule of the code off; for each there is a test
@@ -18,3 +22,4 @@
 pub mod chain;
 pub mod check;
 pub mod segment;
+pub mod spool;

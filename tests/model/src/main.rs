@@ -2,10 +2,10 @@
 #![expect(clippy::print_stdout, reason = "a command says what it found")]
 
 use aquifer_model::check::{Verdict, check_all, check_for};
-use aquifer_model::{chain, segment};
+use aquifer_model::{chain, segment, spool};
 use clap::Parser;
 
-/// Checks the invariants of the mirrored WAL in all states of its models.
+/// Checks the invariants of the mirrored WAL and the spool in all states of their models.
 #[derive(Debug, Parser)]
 struct Options {
     /// Configurations that take minutes too.
@@ -34,6 +34,9 @@ fn holding(options: &Options) -> bool {
     for (name, model) in chain::holding(options.large).into_iter().filter(|(name, _)| wanted(name)) {
         right &= tell(&format!("chain, {name}"), &check_all(model));
     }
+    for (name, model) in spool::holding(options.large).into_iter().filter(|(name, _)| wanted(name)) {
+        right &= tell(&format!("spool, {name}"), &check_all(model));
+    }
     right
 }
 
@@ -58,6 +61,12 @@ fn bugs(options: &Options) -> bool {
         }
     }
     for (bug, invariant, model) in chain::planted() {
+        let name = format!("{bug:?}");
+        if name.contains(&options.only) {
+            right &= found(&name, invariant, &check_for(model, invariant));
+        }
+    }
+    for (bug, invariant, model) in spool::planted() {
         let name = format!("{bug:?}");
         if name.contains(&options.only) {
             right &= found(&name, invariant, &check_for(model, invariant));

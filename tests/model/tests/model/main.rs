@@ -1,7 +1,7 @@
 //! The invariants hold in all states, and each planted bug breaks the one that its rule is for.
 
 use aquifer_model::check::{Verdict, check_all, check_for};
-use aquifer_model::{chain, segment};
+use aquifer_model::{chain, segment, spool};
 
 fn assert_holds(name: &str, verdict: &Verdict) {
     assert!(verdict.broken.is_empty(), "{name}: {:#?}", verdict.broken);
@@ -23,6 +23,13 @@ fn what_was_acknowledged_stays_through_all_leaders() {
 }
 
 #[test]
+fn a_committed_object_is_where_readers_look_for_it() {
+    for (name, model) in spool::holding(false) {
+        assert_holds(name, &check_all(model));
+    }
+}
+
+#[test]
 fn each_bug_of_a_segment_breaks_its_invariant() {
     for (bug, invariant, model) in segment::planted() {
         let verdict = check_for(model, invariant);
@@ -39,11 +46,20 @@ fn each_bug_of_a_chain_breaks_its_invariant() {
 }
 
 #[test]
+fn each_bug_of_the_spool_breaks_its_invariant() {
+    for (bug, invariant, model) in spool::planted() {
+        let verdict = check_for(model, invariant);
+        assert!(verdict.history(invariant).is_some(), "{bug:?} does not break {invariant}");
+    }
+}
+
+#[test]
 fn every_invariant_has_a_bug_that_breaks_it() {
     let of_segments = segment::planted().into_iter().map(|(_, invariant, _)| invariant);
-    let broken: Vec<char> =
-        of_segments.chain(chain::planted().into_iter().map(|(_, invariant, _)| invariant)).collect();
-    for invariant in "PDFVENCHOTL".chars() {
+    let of_chains = chain::planted().into_iter().map(|(_, invariant, _)| invariant);
+    let of_spools = spool::planted().into_iter().map(|(_, invariant, _)| invariant);
+    let broken: Vec<char> = of_segments.chain(of_chains).chain(of_spools).collect();
+    for invariant in "PDFVENCHOTLRMSU".chars() {
         assert!(broken.contains(&invariant), "no planted bug breaks {invariant}");
     }
 }
@@ -54,4 +70,12 @@ fn a_damaged_last_frame_that_nobody_else_can_tell_of_is_the_known_limit() {
     let verdict = check_for(segment::limit_of_a_damaged_last_frame(), 'N');
     let history = verdict.history('N').expect("the limit is still there");
     assert!(history.iter().any(|step| step.starts_with("Rot")), "{history:?}");
+}
+
+/// Not a promise either: the metadata counts listed holders, and cannot know that one has just lost its copy.
+#[test]
+fn forgetting_a_dead_holder_before_a_loss_is_noticed_is_the_known_limit() {
+    let verdict = check_for(spool::limit_of_forgetting_a_dead_holder(), 'R');
+    let history = verdict.history('R').expect("the limit is still there");
+    assert!(history.iter().any(|step| step.starts_with("ForgetDead")), "{history:?}");
 }

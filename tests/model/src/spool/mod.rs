@@ -1,0 +1,178 @@
+//! One object that is parked on brokers' disks while the store is away, from its id until the store has it.
+//!
+//! ```text
+//!   writer ── copies ──> holders ── repair ──> other brokers
+//!     │  └──── PUT ────> store <── PUT ── movers: any holders, several at once
+//!     v                                     │
+//!   ParkObject, CommitObject ──> metadata <─┘ MarkStored, ParkObject, DropCopies
+//! ```
+//!
+//! A PUT or a proposal may take effect at any later time, again, or never. A store that is away is one whose PUTs wait.
+//!
+//! The entry of a parked object knows when a ParkObject or DropCopies last had effect on it, and both say which image their
+//! proposer had before it asked for the copy, or missed it. If the entry is newer than that, they change nothing.
+//!
+//! More may happen here than in the code, which saves states:
+//!
+//! - A holder acts on any image that there ever was, in any order.
+//! - Any holder moves and repairs, however many are listed; the writer asks any number of brokers.
+//! - What movers and repairers proposed may be taken even after they were fenced, and all listed holders count as live.
+
+mod bugs;
+mod faults;
+mod holder;
+mod metadata;
+mod rules;
+mod runs;
+mod state;
+mod writer;
+
+use stateright::{Model, Property};
+
+pub use self::bugs::Bug;
+pub use self::runs::{holding, limit_of_forgetting_a_dead_holder, planted};
+pub use self::state::{Brokers, Bytes, Meta, OnDisk, Proposals, Spool, View, Writer};
+
+/// The most brokers that a configuration may have.
+pub const MOST_BROKERS: usize = 4;
+/// Answers that the writer needs to park an object.
+pub const MIN_COPIES: usize = 2;
+
+/// What may happen, and how often.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpoolModel {
+    /// Brokers with a spool.
+    pub brokers: usize,
+    /// Disks that are lost and copies that rot; each after the first only once redundancy is restored.
+    pub losses: u8,
+    /// Brokers that leave for good.
+    pub leaves: usize,
+    /// A dead holder is forgotten whenever the metadata allows it. Otherwise that is one of the losses: its disk goes with it.
+    pub hasty: bool,
+    /// The rule that is off.
+    pub bug: Option<Bug>,
+}
+
+impl SpoolModel {
+    fn has(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
+    }
+
+    /// The brokers that were not forgotten.
+    fn present(&self, state: &Spool) -> impl Iterator<Item = usize> {
+        (0..self.brokers).filter(|&broker| !state.forgotten.has(broker))
+    }
+}
+
+/// One step of anybody.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Action {
+    /// The writer begins a PUT.
+    Put,
+    /// The writer's copy reaches this broker.
+    Send(usize),
+    /// This broker syncs its copy.
+    Sync(usize),
+    /// The writer gets this broker's answer.
+    Answer(usize),
+    /// The writer proposes ParkObject for those that answered.
+    AskPark,
+    /// The writer proposes CommitObject.
+    AskCommit,
+    /// A holder's copy reaches this broker.
+    Repair(usize),
+    /// ParkObject is proposed for this broker: by a holder that it answered, or by itself.
+    AskAdd(usize),
+    /// This broker finds its copy damaged, and removes it.
+    Notice(usize),
+    /// This broker is listed, has no copy, and proposes DropCopies.
+    AskDrop(usize),
+    /// This broker deletes its copy, as its image says this.
+    Delete(usize, View),
+    /// This broker reads its copy and begins a PUT.
+    Move(usize),
+    /// A mover proposes MarkStored.
+    AskMarkStored,
+    /// A PUT takes effect in the store, unless the key exists.
+    Land(Bytes),
+    /// The metadata takes up the writer's ParkObject.
+    Park,
+    /// The metadata takes up the CommitObject.
+    Commit,
+    /// The metadata takes up a ParkObject for this broker.
+    Add(usize),
+    /// The metadata refuses a ParkObject for this broker: its proposer was fenced.
+    Refuse(usize),
+    /// The metadata takes up this broker's DropCopies.
+    Drop(usize),
+    /// The metadata takes up a MarkStored.
+    MarkStored,
+    /// The metadata marks the object for deletion: it expired while prepared, or has no live range.
+    Mark,
+    /// The metadata fences the writer, or registers another process of its broker.
+    Fence,
+    /// The metadata forgets this broker, which lives.
+    Forget(usize),
+    /// The metadata forgets this broker, which is dead.
+    ForgetDead(usize),
+    /// This broker crashes, and starts again.
+    Crash(usize),
+    /// This broker starts again with a blank disk.
+    LoseDisk(usize),
+    /// This broker's copy is damaged.
+    Rot(usize),
+}
+
+impl Model for SpoolModel {
+    type State = Spool;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<Spool> {
+        vec![Spool::prepared()]
+    }
+
+    fn actions(&self, state: &Spool, actions: &mut Vec<Action>) {
+        writer::possible(self, state, actions);
+        holder::possible(self, state, actions);
+        metadata::possible(self, state, actions);
+        faults::possible(self, state, actions);
+    }
+
+    fn next_state(&self, state: &Spool, action: Action) -> Option<Spool> {
+        let mut next = state.clone();
+        match action {
+            Action::Put => next.writer.puts = true,
+            Action::Send(to) => next.disks[to] = OnDisk::Unsynced,
+            Action::Sync(broker) => next.disks[broker] = OnDisk::Intact,
+            Action::Answer(from) => next.writer.answered = next.writer.answered.with(from),
+            Action::AskPark => writer::ask_park(self, &mut next),
+            Action::AskCommit => writer::ask_commit(&mut next),
+            Action::Repair(to) => holder::repair(&mut next, to),
+            Action::AskAdd(broker) => next.parks.current = next.parks.current.with(broker),
+            Action::AskDrop(broker) => next.drops.current = next.drops.current.with(broker),
+            Action::Notice(broker) | Action::Delete(broker, _) => next.disks[broker] = OnDisk::Nothing,
+            Action::Move(by) => holder::begin_put(&mut next, by),
+            Action::AskMarkStored => next.marks = true,
+            Action::Land(bytes) => next.store = next.store.or(Some(bytes)),
+            Action::Park => metadata::park(self, &mut next),
+            Action::Commit => metadata::commit(&mut next),
+            Action::Add(broker) => metadata::add(self, &mut next, broker),
+            Action::Refuse(broker) => next.parks.current = next.parks.current.without(broker),
+            Action::Drop(broker) => metadata::drop_copies(self, &mut next, broker),
+            Action::MarkStored => metadata::mark_stored(self, &mut next),
+            Action::Mark => metadata::mark(self, &mut next),
+            Action::Fence => next.writer.fenced = true,
+            Action::Forget(broker) => metadata::forget(&mut next, broker),
+            Action::ForgetDead(broker) => faults::forget_dead(self, &mut next, broker),
+            Action::Crash(broker) => faults::crash(&mut next, broker),
+            Action::LoseDisk(broker) => faults::lose_disk(&mut next, broker),
+            Action::Rot(broker) => faults::rot(&mut next, broker),
+        }
+        next.publish();
+        Some(next).filter(|next| next != state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        rules::properties()
+    }
+}
