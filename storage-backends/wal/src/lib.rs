@@ -27,7 +27,6 @@ mod mirror;
 mod needed;
 mod opened;
 mod preallocation;
-mod read_back;
 mod reader;
 mod record;
 mod recovery;
@@ -50,7 +49,6 @@ pub use error::{AppendError, Corruption, FullLimit, LostRange, OpenError, WalDea
 pub use mirror::{Member, Mirror, MirrorAcks};
 pub use needed::Needed;
 pub use opened::{Opened, open};
-pub use read_back::ReadBackError;
 pub use record::{Lsn, Record, Recovered, RecoveredSegment, Verdict};
 pub use roll::Frozen;
 pub use rolling::{RollEvent, RollStep, Rolling};

@@ -441,7 +441,7 @@ fn runs(files: &[FileStart], from: u64) -> Vec<Run> {
 }
 
 /// Reads the frame of this segment and number, or says why it is missing.
-pub(crate) async fn whole_frame(
+async fn whole_frame(
     reader: &mut Reader<'_>,
     position: u64,
     wanted: (u64, u64),

@@ -113,11 +113,6 @@ impl Ring {
         place
     }
 
-    /// The file that is being written.
-    pub(crate) fn current(&self) -> &RingFile {
-        &self.current
-    }
-
     /// Adds a file that was zeroed.
     pub(crate) fn zeroed(&mut self, file: RingFile) {
         self.zeroing_bytes -= file.length();

@@ -6,7 +6,6 @@ use aquifer_runtime::{CancellationToken, Times};
 use tokio::sync::Notify;
 
 use crate::frame::{FRAGMENT, MAX_FRAME};
-use crate::read_back::FileIndex;
 use crate::ring::RESERVE;
 use crate::roll::Control;
 use crate::watermark::{Wait, Watermark};
@@ -33,7 +32,6 @@ impl<T> Entry<T> {
 #[derive(Debug)]
 pub(crate) struct Shared<T> {
     queue: Mutex<Queue<T>>,
-    index: Mutex<FileIndex>,
     /// Wakes the writer.
     pub(crate) wake: Notify,
     /// The end of the committed records.
@@ -79,8 +77,6 @@ struct Queue<T> {
     mirrors_percent: u64,
     /// The frames that are not trimmed: the LSN after the last record of each, and its size.
     marks: VecDeque<(u64, u64)>,
-    /// The sum of their sizes.
-    marked_bytes: u64,
 }
 
 /// Changes by a new frame.
@@ -117,9 +113,7 @@ impl<T> Shared<T> {
                 files_used: 0,
                 mirrors_percent: 0,
                 marks: VecDeque::new(),
-                marked_bytes: 0,
             }),
-            index: Mutex::default(),
             wake: Notify::new(),
             committed: Watermark::new(next_lsn),
             synced: Watermark::new(next_lsn),
@@ -248,25 +242,19 @@ impl<T> Shared<T> {
         if self.trimmed.fetch_max(below.0, Ordering::AcqRel) < below.0 {
             let mut queue = self.queue();
             let base = self.base.load(Ordering::Relaxed);
-            while let Some((end, bytes)) = queue.marks.pop_front_if(|(end, _)| *end <= below.0) {
-                queue.marked_bytes -= bytes;
+            while let Some((end, _)) = queue.marks.pop_front_if(|(end, _)| *end <= below.0) {
                 self.freed_frames.fetch_add(u64::from(end > base), Ordering::Relaxed);
             }
             drop(queue);
-            self.index().trim(below.0);
             self.wake.notify_one();
         }
     }
 
-    /// Where records are in the files.
-    pub(crate) fn index(&self) -> MutexGuard<'_, FileIndex> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn usage(&self) -> Usage {
         let queue = self.queue();
+        let framed = queue.marks.iter().map(|(_, bytes)| bytes).sum::<u64>();
         Usage {
-            unoffloaded_bytes: queue.marked_bytes + queue.queued_bytes,
+            unoffloaded_bytes: framed + queue.queued_bytes,
             used_bytes: queue.used(),
             room_bytes: queue.room.saturating_sub(queue.queued_bytes),
             capacity_bytes: self.capacity_bytes,
@@ -343,7 +331,7 @@ impl<T> Shared<T> {
         queue.files_used = framed.files_used;
         queue.mirrors_percent = framed.mirrors_percent;
         if framed.bytes > 0 {
-            queue.mark(framed.end, framed.bytes);
+            queue.marks.push_back((framed.end, framed.bytes));
         }
     }
 
@@ -357,13 +345,12 @@ impl<T> Shared<T> {
         let mut queue = self.queue();
         queue.queued_bytes += bytes;
         let kept = queue.marks.len() - frames;
-        let void: u64 = queue.marks.drain(kept..).map(|(_, bytes)| bytes).sum();
-        queue.marked_bytes -= void;
+        queue.marks.truncate(kept);
     }
 
     /// Counts recovered records, which are not trimmed yet.
     pub(crate) fn recovered(&self, end: u64, bytes: u64) {
-        self.queue().mark(end, bytes);
+        self.queue().marks.push_back((end, bytes));
     }
 
     /// Moves the committed end.
@@ -423,12 +410,6 @@ impl<T> Shared<T> {
 }
 
 impl<T> Queue<T> {
-    /// Adds a frame, or what was recovered, up to the LSN `end`.
-    fn mark(&mut self, end: u64, bytes: u64) {
-        self.marks.push_back((end, bytes));
-        self.marked_bytes += bytes;
-    }
-
     /// Size of the queue, and of files that cannot be reused before something is trimmed.
     fn used(&self) -> u64 {
         self.total - self.room + self.queued_bytes

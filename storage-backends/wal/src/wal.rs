@@ -3,10 +3,9 @@ use std::sync::Arc;
 use aquifer_runtime::{Histogram, Times};
 use tokio::sync::{oneshot, watch};
 
-use crate::read_back::ReadBack;
 use crate::roll::Command;
 use crate::shared::Shared;
-use crate::{AppendError, Ensemble, Frozen, Lsn, MirrorHealth, ReadBackError, Record, WalDead};
+use crate::{AppendError, Ensemble, Frozen, Lsn, MirrorHealth, Record, WalDead};
 
 /// A handle of a running log. Cheap to clone. `T` is the type of the records' tags.
 #[derive(Debug)]
@@ -107,31 +106,6 @@ impl<T: Send + 'static> Wal<T> {
     /// If `below` lies beyond the committed end, as that would lose records.
     pub fn trim(&self, below: Lsn) {
         self.shared.trim(below);
-    }
-
-    /// Reads committed records from `from` to `below` back from the files, in order, until `take` has enough of them. Their payloads share
-    /// memory with their neighbours.
-    ///
-    /// # Errors
-    /// [`ReadBackError::Gone`] if they were trimmed, or written by an earlier process.
-    pub async fn read_back(
-        &self,
-        from: Lsn,
-        below: Lsn,
-        take: impl FnMut(Lsn, Record) -> bool,
-    ) -> Result<(), ReadBackError> {
-        let plan = ReadBack::plan(&self.shared.index(), from, below)?;
-        plan.run(take).await
-    }
-
-    /// An LSN such that about `bytes` of the log lie behind it; 0 if it has not that many.
-    pub fn lsn_before_last(&self, bytes: u64) -> Lsn {
-        Lsn(self.shared.index().lsn_before_last(bytes))
-    }
-
-    /// An LSN such that about `bytes` of the log lie between `from` and it; `None` if there are not that many.
-    pub fn lsn_after(&self, from: Lsn, bytes: u64) -> Option<Lsn> {
-        self.shared.index().lsn_after(from.0, bytes).map(Lsn)
     }
 
     /// How full the log is.

@@ -411,14 +411,12 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             body_checksum: checksum,
         };
         self.next_frame.touched = header.touched_end();
-        let noted = header.clone();
         self.next_frame.checksum = header.seal(&mut frame);
         self.next_frame.sequence += 1;
         self.next_frame.trimmed = trimmed;
         self.idle_frame_at = None;
         let place = self.ring.place(frame.len());
         self.file_requests.wrote(place.position, frame.len());
-        self.shared.index().note(self.ring.current(), place.position, &noted, frame.len());
         let frame = Arc::new(frame);
         let issued = Instant::now();
         self.ensemble.send(|| Bytes::from_owner(SharedFrame(frame.clone())), issued);

@@ -5,7 +5,7 @@ mod machine;
 use std::time::Duration;
 
 use aquifer_disk::DiskError;
-use aquifer_wal::{AppendError, FullLimit, Identity, Lsn, OpenError, ReadBackError, Verdict, open};
+use aquifer_wal::{AppendError, FullLimit, Identity, Lsn, OpenError, Verdict, open};
 use machine::{IDENTITY, Machine, flat, record, tags};
 
 #[tokio::test(start_paused = true)]
@@ -45,62 +45,6 @@ async fn a_record_larger_than_a_frame_and_a_file_is_split_and_joined() {
     let (recovered, _node) = machine.start().await;
     let records: Vec<_> = flat(&recovered).into_iter().map(|(_, record)| record).collect();
     assert_eq!(records, [record(0, 10), record(1, 300_000), record(2, 0)]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn records_are_read_back_until_they_are_trimmed() {
-    let mut machine = Machine::new(12);
-    let (_, node) = machine.start().await;
-    // Some begin a file, some are in several frames, many share one.
-    let bytes = |tag: u64| [10, 9_000, 150_000, 0][tag as usize % 4];
-    for tag in 0..16 {
-        node.write(tag, bytes(tag)).await;
-    }
-    let read = async |from: u64, below: u64| {
-        let mut records = Vec::new();
-        let take = |lsn: Lsn, record| {
-            records.push((lsn.0, record));
-            true
-        };
-        node.wal.read_back(Lsn(from), Lsn(below), take).await.map(|()| records)
-    };
-    let written = |from: u64, below: u64| (from..below).map(|tag| (tag, record(tag, bytes(tag)))).collect();
-    for (from, below) in [(0, 16), (0, 1), (2, 3), (5, 11), (10, 10), (15, 16)] {
-        let expected: Vec<_> = written(from, below);
-        assert!(read(from, below).await.expect("it is there") == expected, "{from}..{below}");
-    }
-    let mut first = None;
-    let take = |lsn, _| first.replace(lsn).is_some();
-    node.wal.read_back(Lsn(3), Lsn(16), take).await.expect("one is enough");
-    assert_eq!(first, Some(Lsn(3)));
-
-    node.wal.trim(Lsn(12));
-    for tag in 16..24 {
-        node.write(tag, bytes(tag)).await;
-    }
-    assert!(matches!(read(0, 16).await, Err(ReadBackError::Gone(Lsn(0)))));
-    let expected: Vec<_> = written(12, 24);
-    assert!(read(12, 24).await.expect("it is there") == expected);
-    node.close().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn what_rotted_on_the_disk_is_not_read_back() {
-    let mut machine = Machine::new(13);
-    let (_, node) = machine.start().await;
-    for tag in 0..5 {
-        node.write(tag, 1_000).await;
-    }
-    // Each record has a frame, behind the one that begins the segment.
-    machine.disk.rot("ring-00000001.wal", 3 * 4096 + 500, 1);
-    let mut found = Vec::new();
-    let take = |lsn: Lsn, _| {
-        found.push(lsn.0);
-        true
-    };
-    let error = node.wal.read_back(Lsn(0), Lsn(5), take).await.expect_err("a record is damaged");
-    assert!(matches!(error, ReadBackError::Damaged { lsn: Lsn(2), .. }), "{error}");
-    assert_eq!(found, [0, 1]);
 }
 
 #[tokio::test(start_paused = true)]

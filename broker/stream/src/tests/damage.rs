@@ -1,8 +1,7 @@
-use aquifer_wal::ReadBackError;
 use bytes::Bytes;
 
 use super::world::{NOON_MS, Node, Owner, World, batch};
-use crate::{Batch, Lsn, ReadError, ReadRequest};
+use crate::{Batch, OpenError, ReadError, ReadRequest};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,17 +51,25 @@ async fn a_damaged_block_is_named_and_costs_only_itself() {
 /// Checksums of frames and objects follow from the one that was verified when the batch came in.
 #[tokio::test(start_paused = true)]
 async fn what_rots_in_memory_is_found_in_the_object_and_in_the_wal() {
+    let write_rotten = async |world: &World| {
+        let node = world.start().await;
+        let topic = node.create_topic("a", 1).await;
+        let owner = node.open(topic, 0).await;
+        let whole = batch(owner.stream.id().get(), 0, 10, 30_000, NOON_MS);
+        let rotten = Batch { payload: whole.payload.rotten(20_000), ..whole };
+        let lsn = owner.stream.append(rotten, 30_000).expect("room");
+        owner.stream.durable(lsn).await.expect("the disk works");
+        owner.write(1, 100).await;
+        (node, owner)
+    };
+    let world = World::new(55).await;
+    let (node, _) = write_rotten(&world).await;
+    world.kill(node).await;
+    let refused = world.try_start().await.err();
+    assert!(matches!(refused, Some(OpenError::Wal(aquifer_wal::OpenError::Corrupt(_)))), "{refused:?}");
+
     let world = World::new(54).await;
-    let node = world.start().await;
-    let topic = node.create_topic("a", 1).await;
-    let owner = node.open(topic, 0).await;
-    let whole = batch(owner.stream.id().get(), 0, 10, 30_000, NOON_MS);
-    let rotten = Batch { payload: whole.payload.rotten(20_000), ..whole };
-    let lsn = owner.stream.append(rotten, 30_000).expect("room");
-    owner.stream.durable(lsn).await.expect("the disk works");
-    let take = |_, _| true;
-    let read_back = node.streams.0.wal.read_back(lsn, Lsn(lsn.0 + 1), take).await;
-    assert!(matches!(read_back, Err(ReadBackError::Damaged { .. })), "{read_back:?}");
+    let (node, owner) = write_rotten(&world).await;
     node.streams.flush().await.expect("flushed");
     node.empty_caches();
     let error = owner.read_from(0, 100_000).await.expect_err("never wrong data");

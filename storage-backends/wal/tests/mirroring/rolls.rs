@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aquifer_wal::{CopyOf, Lsn, MirrorStore, Refusal, open};
@@ -38,10 +37,6 @@ async fn a_record_lands_without_its_mirrors_and_a_roll_takes_nothing_of_that_bac
     assert!(synced(&cluster, 3).await && committed(&cluster, 3).await);
     cluster.note_acknowledged();
     assert_eq!(cluster.acknowledged, 4, "each once, in order");
-    let mut read = BTreeMap::new();
-    let take = |lsn: Lsn, record| read.insert(lsn.0, record).is_none();
-    cluster.wal.read_back(Lsn(0), Lsn(4), take).await.expect("it is there");
-    assert_eq!(read, cluster.records, "a segment that was left gives only what it committed");
 }
 
 #[tokio::test(start_paused = true)]
