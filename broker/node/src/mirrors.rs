@@ -11,6 +11,7 @@ use aquifer_image::OfferMirror;
 use aquifer_mirror::{Links, MirrorServer, OwnCopies, PeerCopies, Takeovers};
 use aquifer_objects::Store;
 use aquifer_runtime::{Clock, Random, TaskGroup};
+use aquifer_spool::Spool;
 use aquifer_stream::{Mirroring, Recoverer};
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
 use aquifer_wal::{Identity, MirrorStore, MirrorStoreConfig, OpenError};
@@ -94,7 +95,7 @@ impl Mirrors {
     pub(crate) async fn take_over(
         &self,
         left: OwnCopies,
-        (metadata, store, clock): (&MetadataClient, &Store, &Clock),
+        (metadata, store, spool, clock): (&MetadataClient, &Store, &Spool, &Clock),
         broker_epoch: BrokerEpoch,
         tell: &watch::Sender<Option<Takeovers<PeerCopies>>>,
         tasks: &TaskGroup,
@@ -103,6 +104,7 @@ impl Mirrors {
             copies: PeerCopies::new(self.port.peers.clone(), Some(left.clone())),
             metadata: metadata.clone(),
             store: store.clone(),
+            spool: Some(spool.clone()),
             clock: clock.clone(),
             node: self.port.peers.node(),
             broker_epoch,

@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use aquifer_types::Counted;
 use hyper::Method;
+use indicatif::{HumanBytes, HumanDuration};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::admin::{AdminClient, GivenUp, GoesOn, NodeReport, Recovery, SOCKET, State, Verdict};
+use crate::admin::{
+    AdminClient, Backlog, Gap, GivenUp, GoesOn, NodeReport, Recovery, SOCKET, SpoolReport, State, Verdict,
+};
 use crate::cli::{NodeCommand, NodeFormat, NodeTarget, NodeWait, Recover, Way};
 use crate::commands::{known, runtime, show};
 use crate::installed;
@@ -80,9 +83,20 @@ pub(crate) fn recover(command: &Recover) -> Outcome {
 }
 
 fn surrendered(given_up: &GivenUp) -> String {
-    if given_up.given_up.is_empty() {
-        return format!("nothing of node {} was given up: nothing of it was missing", given_up.node);
+    let gap =
+        |Gap { topic, partition, first, last }: &Gap| format!("\n  {topic}-{partition} {first} to {last}");
+    let gaps: String = given_up.gaps.iter().map(gap).collect();
+    let gaps = format!("these offsets were only in lost spools, and have no records any more:{gaps}");
+    match (given_up.given_up.is_empty(), given_up.gaps.is_empty()) {
+        (true, true) => format!("nothing of node {} was given up: nothing of it was missing", given_up.node),
+        (true, false) => gaps,
+        (false, true) => cut_short(given_up),
+        (false, false) => format!("{}\n{gaps}", cut_short(given_up)),
     }
+}
+
+/// What was given up of the WAL.
+fn cut_short(given_up: &GivenUp) -> String {
     let mut text = format!("given up of node {}:\n", given_up.node);
     for segment in &given_up.given_up {
         text.push_str(&format!("  {segment}\n"));
@@ -178,7 +192,36 @@ fn described(report: &NodeReport) -> String {
     let votes = if *voter { ", a voter of the metadata quorum" } else { "" };
     let waiting =
         if !*live && *leads > 0 { "; their clients wait until it is back or taken over" } else { "" };
-    format!("node {node}: {state}, {alive}{votes}, leads {}{waiting}", Counted(*leads, "partition"))
+    let first =
+        format!("node {node}: {state}, {alive}{votes}, leads {}{waiting}", Counted(*leads, "partition"));
+    let spool = report.spool.filter(|spool| spool.store_away_s.is_some() || report.backlog.is_some());
+    let lines = [Some(first), report.backlog.map(waits_for_store), spool.map(filling)];
+    lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn waits_for_store(backlog: Backlog) -> String {
+    let Backlog { objects, bytes, unreadable_objects, stored_in_s } = backlog;
+    let (objects, size) = (Counted(objects as usize, "object"), HumanBytes(bytes));
+    let mut text = format!("not in the object store yet: {size} in {objects}, in the whole cluster");
+    if let Some(seconds) = stored_in_s {
+        text += &format!("; it will have them in about {}", HumanDuration(Duration::from_secs(seconds)));
+    }
+    if unreadable_objects > 0 {
+        text += &format!("; no live broker holds {unreadable_objects} of them");
+    }
+    text
+}
+
+fn filling(spool: SpoolReport) -> String {
+    let SpoolReport { used_bytes, room_bytes, store_away_s, full_in_s } = spool;
+    let mut text = format!("its spool: {} used, room for {}", HumanBytes(used_bytes), HumanBytes(room_bytes));
+    if let Some(seconds) = full_in_s {
+        text += &format!(", full in about {}", HumanDuration(Duration::from_secs(seconds)));
+    }
+    if let Some(seconds) = store_away_s {
+        text += &format!("; the store has been away for {}", HumanDuration(Duration::from_secs(seconds)));
+    }
+    text
 }
 
 fn left_to_go(leads: usize, moving: usize) -> String {
@@ -214,7 +257,17 @@ mod tests {
 
     fn report(state: State, leads: usize, live: bool, left: &[&str]) -> NodeReport {
         let left = left.iter().map(|reason| (*reason).to_owned()).collect();
-        NodeReport { node: NodeId(2), state, live, voter: false, leads, moving: leads, left }
+        NodeReport {
+            node: NodeId(2),
+            state,
+            live,
+            voter: false,
+            leads,
+            moving: leads,
+            left,
+            backlog: None,
+            spool: None,
+        }
     }
 
     #[test]
@@ -234,11 +287,36 @@ mod tests {
 
     #[test]
     fn what_is_given_up_is_told_with_where_partitions_go_on() {
-        let mut given_up =
-            GivenUp { node: NodeId(2), given_up: vec!["WAL segment 9".to_owned()], partitions: Vec::new() };
+        let mut given_up = GivenUp {
+            node: NodeId(2),
+            given_up: vec!["WAL segment 9".to_owned()],
+            partitions: Vec::new(),
+            gaps: Vec::new(),
+        };
         assert!(surrendered(&given_up).ends_with("\nit led no partition: no topic has lost anything"));
         given_up.partitions.push(GoesOn { topic: "t".to_owned(), partition: 1, offset: 70 });
         assert!(surrendered(&given_up).ends_with("from these offsets on is lost:\n  t-1 70"));
+        given_up.gaps.push(Gap { topic: "t".to_owned(), partition: 0, first: 5, last: 9 });
+        assert!(surrendered(&given_up).ends_with("have no records any more:\n  t-0 5 to 9"));
+    }
+
+    #[test]
+    fn the_status_tells_of_the_spool_only_while_something_waits_for_the_store() {
+        let mut report = report(State::InService, 1, true, &[]);
+        let spool =
+            SpoolReport { used_bytes: 3 << 30, room_bytes: 1 << 30, store_away_s: None, full_in_s: None };
+        report.spool = Some(spool);
+        assert_eq!(described(&report), "node 2: in service, alive, leads 1 partition");
+        report.spool = Some(SpoolReport { store_away_s: Some(600), full_in_s: Some(200), ..spool });
+        report.backlog =
+            Some(Backlog { objects: 96, bytes: 3 << 30, unreadable_objects: 0, stored_in_s: None });
+        assert_eq!(
+            described(&report).lines().skip(1).collect::<Vec<_>>(),
+            [
+                "not in the object store yet: 3.00 GiB in 96 objects, in the whole cluster",
+                "its spool: 3.00 GiB used, room for 1.00 GiB, full in about 3 minutes; the store has been away for 10 minutes"
+            ]
+        );
     }
 
     #[test]

@@ -40,6 +40,7 @@ pub(crate) async fn open(
         .into_iter()
         .chain([HEARTBEAT, admin::ADMIN, HISTORY, LAGS, lag::ENDS])
         .chain(aquifer_mirror::CHANNELS)
+        .chain(aquifer_spool::CHANNELS)
         .chain(aquifer_groups::CHANNELS)
         .chain(aquifer_transactions::CHANNELS)
         .collect();

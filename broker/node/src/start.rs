@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!   Joined       knows the metadata, and keeps copies for others
-//!   Recovered    has read its WAL: damage is told before anything is changed
+//!   Recovered    has read its WAL: damage is told before anything is changed. Others read from its spool
 //!   Registered   its earlier processes are fenced; nobody sends clients here yet, and nothing new is given to this one
 //!   Writable     has ended what they left in the WAL, and writes a segment of its own
 //!   Open         its partitions and groups answer
@@ -27,7 +27,8 @@ use aquifer_objects::Store;
 use aquifer_partition::Partitions;
 use aquifer_runtime::{Clock, OnEnd, Pool, Random, TaskGroup};
 use aquifer_server::{Server, Services};
-use aquifer_stream::{Streams, StreamsParts};
+use aquifer_spool::{Spool, SpoolFiles, SpoolParts};
+use aquifer_stream::{LostSpool, Streams, StreamsParts};
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId};
 use aquifer_wal::{Identity, WalConfig};
@@ -48,6 +49,9 @@ use crate::waiting::told;
 
 /// How long recovery of the partitions may take before the others are served all the same.
 const OPENING_LIMIT: Duration = Duration::from_secs(30);
+
+/// Below `wal.dir`.
+const SPOOL: &str = "spool";
 
 /// What a broker is made from.
 pub(crate) struct Ground {
@@ -80,6 +84,7 @@ struct Joined {
 struct Recovered {
     joined: Joined,
     store: Store,
+    spool: Option<SpoolFiles>,
     disk: Arc<dyn Disk>,
     disk_id: DiskId,
     identity: Identity,
@@ -90,6 +95,7 @@ struct Recovered {
 struct Registered {
     joined: Joined,
     store: Store,
+    spool: Option<SpoolFiles>,
     disk_id: DiskId,
     epoch: BrokerEpoch,
     beating: Option<TaskGroup>,
@@ -155,6 +161,25 @@ impl Ground {
         }
     }
 
+    /// Opens the spool's directory, and serves it to other brokers. One whose disk may be lost takes nothing new, and has a spool only if
+    /// an earlier process began it, in another mode.
+    async fn open_spool(&self, cluster: ClusterId) -> Attempt<Option<SpoolFiles>> {
+        let storage = self.storage();
+        let (directory, mut config) = (storage.wal_dir.join(SPOOL), storage.spool.clone());
+        if storage.mode == WalMode::Object {
+            if !directory.exists() {
+                return Ok(None);
+            }
+            config.size_bytes = Some(0);
+        }
+        let disk = aquifer_disk::open(&directory, &DiskOptions { engine: storage.engine }).await?;
+        let files = SpoolFiles::open(&config, disk, cluster).await?;
+        if let Some(port) = &self.port {
+            aquifer_spool::serve(&files, &port.listener);
+        }
+        Ok(Some(files))
+    }
+
     async fn open_wal(
         &self,
         disk: Arc<dyn Disk>,
@@ -209,16 +234,21 @@ impl Joined {
             }
             WalMode::Object => None,
         };
-        if wal.as_ref().is_none_or(|wal| wal.blank) {
+        // After the WAL, which refuses the directory of another node or cluster.
+        let spool = ground.open_spool(self.cluster).await?;
+        let can_park = spool.as_ref().is_some_and(|files| files.limit_bytes() > 0);
+        let can_wait =
+            can_park && aquifer_stream::starts_without_store(&self.metadata.image(), settings.node);
+        if wal.as_ref().is_none_or(|wal| wal.blank) && !can_wait {
             aquifer_stream::until_answered(&store, storage.streams.store_wait).await?;
         }
-        Ok(Recovered { joined: self, store, disk, disk_id, identity, wal })
+        Ok(Recovered { joined: self, store, spool, disk, disk_id, identity, wal })
     }
 }
 
 impl Recovered {
     async fn register(self, ground: &Ground, bound: &Bound) -> Attempt<Registered> {
-        let Self { joined, store, disk, disk_id, identity, wal } = self;
+        let Self { joined, store, spool, disk, disk_id, identity, wal } = self;
         let Ground { settings, incarnation, source, storing, .. } = ground;
         let metadata = &joined.metadata;
         // Alone there is nobody who could send clients here.
@@ -243,20 +273,33 @@ impl Recovered {
                 ground.open_wal(disk, identity, metadata, disposable).await?
             }
         };
-        Ok(Registered { joined, store, disk_id, epoch, beating, wal })
+        Ok(Registered { joined, store, spool, disk_id, epoch, beating, wal })
     }
 }
 
 impl Registered {
     async fn open_streams(self, ground: &Ground) -> Attempt<Writable> {
-        let Self { joined, store, disk_id, epoch, beating, wal } = self;
+        let Self { joined, store, spool, disk_id, epoch, beating, wal } = self;
         let Ground { settings, clock, storing, tell_takeovers, .. } = ground;
         let (storage, metadata) = (ground.storage(), &joined.metadata);
+        let accepts_loss = storage.streams.accept_blank_wal;
+        let spool = Spool::start(SpoolParts {
+            files: spool,
+            peers: ground.port.as_ref().map(|port| port.peers.clone()),
+            metadata: metadata.clone(),
+            node: settings.node,
+            broker_epoch: epoch,
+            min_copies: if storage.mode == WalMode::Local { 1 } else { storage.min_copies },
+            accept_missing: accepts_loss,
+            tasks: storing.clone(),
+        });
+        let spool = spool.await?;
         let (mut takeovers, mut mirroring) = (None, None);
         if let Some(mirrors) = &joined.mirrors {
             mirrors.offer(storage, metadata, epoch).await?;
             let left = OwnCopies::new(settings.node, disk_id, &wal.recovered);
-            let ending = mirrors.take_over(left, (metadata, &store, clock), epoch, tell_takeovers, storing);
+            let ending =
+                mirrors.take_over(left, (metadata, &store, &spool, clock), epoch, tell_takeovers, storing);
             takeovers =
                 Some(told("the end of what its last process left in the WAL", String::new, ending).await?);
             mirroring = mirrors.mirroring(storage, storing);
@@ -265,6 +308,7 @@ impl Registered {
             mirroring,
             wal,
             store: store.clone(),
+            spool: Some(spool),
             metadata: metadata.clone(),
             node: settings.node,
             broker_epoch: epoch,
@@ -276,6 +320,10 @@ impl Registered {
         let opening = Streams::open(storage.streams.clone(), parts);
         let streams =
             told("the store and its first segment of the WAL", || ground.standing(), opening).await?;
+        if accepts_loss {
+            streams.give_up(LostSpool::Own, aquifer_partition::filler).await?;
+        }
+        ground.open.store.set_streams(streams.clone());
         Ok(Writable { joined, store, epoch, beating, takeovers, streams })
     }
 }

@@ -50,7 +50,7 @@ mod transactions;
 mod watch;
 
 pub use aborted::{AbortedTransaction, MAX_ABORTED_TRANSACTIONS};
-pub use compaction::{CompactionConfig, CompactionStats, Uncompacted};
+pub use compaction::{CompactionConfig, CompactionStats, Uncompacted, filler};
 pub use epochs::EpochStart;
 pub use error::{
     AppendError, DeleteError, EndError, EpochError, LookupError, OpenError, ReadError, Unsettled,

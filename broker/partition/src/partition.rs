@@ -160,6 +160,9 @@ impl Partition {
         });
         let owner: Weak<dyn Checkpoint> = Arc::downgrade(&partition) as Weak<dyn Checkpoint>;
         partition.stream.attach(owner);
+        if !past.after.is_empty() {
+            partition.stream.renew_checkpoint();
+        }
         partition.reach_start()?;
         Ok(partition)
     }
@@ -236,7 +239,7 @@ impl Partition {
 
     /// Offset behind the last record that is in the object store, and so outlives every WAL.
     pub fn offloaded_end_offset(&self) -> i64 {
-        kafka_offset(self.stream.offloaded_end())
+        kafka_offset(self.stream.stored_end())
     }
 
     /// Offset up to which read_committed consumers may read: the first record of the oldest transaction that may still be committed or

@@ -1,6 +1,6 @@
 //! What clients are shown of the metadata.
 
-use aquifer_image::{Broker, Endpoint, Image, Partition, Topic};
+use aquifer_image::{Broker, Endpoint, INTERNAL_TOPICS, Image, Partition, Topic};
 use aquifer_types::{NodeId, TopicId};
 use kafka_protocol::messages::{BrokerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
@@ -8,8 +8,6 @@ use kafka_protocol::protocol::StrBytes;
 /// Stands for operations that a client did not ask for.
 pub(crate) const NO_OPERATIONS: i32 = i32::MIN;
 
-/// Topics that brokers write themselves.
-const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// The topic that Kafka's quorum keeps the metadata in. Tools ask for it by this name, and nobody can create it.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 

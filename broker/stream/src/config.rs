@@ -24,8 +24,8 @@ options! {
         /// Records are uploaded when the oldest has waited this long.
         pub upload_age: Duration =
             ours("store.offload.interval.ms", Kind::Int { min: 100, max: 3_600_000 }).default("30000"),
-        /// How long a start waits for a store that does not answer if `wal.dir` is new or `wal.mode=object`; then it ends
-        /// with an error. Wrong credentials, a missing bucket or another cluster's store end any start at once.
+        /// How long a start waits for a store that does not answer if the cluster is new, or if `wal.dir` is and the
+        /// broker has no spool; then it ends with an error. Wrong credentials, a missing bucket or another cluster's store end any start at once.
         pub store_wait: Duration =
             ours("store.start.wait.ms", Kind::Int { min: 1_000, max: 86_400_000 }).default("60000"),
         /// An object that nobody needs any more is deleted after this delay, so that reads that began before can end.
@@ -37,13 +37,14 @@ options! {
         /// nowhere else to be.
         pub retain_after_offload: Duration =
             ours("wal.retain.after.offload.ms", Kind::Int { min: 0, max: i64::MAX }).default("60000"),
-        /// The most that may wait for upload, in the WAL and in memory: how long an outage of the store goes unnoticed.
+        /// The most that may wait for upload, in the WAL and in memory. While the store is away the spool takes
+        /// what is uploaded (`wal.spool.size`), and this fills only once that is full.
         /// From 70 % on producers are slowed down (`throttle_time_ms`, KIP-219), from 90 % on they wait, and are refused
         /// with a retriable error if that takes long. While the store works, about four times `store.offload.bytes` wait.
         pub unoffloaded_max_bytes: u64 =
             ours("wal.unoffloaded.max.bytes", Kind::Bytes { min: 16 * MIB, max: i64::MAX }).default("256MiB"),
-        /// For one start: go on although the WAL directory is empty and records in the lost one were not offloaded. They
-        /// are given up.
+        /// For one start: go on although the WAL directory is empty and the lost one had records that are nowhere else, in
+        /// the log or in the spool. They are given up.
         pub accept_blank_wal: bool = ours("wal.accept.blank", Kind::Bool).default("false"),
         /// Memory that keeps the newest records for consumers near the tail, in bytes; what waits for upload is kept in any
         /// case, and counts.

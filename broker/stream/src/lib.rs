@@ -13,6 +13,9 @@
 //!        └──── trim ───────┘ only from the applied commit
 //! ```
 //!
+//! While the store is away the uploader parks its objects in the spool, on brokers' disks, and commits them all the same. They are read
+//! from there, and uploaded when the store is back.
+//!
 //! With [`Durability::Store`] a record is durable, and can be read, once it is in a committed object. The WAL is only a buffer then.
 //!
 //! Begin with [`Streams::open`], then [`Streams::stream`] for each partition. Offsets are `u64`, and an `end` is exclusive.
@@ -26,16 +29,20 @@ macro_rules! fault {
 }
 
 mod batch;
+mod catch_up;
 mod cold;
 mod config;
 mod error;
+mod excerpts;
 pub mod format;
 mod lock;
 mod log_cache;
+mod lost;
 mod marker;
 mod merge;
 mod mirroring;
 mod open;
+mod outage;
 mod read;
 mod recovery;
 mod reservation;
@@ -57,7 +64,8 @@ pub use batch::{Batch, Describe, Description};
 pub use cold::Scan;
 pub use config::{Durability, StreamsConfig};
 pub use error::{AppendError, DamagedObject, OpenError, ReadError, ShutdownError, TrimError};
-pub use marker::until_answered;
+pub use lost::{Filler, LostRecords, LostSpool};
+pub use marker::{starts_without_store, until_answered};
 pub use mirroring::{Connect, Mirroring};
 pub use open::StreamsParts;
 pub use read::{ReadRequest, StreamRange, TimeQuery};

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
-use aquifer_image::{AdoptStore, Image, ObjectState, Outcome};
+use aquifer_image::{AdoptStore, Image, Level, ObjectState, Outcome};
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, StoreId};
 use bytes::Bytes;
@@ -99,6 +99,12 @@ pub async fn until_answered(store: &Store, limit: Duration) -> Result<(), OpenEr
     }
 }
 
+/// Whether a broker with a spool may start with a blank WAL while the store is away: the cluster has a store already, and knows of spools.
+/// The first start of a cluster waits for the store, as that is when a wrong `store.url` is most likely.
+pub fn starts_without_store(image: &Image, node: NodeId) -> bool {
+    image.level() >= Level::SPOOL && image.is_store_settled(node)
+}
+
 /// What was found in a store whose marker names this cluster.
 pub(crate) struct Found {
     /// The store's id. Markers of earlier releases have none.
@@ -118,11 +124,11 @@ pub(crate) struct StoreCheck<'a> {
 
 impl StoreCheck<'_> {
     /// Checks at the start that the store belongs to this cluster, and that all brokers use the same one. Definite errors (another
-    /// cluster's store, a missing bucket, wrong credentials) are returned at once. If the store does not answer, a node with a `blank` WAL
+    /// cluster's store, a missing bucket, wrong credentials) are returned at once. If the store does not answer, a node that `needs` it
     /// waits up to `limit`. Others wait only [`RESTART_WAIT`], and check before the first upload or deletion.
-    pub(crate) async fn check(self, blank: bool, limit: Duration) -> Result<Ownership, OpenError> {
-        let time_limit = if blank { limit } else { limit.min(RESTART_WAIT) };
-        if blank {
+    pub(crate) async fn check(self, needs: bool, limit: Duration) -> Result<Ownership, OpenError> {
+        let time_limit = if needs { limit } else { limit.min(RESTART_WAIT) };
+        if needs {
             until_answered(self.store, limit).await?;
         }
         let reason = match tokio::time::timeout(time_limit, self.find()).await {
@@ -135,7 +141,7 @@ impl StoreCheck<'_> {
             Err(_) => format!("no answer within {time_limit:?}"),
         };
         let store = self.store.url();
-        if blank {
+        if needs {
             return Err(OpenError::SilentStore { store: store.to_owned(), waited: limit, reason });
         }
         warn!(store, reason, "the store does not answer; it is checked before the first upload or deletion");

@@ -8,6 +8,7 @@ use aquifer_client::MetadataClient;
 use aquifer_image::Image;
 use aquifer_objects::Store;
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
+use aquifer_spool::Spool;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use aquifer_wal::{Ensemble, Recovered, RecoveredSegment};
 use tokio::sync::{Notify, watch};
@@ -15,14 +16,17 @@ use tracing::{info, warn};
 
 use crate::cold::ColdReader;
 use crate::lock::lock;
-use crate::marker::{Ownership, StoreCheck};
+use crate::marker::{Ownership, StoreCheck, starts_without_store};
 use crate::mirroring::{self, Mirroring, Roller};
+use crate::outage::Outage;
 use crate::recovery::{self, Gaps, Tails};
 use crate::segment::Segments;
 use crate::shared::{Committed, EVICTABLE_LIMIT, Gauges, Shared, Signals};
 use crate::stream::StreamInner;
 use crate::upload::{OldSegments, Uploader};
-use crate::{Describe, Durability, OpenError, Streams, StreamsConfig, merge, segment, sweep};
+use crate::{
+    Describe, Durability, OpenError, Streams, StreamsConfig, catch_up, excerpts, merge, segment, sweep,
+};
 
 /// The services that streams use.
 #[derive(Debug)]
@@ -31,6 +35,8 @@ pub struct StreamsParts {
     pub wal: aquifer_wal::Opened,
     /// The object store.
     pub store: Store,
+    /// The spool. Without one, nothing is offloaded and no partition opens while the store is away.
+    pub spool: Option<Spool>,
     /// The metadata, with this broker registered.
     pub metadata: MetadataClient,
     /// This node.
@@ -52,7 +58,7 @@ pub struct StreamsParts {
 impl Streams {
     /// Recovers the records of an earlier process from the WAL into memory, opens a segment for this one, and starts to offload.
     ///
-    /// Waits only briefly for the store. A node without a WAL waits up to [`StreamsConfig::store_wait`].
+    /// Waits only briefly for the store. A node without a WAL that cannot do without the store waits up to [`StreamsConfig::store_wait`].
     ///
     /// # Errors
     /// Each says what is wrong, and what to do.
@@ -60,6 +66,7 @@ impl Streams {
         let StreamsParts {
             mut wal,
             store,
+            spool,
             metadata,
             node,
             broker_epoch,
@@ -74,7 +81,9 @@ impl Streams {
         let image = metadata.image();
         let cluster = image.cluster_id().ok_or(OpenError::NotBootstrapped)?;
         let check = StoreCheck { store: &store, metadata: &metadata, node, broker_epoch };
-        let ownership = check.check(wal.blank, config.store_wait).await?;
+        let can_park = spool.as_ref().is_some_and(Spool::is_on);
+        let needs_store = wal.blank && !(can_park && starts_without_store(&image, node));
+        let ownership = check.check(needs_store, config.store_wait).await?;
         if let Err(missing) = check_wal_is_there(&image, node, wal.blank) {
             if !config.accept_blank_wal {
                 return Err(missing);
@@ -121,10 +130,12 @@ impl Streams {
             ..config
         };
         let shared = Arc::new(Shared {
-            cold: ColdReader::new(store.clone(), cluster, &config),
+            cold: ColdReader::new(store.clone(), spool.clone(), metadata.clone(), cluster, &config),
             config,
             wal,
             store,
+            spool,
+            outage: Outage::new(),
             metadata,
             clock,
             stop: tasks.stopping().child_token(),
@@ -143,6 +154,7 @@ impl Streams {
             signals: Signals {
                 wake: Notify::new(),
                 space: Notify::new(),
+                renewal: Notify::new(),
                 upload_rate: Mutex::default(),
                 flush_asked: AtomicU64::new(0),
                 flush_done: watch::Sender::new(Ok(0)),
@@ -151,12 +163,27 @@ impl Streams {
             #[cfg(test)]
             faults: Default::default(),
         });
+        if can_park && ownership == Ownership::Unknown {
+            shared.outage.begin("it did not answer at the start");
+        }
         restore(&shared, &image, tails);
         let uploader = Uploader::new(Arc::clone(&shared), old_segments);
         let uploader = async move { uploader.run().await };
         shared.tasks.spawn("uploader", OnEnd::StopGroup, uploader);
         shared.tasks.spawn("sweeper", OnEnd::StopGroup, sweep::run(Arc::clone(&shared)));
         shared.tasks.spawn("merger", OnEnd::StopGroup, merge::run(Arc::clone(&shared)));
+        if let Some(spool) = &shared.spool {
+            shared.tasks.spawn(
+                "catch-up",
+                OnEnd::StopGroup,
+                catch_up::run(Arc::clone(&shared), spool.clone()),
+            );
+            shared.tasks.spawn(
+                "excerpts",
+                OnEnd::StopGroup,
+                excerpts::run(Arc::clone(&shared), spool.clone()),
+            );
+        }
         if let Some(mirroring) = mirroring {
             let roller = Roller::new(Arc::clone(&shared), mirroring, disk, segment, members);
             shared.tasks.spawn("wal-roller", OnEnd::StopGroup, roller.run());

@@ -18,8 +18,8 @@ use tracing::debug;
 
 use crate::cold::Scan;
 use crate::format::StreamKind;
-use crate::shared::{Shared, object_key};
-use crate::upload::{NewObject, Written, origin, prepare_object};
+use crate::shared::Shared;
+use crate::upload::{NewObject, Target, Written, prepare_object};
 use crate::{Batch, ReadError, Stream, marker, merge};
 
 /// Larger objects are uploaded in parts, so that none is in memory as a whole.
@@ -89,9 +89,8 @@ impl Scan {
         let (shared, ranges) = (&self.shared, &self.ranges);
         marker::ensure_ours(shared).await.map_err(RewriteError::Marker)?;
         let object = prepare_object(shared).await?;
-        let (origin, key) = (origin(shared, object), object_key(object));
         let bytes = ranges.iter().map(|range| range.bytes).sum();
-        let new = NewObject::begin(&shared.store, origin, &key, bytes, SINGLE_PUT_BYTES).await?;
+        let new = Target::new(shared, object).begin(bytes, SINGLE_PUT_BYTES).await?;
         let read = objects_read(ranges.iter().map(|range| range.object));
         Ok(Rewrite { shared: Arc::clone(shared), stream: ranges[0].stream, object, read, new })
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use aquifer_client::MetadataClient;
 use aquifer_objects::Store;
 use aquifer_runtime::{CancellationToken, Clock, TaskGroup};
+use aquifer_spool::Spool;
 use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, StreamId};
 use aquifer_wal::Wal;
 use tokio::sync::{Notify, watch};
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::cold::ColdReader;
 use crate::lock::lock;
+use crate::outage::Outage;
 use crate::segment::Segments;
 use crate::stream::StreamInner;
 use crate::upload_rate::UploadRate;
@@ -33,6 +35,8 @@ pub(crate) struct Shared {
     pub(crate) config: StreamsConfig,
     pub(crate) wal: Wal<Committed>,
     pub(crate) store: Store,
+    pub(crate) spool: Option<Spool>,
+    pub(crate) outage: Outage,
     pub(crate) metadata: MetadataClient,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskGroup,
@@ -70,6 +74,8 @@ pub(crate) struct Signals {
     pub(crate) wake: Notify,
     /// Wakes who waits for space in the WAL.
     pub(crate) space: Notify,
+    /// Tells that checkpoints are to be written again soon.
+    pub(crate) renewal: Notify,
     /// How fast the store takes uploads.
     pub(crate) upload_rate: Mutex<UploadRate>,
     /// Number of flushes that were asked for.
@@ -100,6 +106,7 @@ pub(crate) struct Gauges {
     pub(crate) objects_committed: AtomicU64,
     pub(crate) object_bytes_committed: AtomicU64,
     pub(crate) upload_failures: AtomicU64,
+    pub(crate) caught_up_bytes: AtomicU64,
     pub(crate) objects_deleted: AtomicU64,
     pub(crate) ranges_merged: AtomicU64,
 }
@@ -143,7 +150,19 @@ impl Shared {
         }
     }
 
-    /// Whether more waits for upload than two uploads take. Background work, which needs memory, processors and the store too, waits then.
+    /// Whether objects are parked in the spool while the store is away.
+    pub(crate) fn can_park(&self) -> bool {
+        self.spool.as_ref().is_some_and(Spool::is_on)
+    }
+
+    /// Whether uploads are late, or the store catches up with the spool. Background work, which needs memory, processors and the store too,
+    /// waits then.
+    pub(crate) fn is_store_busy(&self) -> bool {
+        self.is_uploading_late()
+            || self.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0)
+    }
+
+    /// Whether more waits for upload than two uploads take.
     pub(crate) fn is_uploading_late(&self) -> bool {
         self.gauges.unoffloaded_bytes.load(Ordering::Relaxed) > 2 * self.config.upload_bytes
     }

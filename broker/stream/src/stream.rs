@@ -446,6 +446,25 @@ impl Stream {
         lock(&self.0.log).cache.offloaded()
     }
 
+    /// Offset before which the store has all batches. Later ones may be parked in the spool.
+    pub fn stored_end(&self) -> u64 {
+        // Before the image, which has the ranges of all that is offloaded.
+        let offloaded = self.offloaded_end();
+        let image = self.0.shared.metadata.image();
+        let parked = image.ranges(self.0.data, 0).find(|range| image.parked(range.object).is_some());
+        parked.map_or(offloaded, |range| range.first.min(offloaded))
+    }
+
+    /// Has a checkpoint written soon, also without new batches. Then the next leader need not read batches from the store to open the
+    /// partition.
+    pub fn renew_checkpoint(&self) {
+        let Stream(inner) = self;
+        if inner.shared.can_park() {
+            lock(&inner.shared.renewing).insert(inner.data, Arc::clone(inner));
+            inner.shared.signals.renewal.notify_one();
+        }
+    }
+
     /// Waits until the committed end is greater than `beyond`, or the stream is closed. Gives the committed end.
     pub async fn wait_committed(&self, beyond: u64) -> u64 {
         loop {

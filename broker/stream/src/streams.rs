@@ -6,20 +6,23 @@ use std::time::Duration;
 use aquifer_image::Broker;
 use aquifer_objects::StoreError;
 use aquifer_runtime::Histogram;
+use aquifer_spool::SpoolStatus;
 use aquifer_types::{BrokerEpoch, NodeId, StreamId};
 use aquifer_wal::Record;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
 use crate::lock::lock;
-use crate::segment;
 use crate::shared::{LONGEST_PAUSE, Shared};
 use crate::stream::StreamInner;
 use crate::upload::oldest_needed;
-use crate::{Durability, OpenError, Reservation, ShutdownError, Stream, TrimError};
+use crate::{Durability, OpenError, Reservation, ShutdownError, Stream, TrimError, catch_up, segment};
 
 /// How long the WAL may take to write its last frames at a shutdown. With too few mirrors it would wait for ever.
 const CLOSE_LIMIT: Duration = Duration::from_secs(10);
+
+/// How long a shutdown lets the store catch up with this broker's spool. Other holders go on with the rest, or the next start does.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
 /// Interval between two attempts to reserve space in the WAL.
 const SPACE_INTERVAL: Duration = Duration::from_millis(50);
@@ -69,6 +72,8 @@ pub struct StreamStats {
     pub object_bytes_committed: u64,
     /// Attempts to upload or commit that failed.
     pub upload_failures: u64,
+    /// Bytes of parked objects that this broker has uploaded since the start.
+    pub caught_up_bytes: u64,
     /// Objects deleted since the start.
     pub objects_deleted: u64,
     /// Small ranges of streams that became part of larger ones since the start.
@@ -169,8 +174,25 @@ impl Streams {
     }
 
     /// Whether uploads are behind, so that background work should wait. Cheap.
-    pub fn is_uploading_late(&self) -> bool {
-        self.0.is_uploading_late()
+    pub fn is_store_busy(&self) -> bool {
+        self.0.is_store_busy()
+    }
+
+    /// For how long this broker has parked its objects, as the store is away. `None` while it does not.
+    pub fn outage(&self) -> Option<Duration> {
+        self.0.outage.lasts()
+    }
+
+    /// The numbers of the spool, if there is one.
+    pub fn spool_status(&self) -> Option<SpoolStatus> {
+        self.0.spool.as_ref().map(aquifer_spool::Spool::status)
+    }
+
+    /// Whether the spool has room for all that the WAL may hold, so that this broker can stop without the store.
+    pub fn can_stop_without_store(&self) -> bool {
+        let Streams(shared) = self;
+        let needed = shared.gauges.unoffloaded_bytes.load(Ordering::Relaxed) + 2 * shared.config.upload_bytes;
+        shared.can_park() && self.spool_status().is_some_and(|status| status.room_bytes >= needed)
     }
 
     /// Reserves space in the WAL for appends of this many batches and bytes. `None` if it is full. Cheap.
@@ -222,6 +244,13 @@ impl Streams {
             Ok(flushed) => flushed,
             Err(_) => Err(self.left_over(format!("the object store did not take it within {limit:?}"))),
         };
+        if let Some(spool) = &shared.spool {
+            let _ = timeout(CATCH_UP_LIMIT, catch_up::until_idle(shared, spool)).await;
+            let objects = spool.held(&shared.metadata.image()).count();
+            if objects > 0 {
+                warn!(objects, "the spool has objects that the store has not yet: keep wal.dir as it is");
+            }
+        }
         let nothing_left = flushed.is_ok() && lock(&shared.dirty).is_empty();
         if nothing_left {
             shared.wal.trim(aquifer_wal::Lsn(oldest_needed(shared)));
@@ -300,6 +329,7 @@ impl Streams {
             objects_committed: read(&gauges.objects_committed),
             object_bytes_committed: read(&gauges.object_bytes_committed),
             upload_failures: read(&gauges.upload_failures),
+            caught_up_bytes: read(&gauges.caught_up_bytes),
             objects_deleted: read(&gauges.objects_deleted),
             ranges_merged: read(&gauges.ranges_merged),
             block_hits: read(&cold.block_hits),

@@ -36,6 +36,10 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
         let mut below = None;
         loop {
             sleep(shared.config.sweep_interval).await;
+            if shared.outage.is_on() {
+                expire(&shared).await;
+                continue;
+            }
             // In another cluster's store our object ids would name its objects.
             if let Err(reason) = marker::ensure_ours(&shared).await {
                 warn!(reason, "nothing is deleted before the store is known to be ours");
@@ -61,11 +65,23 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
     Ok(())
 }
 
+/// Gives up objects that were prepared and never committed, which needs no store. Their copies in the spool are deleted then.
+async fn expire(shared: &Shared) {
+    for duty in duties(shared) {
+        if let Duty::Propose(command) = duty {
+            propose(shared, command).await;
+        }
+    }
+}
+
+fn duties(shared: &Shared) -> Vec<Duty> {
+    let policy = Policy { removal_delay_ms: shared.config.removal_delay_ms };
+    due(&shared.metadata.image(), &policy, shared.clock.wall_ms())
+}
+
 /// Performs the deletions that are due.
 pub(crate) async fn round(shared: &Shared) {
-    let policy = Policy { removal_delay_ms: shared.config.removal_delay_ms };
-    let image = shared.metadata.image();
-    for duty in due(&image, &policy, shared.clock.wall_ms()) {
+    for duty in duties(shared) {
         match duty {
             Duty::Propose(command) => propose(shared, command).await,
             Duty::DeleteObjects(objects) => {
@@ -127,9 +143,8 @@ fn renew_checkpoints(shared: &Shared) {
         return;
     }
     debug!(partitions = renewing.len(), "writing checkpoints again, so that their objects can be deleted");
-    *lock(&shared.renewing) = renewing;
-    shared.signals.flush_asked.fetch_add(1, Ordering::AcqRel);
-    shared.signals.wake.notify_one();
+    lock(&shared.renewing).extend(renewing);
+    shared.signals.ask_flush();
 }
 
 /// Whether the object is large, and less than this share of it is referenced.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use aquifer_image::{Broker, Image, Segment, SegmentState};
+use aquifer_image::{Broker, Image, Parked, Segment, SegmentState};
 use aquifer_types::{Counted, NodeId, SegmentId};
 
 /// The metadata quorum, as its leader sees it.
@@ -104,6 +104,15 @@ pub enum Hazard {
         /// Its owner.
         owner: NodeId,
     },
+    /// The node's spool holds what no other live broker does.
+    #[error(
+        "the node holds the only copy that is left of {} that the object store has not yet: nobody could read them",
+        Counted(*objects, "object")
+    )]
+    LastHolder {
+        /// How many.
+        objects: usize,
+    },
     /// Too few brokers would be left.
     #[error("{}", too_few(*left, *needed))]
     TooFewBrokers {
@@ -164,7 +173,13 @@ pub fn stop_hazards(image: &Image, node: NodeId, voters: &Voters, min_copies: us
         hazards.extend(of_segment(image, segment, node));
     }
     // Who serves already does not serve less when it stops.
-    if image.broker(node).is_some_and(Broker::is_live) {
+    if image.is_live(node) {
+        let only_here =
+            |parked: &Parked| parked.holders.iter().filter(|holder| image.is_live(**holder)).eq([&node]);
+        let objects = image.backlog().filter(|(_, parked)| only_here(parked)).count();
+        if objects > 0 {
+            hazards.push(Hazard::LastHolder { objects });
+        }
         let left = image.brokers().filter(|broker| broker.node != node && broker.takes_more()).count();
         let needed = min_copies.max(1);
         if left < needed {
@@ -194,7 +209,7 @@ fn of_segment(image: &Image, segment: &Segment, node: NodeId) -> Option<Hazard> 
     if segment.members.is_empty() {
         return None;
     }
-    let lives = |node: &NodeId| image.broker(*node).is_some_and(Broker::is_live);
+    let lives = |node: &NodeId| image.is_live(*node);
     let holders: Vec<NodeId> =
         segment.members.iter().map(|member| member.node).chain([segment.owner]).collect();
     let live: Vec<NodeId> = holders.iter().copied().filter(lives).collect();

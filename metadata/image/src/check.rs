@@ -29,6 +29,7 @@ impl Image {
         self.check_topics()?;
         self.check_streams()?;
         self.check_objects()?;
+        self.check_parked()?;
         self.check_brokers_and_segments()?;
         self.check_derived()
     }
@@ -153,6 +154,19 @@ impl Image {
         Ok(())
     }
 
+    /// A parked object is prepared or committed, and its holders are brokers, each once.
+    fn check_parked(&self) -> Result<(), Violation> {
+        for (id, parked) in self.all_parked() {
+            let is_needed = !matches!(self.object(id), None | Some(ObjectState::Marked { .. }));
+            ensure!(is_needed, "object {id} is parked, and nobody needs it");
+            for (at, holder) in parked.holders.iter().enumerate() {
+                let fits = self.broker(*holder).is_some() && !parked.holders[..at].contains(holder);
+                ensure!(fits, "object {id} is held by {holder}, which is unknown or named twice");
+            }
+        }
+        Ok(())
+    }
+
     /// The derived indexes are what the facts say.
     fn check_derived(&self) -> Result<(), Violation> {
         let mut rebuilt = self.clone();
@@ -192,6 +206,10 @@ impl Image {
                     "{topic}-{index}: another leader process, but still leader epoch {epoch}"
                 );
             }
+        }
+        for (id, _) in self.all_parked().filter(|(id, _)| older.parked(*id).is_none()) {
+            let was_stored = matches!(older.object(id), Some(ObjectState::Committed { .. }));
+            ensure!(!was_stored, "object {id} was in the store, and is parked again");
         }
         for (node, old) in &older.brokers {
             // Who was forgotten registers under a later entry, if at all.

@@ -270,6 +270,17 @@ pub enum ObjectState {
     },
 }
 
+/// An object that lies in the spools of brokers, and is not known to be in the store.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parked {
+    /// Its size.
+    pub size_bytes: u64,
+    /// Brokers with a copy, in the order in which they got it. Empty once all have said that they lack theirs.
+    pub holders: Vec<NodeId>,
+    /// The last entry that said something of its holders.
+    pub changed_at: LogIndex,
+}
+
 /// A WAL segment's copy on a mirror.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentMember {

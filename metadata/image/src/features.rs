@@ -55,8 +55,10 @@ impl Level {
     pub const SECURITY: Self = Self(3);
     /// Transactions and log compaction; changes of configs that rest on what these were; records of groups that members have left.
     pub const TRANSACTIONS: Self = Self(4);
+    /// Objects that are parked on brokers' disks while the store is away.
+    pub const SPOOL: Self = Self(5);
     /// The last one above: what new clusters begin with.
-    pub const NEWEST: Self = Self::TRANSACTIONS;
+    pub const NEWEST: Self = Self::SPOOL;
 }
 
 impl Command {
@@ -101,6 +103,7 @@ impl Command {
                 Level::SECURITY
             }
             Self::MarkCompacted(_) => Level::TRANSACTIONS,
+            Self::ParkObject(_) | Self::DropCopies(_) | Self::MarkStored(_) => Level::SPOOL,
         }
     }
 

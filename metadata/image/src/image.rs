@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::ConfigResource;
 use crate::diff::{PartitionChange, TopicChange, partition_changes, topic_changes};
 use crate::entities::{
-    Broker, CommittedRange, ObjectState, Partition, RangeMeta, Reassignment, Segment, Stream, Topic,
+    Broker, CommittedRange, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic,
     is_default,
 };
 use crate::security::Security;
@@ -68,6 +68,8 @@ pub struct Image {
     pub(crate) streams: OrdMap<StreamId, Stream>,
     pub(crate) ranges: OrdMap<(StreamId, u64), RangeMeta>,
     pub(crate) objects: OrdMap<ObjectId, ObjectState>,
+    /// Of objects that are prepared or committed.
+    pub(crate) parked: OrdMap<ObjectId, Arc<Parked>>,
     pub(crate) segments: OrdMap<SegmentId, Arc<Segment>>,
     // Derived: rebuilt when a snapshot is read, see `derive.rs`.
     pub(crate) topic_names: OrdMap<Arc<str>, TopicId>,
@@ -124,6 +126,11 @@ impl Image {
     /// All registered brokers, by node id.
     pub fn brokers(&self) -> impl DoubleEndedIterator<Item = &Broker> {
         self.brokers.values().map(AsRef::as_ref)
+    }
+
+    /// Whether the node is a registered broker that is taken for alive.
+    pub fn is_live(&self, node: NodeId) -> bool {
+        self.broker(node).is_some_and(Broker::is_live)
     }
 
     /// The present registration of a node.
@@ -282,6 +289,21 @@ impl Image {
     /// All objects, by id.
     pub fn objects(&self) -> impl Iterator<Item = (ObjectId, &ObjectState)> {
         self.objects.iter().map(|(id, state)| (*id, state))
+    }
+
+    /// Where an object lies that is not in the store yet.
+    pub fn parked(&self, id: ObjectId) -> Option<&Parked> {
+        self.parked.get(&id).map(Arc::as_ref)
+    }
+
+    /// The committed objects that are not in the store yet, oldest first.
+    pub fn backlog(&self) -> impl Iterator<Item = (ObjectId, &Parked)> {
+        self.all_parked().filter(|(id, _)| matches!(self.object(*id), Some(ObjectState::Committed { .. })))
+    }
+
+    /// The same with those that are only prepared.
+    pub(crate) fn all_parked(&self) -> impl Iterator<Item = (ObjectId, &Parked)> {
+        self.parked.iter().map(|(id, parked)| (*id, parked.as_ref()))
     }
 
     /// The id that the next prepared object gets: all ids below were given out.

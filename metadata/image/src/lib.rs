@@ -41,13 +41,13 @@ pub use codec::{DecodeError, decode_command, decode_snapshot, encode_command, en
 pub use command::*;
 pub use diff::{PartitionChange, TopicChange};
 pub use entities::{
-    Broker, Commit, CommittedRange, Endpoint, Leaving, Moving, ObjectState, Partition, Reassignment,
+    Broker, Commit, CommittedRange, Endpoint, Leaving, Moving, ObjectState, Parked, Partition, Reassignment,
     SecurityProtocol, Segment, SegmentMember, SegmentState, Stream, StreamKind, Topic,
 };
 pub use features::Level;
 pub use image::{Changed, Configs, Image};
 pub use limits::*;
-pub use names::{InvalidTopicName, MAX_TOPIC_NAME_LEN, check_topic_name};
+pub use names::{INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, check_topic_name};
 pub use rejection::Rejection;
 pub use security::{Acl, AclFilter, DelegationToken, Named, QuotaEntity, ScramKeys, Security};
 pub use supported::Supported;

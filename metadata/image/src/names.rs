@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// Longest topic name.
 pub const MAX_TOPIC_NAME_LEN: usize = 249;
 
+/// Topics that brokers write themselves.
+pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+
 /// A text that cannot name a topic.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[error("topic name `{name}` is illegal: {reason}")]

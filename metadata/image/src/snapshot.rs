@@ -8,7 +8,9 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::command::ConfigResource;
-use crate::entities::{Broker, ObjectState, Partition, RangeMeta, Reassignment, Segment, Stream, Topic};
+use crate::entities::{
+    Broker, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic,
+};
 use crate::image::{Changed, Configs, Image};
 use crate::security::Security;
 
@@ -39,6 +41,8 @@ pub(crate) struct SnapshotWritten<'a> {
     streams: &'a OrdMap<StreamId, Stream>,
     ranges: &'a OrdMap<(StreamId, u64), RangeMeta>,
     objects: &'a OrdMap<ObjectId, ObjectState>,
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    parked: &'a OrdMap<ObjectId, Arc<Parked>>,
     segments: &'a OrdMap<SegmentId, Arc<Segment>>,
 }
 
@@ -70,6 +74,8 @@ pub(crate) struct SnapshotRead {
     streams: OrdMap<StreamId, Stream>,
     ranges: OrdMap<(StreamId, u64), RangeMeta>,
     objects: OrdMap<ObjectId, ObjectState>,
+    #[serde(default)]
+    parked: OrdMap<ObjectId, Arc<Parked>>,
     segments: OrdMap<SegmentId, Arc<Segment>>,
 }
 
@@ -95,6 +101,7 @@ impl<'a> SnapshotWritten<'a> {
             streams: &image.streams,
             ranges: &image.ranges,
             objects: &image.objects,
+            parked: &image.parked,
             segments: &image.segments,
         }
     }
@@ -123,6 +130,7 @@ impl SnapshotRead {
             streams: self.streams,
             ranges: self.ranges,
             objects: self.objects,
+            parked: self.parked,
             segments: self.segments,
             ..Image::default()
         };

@@ -131,13 +131,23 @@ impl Store {
             })
             .await;
         let written = match written {
-            Err(error) if error.effect == Effect::Unknown => {
-                let checksum = parts.iter().fold(Checksum::default(), |sum, part| sum.append(part));
-                self.resolve(error, checksum).await
-            }
+            Err(error) if error.effect == Effect::Unknown => self.resolve(error, checksum_of(parts)).await,
             result => result,
         };
         self.noted(written)
+    }
+
+    /// As [`put_new`](Self::put_new), of an object that somebody may have written already: one with the same bytes is success.
+    ///
+    /// # Errors
+    /// [`ErrorKind::AlreadyExists`] if the object that is there has other bytes, or cannot be read.
+    pub async fn put_again(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
+        match self.put_new(key, parts.clone()).await {
+            Err(error) if error.kind == ErrorKind::AlreadyExists => {
+                self.resolve(error, checksum_of(&parts)).await
+            }
+            result => result,
+        }
     }
 
     /// Starts a streaming upload of the object `key`, of any length and in bounded memory. The object
@@ -357,6 +367,10 @@ impl Store {
     pub(crate) fn checked(&self, call: Call<'_>, check: Result<(), Failure>) -> Result<(), StoreError> {
         check.map_err(|failure| self.inner.attempts.error(call, 0, failure))
     }
+}
+
+fn checksum_of(parts: &[Bytes]) -> Checksum {
+    parts.iter().fold(Checksum::default(), |sum, part| sum.append(part))
 }
 
 /// A read that came back short: the object is too short, or the connection was cut and it can be repeated.

@@ -121,6 +121,7 @@ impl Machine {
         let wal_config = WalConfig { capacity_bytes: 32 << 20, ..WalConfig::default() };
         let disk = self.disk.attach().expect("the last process is gone");
         let parts = StreamsParts {
+            spool: None,
             wal: aquifer_wal::open(wal_config, disk, identity).await.expect("a readable WAL"),
             store: self.store.clone(),
             metadata: metadata.clone(),

@@ -142,6 +142,8 @@ impl Desk {
             leads: image.led_count(node),
             moving: image.led_by(node).filter(|key| moves(*key)).count(),
             left: at_most(left),
+            backlog: None,
+            spool: None,
         }
     }
 }

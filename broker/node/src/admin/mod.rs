@@ -31,9 +31,9 @@ use serde_json::json;
 pub(crate) use access::{Changes, OpenMetadata, Wishes};
 pub(crate) use client::AdminClient;
 pub(crate) use desk::Desk;
-pub(crate) use recovery::{GivenUp, GoesOn, Looks, Recovery};
+pub(crate) use recovery::{Gap, GivenUp, GoesOn, Looks, Recovery};
 pub(crate) use relay::{ADMIN, Relay};
-pub(crate) use request::{Action, Answer, NodeReport, Request, State, Verdict};
+pub(crate) use request::{Action, Answer, Backlog, NodeReport, Request, SpoolReport, State, Verdict};
 pub(crate) use router::{Call, Reply, Router};
 pub(crate) use socket::{MAX_BODY_BYTES, SOCKET, SocketError};
 pub(crate) use storage::OpenStore;
@@ -96,7 +96,7 @@ pub(crate) fn start(
 
 /// All that the socket answers.
 fn routes(operators: &Operators, looks: Looks, open: OpenLayers) -> Router {
-    let OpenLayers { metadata, health, .. } = open;
+    let OpenLayers { metadata, health, store, .. } = open;
     let ask = |action: Action| {
         let operators = operators.clone();
         move |call: Call| {
@@ -109,16 +109,16 @@ fn routes(operators: &Operators, looks: Looks, open: OpenLayers) -> Router {
             }
         }
     };
-    let accepting = looks.clone();
+    let accepting = (looks.clone(), store.clone());
     let describe = move |call: Call| {
-        let reply = call.node().map(|node| Reply::from(recovery::describe(&looks, node)));
+        let reply = call.node().map(|node| Reply::from(recovery::describe(&looks, &store, node)));
         async move { reply.unwrap_or_else(|bad| bad) }
     };
     let accept_loss = move |call: Call| {
-        let looks = accepting.clone();
+        let (looks, store) = accepting.clone();
         async move {
             match call.node() {
-                Ok(node) => Reply::from(recovery::accept_loss(&looks, node).await),
+                Ok(node) => Reply::from(recovery::accept_loss(&looks, &store, node).await),
                 Err(bad) => bad,
             }
         }

@@ -1,9 +1,12 @@
 //! Brokers that cannot be taken over, and giving up what only their lost copies had.
 
 use aquifer_mirror::{AcceptedLoss, PeerCopies, Takeovers};
-use aquifer_types::NodeId;
+use aquifer_stream::{LostRecords, LostSpool};
+use aquifer_types::{Counted, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+
+use super::OpenStore;
 
 /// This node's takeovers, once its broker looks after them.
 pub(crate) type Looks = watch::Receiver<Option<Takeovers<PeerCopies>>>;
@@ -23,6 +26,18 @@ pub(crate) struct GivenUp {
     /// A sentence for each WAL segment that was ended where its longest copy ends.
     pub(crate) given_up: Vec<String>,
     pub(crate) partitions: Vec<GoesOn>,
+    /// What only lost spools had.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) gaps: Vec<Gap>,
+}
+
+/// Offsets of a partition that have no records any more.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Gap {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
 }
 
 /// Where a partition goes on.
@@ -48,24 +63,44 @@ fn takeovers(looks: &Looks, node: NodeId) -> Result<Takeovers<PeerCopies>, Strin
 }
 
 /// What a takeover waits for, as far as this broker tried.
-pub(crate) fn describe(looks: &Looks, node: NodeId) -> Result<Recovery, String> {
+pub(crate) fn describe(looks: &Looks, store: &OpenStore, node: NodeId) -> Result<Recovery, String> {
     let takeovers = takeovers(looks, node)?;
     let blocked = takeovers.blocked().remove(&node).or_else(|| {
         takeovers.recovers_itself(node).then(|| {
             format!("node {node} is running and ends what an earlier process of it left in the WAL; ask that node what it waits for")
         })
     });
+    let lost = store.streams().map_or(0, |streams| streams.lost_objects(LostSpool::Of(node)));
+    let blocked = blocked.or_else(|| {
+        (lost > 0).then(|| {
+            format!(
+                "no live broker holds {} that the object store has not yet. Bring a holder back with its disk; to give those records up: `aquifer recover {node} --accept-loss`",
+                Counted(lost, "object")
+            )
+        })
+    });
     Ok(Recovery { node, blocked })
 }
 
-/// Takes the broker over with what answers.
-pub(crate) async fn accept_loss(looks: &Looks, node: NodeId) -> Result<GivenUp, String> {
+/// Takes the broker over with what answers, and gives up what only its spool and those of other dead brokers had.
+pub(crate) async fn accept_loss(looks: &Looks, store: &OpenStore, node: NodeId) -> Result<GivenUp, String> {
     let AcceptedLoss { taken, goes_on_at } =
         takeovers(looks, node)?.accept_loss(node).await.map_err(|error| error.to_string())?;
+    let lost = match store.streams() {
+        Some(streams) => streams.give_up(LostSpool::Of(node), aquifer_partition::filler).await?,
+        None => Vec::new(),
+    };
+    let gap = |LostRecords { topic, partition, offsets }| Gap {
+        topic,
+        partition,
+        first: offsets.start,
+        last: offsets.end - 1,
+    };
     let goes_on = |(topic, partition, offset)| GoesOn { topic, partition, offset };
     Ok(GivenUp {
         node,
         given_up: taken.given_up.iter().map(ToString::to_string).collect(),
         partitions: goes_on_at.into_iter().map(goes_on).collect(),
+        gaps: lost.into_iter().map(gap).collect(),
     })
 }

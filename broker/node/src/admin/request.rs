@@ -59,6 +59,34 @@ pub(crate) struct NodeReport {
     pub(crate) moving: usize,
     /// What a decommission waits for, a sentence each.
     pub(crate) left: Vec<String>,
+    /// What waits for the object store in the whole cluster, if anything does and a broker was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backlog: Option<Backlog>,
+    /// Its spool, if the node itself was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) spool: Option<SpoolReport>,
+}
+
+/// Objects that lie in spools, and not in the store yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Backlog {
+    pub(crate) objects: u64,
+    pub(crate) bytes: u64,
+    /// Those that no live broker holds.
+    pub(crate) unreadable_objects: u64,
+    /// An estimate, while they become fewer.
+    pub(crate) stored_in_s: Option<u64>,
+}
+
+/// A broker's spool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SpoolReport {
+    pub(crate) used_bytes: u64,
+    pub(crate) room_bytes: u64,
+    /// For how long the broker has parked its objects.
+    pub(crate) store_away_s: Option<u64>,
+    /// An estimate, while it grows.
+    pub(crate) full_in_s: Option<u64>,
 }
 
 /// Where a node is on its way out of service.

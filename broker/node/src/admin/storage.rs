@@ -1,36 +1,79 @@
-//! Whether the object store is there for those who take over from a node that stops.
+//! What this node knows of the object store and the spool, for answers about nodes.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_objects::{ErrorKind, Store};
+use aquifer_stream::Streams;
 use tokio::time::timeout;
 
-use super::request::{Answer, Verdict};
+use super::request::{Answer, Backlog, NodeReport, SpoolReport, Verdict};
 
 /// How long the store may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// Something to ask for; that it is not there is an answer too.
 const ANY_KEY: &str = "cluster";
 
-/// The object store of this node, once it is open; a controller that is no broker has none.
+/// The storage of this node, as far as it is open; a controller that is no broker has none.
 #[derive(Clone, Default)]
-pub(crate) struct OpenStore(Arc<OnceLock<Store>>);
+pub(crate) struct OpenStore {
+    store: Arc<OnceLock<Store>>,
+    streams: Arc<OnceLock<Streams>>,
+}
 
 impl OpenStore {
     /// From now on it is asked.
     pub(crate) fn set(&self, store: Store) {
         // A node opens its store once.
-        let _ = self.0.set(store);
+        let _ = self.store.set(store);
     }
 
-    /// Adds to a verdict that the store does not answer or takes nothing: whoever leads a partition next reads its checkpoint from there
-    /// first, and writes there what the node that stops had not.
+    /// The same for the streams, which come later.
+    pub(crate) fn set_streams(&self, streams: Streams) {
+        let _ = self.streams.set(streams);
+    }
+
+    pub(super) fn streams(&self) -> Option<&Streams> {
+        self.streams.get()
+    }
+
+    /// Adds to an answer what only a broker knows.
     pub(super) async fn consider(&self, answer: Answer) -> Answer {
-        let (Answer::Verdict(verdict), Some(store)) = (&answer, self.0.get()) else { return answer };
-        let Some(reason) = trouble(store).await else { return answer };
-        let reasons = verdict.reasons.iter().cloned().chain([reason]).collect();
-        Answer::Verdict(Verdict { node: verdict.node, safe: false, reasons })
+        match answer {
+            Answer::Verdict(verdict) => Answer::Verdict(self.verdict(verdict).await),
+            Answer::Node(report) => Answer::Node(self.report(report)),
+        }
+    }
+
+    /// A node that stops writes what its WAL holds to the store or to the spool. If neither takes it, its partitions stay closed.
+    async fn verdict(&self, verdict: Verdict) -> Verdict {
+        let store = self.store.get().filter(|_| !self.streams().is_some_and(Streams::can_stop_without_store));
+        let Some(store) = store else { return verdict };
+        let Some(reason) = trouble(store).await else { return verdict };
+        let reasons = verdict.reasons.into_iter().chain([reason]).collect();
+        Verdict { node: verdict.node, safe: false, reasons }
+    }
+
+    fn report(&self, report: NodeReport) -> NodeReport {
+        let Some((streams, status)) =
+            self.streams().and_then(|streams| Some((streams, streams.spool_status()?)))
+        else {
+            return report;
+        };
+        let seconds = |time: Option<Duration>| time.map(|time| time.as_secs());
+        let backlog = (status.waiting_objects > 0).then(|| Backlog {
+            objects: status.waiting_objects,
+            bytes: status.waiting_bytes,
+            unreadable_objects: status.unreadable_objects,
+            stored_in_s: seconds(status.stored_in),
+        });
+        let spool = (streams.registration().0 == report.node).then(|| SpoolReport {
+            used_bytes: status.used_bytes,
+            room_bytes: status.room_bytes,
+            store_away_s: seconds(streams.outage()),
+            full_in_s: seconds(status.full_in),
+        });
+        NodeReport { backlog, spool, ..report }
     }
 }
 
@@ -43,15 +86,13 @@ async fn trouble(store: &Store) -> Option<String> {
         // It answers. What is wrong with keys or certificates may be just what the restart is for.
         Ok(_) => {
             let full = store.refusal().filter(|refusal| refusal.kind == ErrorKind::Full);
-            full.map(|refusal| {
-                format!(
-                    "the object store takes nothing, and partitions open elsewhere only once it has all that their broker had: {refusal}"
-                )
-            })
+            full.map(|refusal| format!("the object store takes nothing, {NO_SPOOL}: {refusal}"))
         }
     }
 }
 
+const NO_SPOOL: &str = "and this node's spool has no room for what its WAL holds (wal.spool.size), so its partitions would stay closed";
+
 fn away(reason: String) -> String {
-    format!("the object store is away, and without it partitions do not open, here or elsewhere: {reason}")
+    format!("the object store is away, {NO_SPOOL}: {reason}")
 }

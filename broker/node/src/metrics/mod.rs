@@ -2,6 +2,7 @@
 
 mod groups;
 mod kafka;
+mod spool;
 mod store;
 mod text;
 mod topics;
@@ -113,6 +114,7 @@ impl Page {
             broker.streams(text)?;
             broker.wal_writes(text)?;
             broker.compaction(text)?;
+            spool::write(text, &broker.streams)?;
             store::write(text, &broker.store)?;
         }
         if let Some(quorum) = &self.quorum {

@@ -9,6 +9,7 @@ use aquifer_options::{Options, Spec};
 use aquifer_partition::config::broker_defaults;
 use aquifer_partition::{CompactionConfig, PartitionsConfig, ProducerConfig};
 use aquifer_server::{ConnectionLimits, Limits, QuotaWindows, ServerConfig, TokenOptions};
+use aquifer_spool::SpoolConfig;
 use aquifer_stream::StreamsConfig;
 use aquifer_tls::TlsOptions;
 use aquifer_transactions::TransactionConfig;
@@ -63,7 +64,7 @@ pub(super) const SECTIONS: &[Section] = &[
     Section { title: "Log compaction", parts: &[CompactionConfig::OPTIONS] },
     Section {
         title: "Object store and write-ahead log",
-        parts: &[StorageOptions::OPTIONS, StreamsConfig::OPTIONS, WalConfig::OPTIONS],
+        parts: &[StorageOptions::OPTIONS, StreamsConfig::OPTIONS, WalConfig::OPTIONS, SpoolConfig::OPTIONS],
     },
     Section {
         title: "Access to the object store",

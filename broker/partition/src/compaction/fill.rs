@@ -1,5 +1,7 @@
 //! Makes the batches that stay touch each other, as those of a stream do. Pure.
 
+use std::ops::Range;
+
 use aquifer_record::{BatchHeader, empty_batch, extend_batch, patch_offset_and_epoch};
 use aquifer_stream::Batch;
 
@@ -63,6 +65,15 @@ impl Fill {
             out.extend(batch_of(first, payload));
         }
     }
+}
+
+/// Batches without records that cover these offsets, for [`aquifer_stream::Streams`] to put in the place of lost ones.
+pub fn filler(offsets: Range<u64>) -> Vec<Batch> {
+    let (mut fill, mut batches) = (Fill::new(offsets.start), Vec::new());
+    // Their leader epoch is not known. The first one begins no new epoch in a replay.
+    fill.leave_out(offsets.end, 0);
+    fill.finish(&mut batches);
+    batches
 }
 
 /// A batch of a stream from a record batch.

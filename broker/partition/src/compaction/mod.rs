@@ -37,6 +37,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use self::dirt::Dirt;
+pub use self::fill::filler;
 use self::gauges::Gauges;
 pub use self::gauges::{CompactionStats, Uncompacted};
 pub use self::options::CompactionConfig;
@@ -118,6 +119,9 @@ impl Inner {
         self.compaction.forget_aborted();
         let config = self.compaction_config();
         if !config.enable || config.threads == 0 || self.metadata.image().level() < Level::TRANSACTIONS {
+            return 0;
+        }
+        if self.streams.outage().is_some() {
             return 0;
         }
         let due = self.due();

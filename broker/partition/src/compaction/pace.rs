@@ -40,7 +40,7 @@ impl Pace {
 
     /// Waits while uploads are behind.
     pub(super) async fn give_way(&self, streams: &Streams) {
-        while self.must_wait(streams.is_uploading_late()) {
+        while self.must_wait(streams.is_store_busy()) {
             sleep(LOOK_INTERVAL).await;
         }
     }

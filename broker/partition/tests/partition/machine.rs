@@ -112,6 +112,7 @@ impl Machine {
         let wal = WalConfig { capacity_bytes: 16 << 20, ..WalConfig::default() };
         let wal = aquifer_wal::open(wal, disk.attach().unwrap(), identity).await.unwrap();
         let parts = StreamsParts {
+            spool: None,
             wal,
             store: self.store.clone(),
             metadata: metadata.clone(),

@@ -100,6 +100,7 @@ impl Node {
         let wal = WalConfig { capacity_bytes: 64 << 20, ..WalConfig::default() };
         let wal = aquifer_wal::open(wal, disk.attach().expect("free"), identity).await.expect("opens");
         let parts = StreamsParts {
+            spool: None,
             wal,
             store,
             metadata: metadata.clone(),

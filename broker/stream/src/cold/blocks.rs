@@ -17,7 +17,7 @@ use super::lru::Lru;
 use crate::ReadError;
 use crate::format::{Block, IndexEntry, ObjectIndex, StreamKind};
 use crate::lock::lock;
-use crate::shared::{Shared, object_key};
+use crate::shared::Shared;
 
 type Key = (ObjectId, usize);
 type Fetch = SharedFuture<oneshot::Receiver<Result<Arc<Run>, ReadError>>>;
@@ -228,9 +228,7 @@ async fn fetch_run(
         unreachable!("a run has at least the block that was asked for");
     };
     let span = first.position..last.position + last.size;
-    let got = cold.store.get_range(&object_key(place.object), span.clone()).await;
-    let bytes = got.map_err(|error| place.store_error(error))?;
-    cold.fetched(bytes.len() as u64);
+    let bytes = cold.get(place, span.clone()).await?;
     let mut run = Run { first_block: blocks.start, blocks: Vec::with_capacity(entries.len()) };
     for (number, entry) in blocks.zip(entries) {
         // The store gave exactly the span that was asked for.
@@ -246,7 +244,7 @@ async fn fetch_run(
 }
 
 /// Decodes a block and compares it with its index entry.
-fn decode(bytes: &Bytes, entry: &IndexEntry) -> Result<Block, String> {
+pub(super) fn decode(bytes: &Bytes, entry: &IndexEntry) -> Result<Block, String> {
     let block = Block::decode(bytes).map_err(|damage| damage.to_string())?;
     let found = (block.kind, block.stream, block.first(), block.end());
     if found == (entry.kind, entry.stream, entry.first, entry.end) {

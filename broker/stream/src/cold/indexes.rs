@@ -14,7 +14,7 @@ use super::{ColdReader, Place};
 use crate::ReadError;
 use crate::format::{FOOTER_BYTES, Footer, ObjectIndex};
 use crate::lock::lock;
-use crate::shared::{Shared, object_key};
+use crate::shared::Shared;
 
 /// The first read of an object fetches this many of its last bytes: the footer, and the whole index of all but the largest objects.
 const TAIL_BYTES: u64 = 64 << 10;
@@ -27,7 +27,8 @@ pub(super) struct IndexCache(Mutex<State>);
 #[derive(Debug)]
 struct State {
     cached: Lru<ObjectId, Arc<ObjectIndex>>,
-    fetching: HashMap<ObjectId, Fetch>,
+    /// Apart for readers of state, who must not wait for a fetch that only asks the store.
+    fetching: HashMap<(ObjectId, bool), Fetch>,
 }
 
 impl IndexCache {
@@ -59,7 +60,7 @@ pub(super) async fn index(shared: &Arc<Shared>, place: &Place) -> Result<Arc<Obj
             drop(state);
             return holds(place, index);
         }
-        state.fetching.entry(object).or_insert_with(|| start_fetch(shared, place)).clone()
+        state.fetching.entry((object, place.is_state)).or_insert_with(|| start_fetch(shared, place)).clone()
     };
     // The task that fetches gives no answer only if the node stops.
     let fetched = fetch.await.unwrap_or(Err(ReadError::Closed(place.stream)));
@@ -80,7 +81,7 @@ fn start_fetch(shared: &Arc<Shared>, place: &Place) -> Fetch {
         let fetched = fetched.map(Arc::new).map_err(|error| cold.count_damage(error));
         {
             let mut state = lock(&cold.indexes.0);
-            state.fetching.remove(&place.object);
+            state.fetching.remove(&(place.object, place.is_state));
             if let Ok(index) = &fetched {
                 let bytes = size_of_val(index.entries.as_slice()) + size_of::<ObjectIndex>();
                 state.cached.insert(place.object, Arc::clone(index), bytes as u64);
@@ -109,17 +110,16 @@ pub(super) fn holds(place: &Place, index: Arc<ObjectIndex>) -> Result<Arc<Object
 
 impl ColdReader {
     async fn read_index(&self, place: &Place) -> Result<ObjectIndex, ReadError> {
-        let key = object_key(place.object);
         let object_bytes = place.object_bytes;
         if object_bytes < FOOTER_BYTES as u64 {
             return Err(place.damaged(None, format!("{object_bytes} bytes cannot be an object")));
         }
-        let from = object_bytes.saturating_sub(TAIL_BYTES);
-        let get = |range| async {
-            let bytes = self.store.get_range(&key, range).await.map_err(|error| place.store_error(error))?;
-            self.fetched(bytes.len() as u64);
-            Ok::<_, ReadError>(bytes)
-        };
+        // An excerpt may have nothing in front of the index.
+        let from = object_bytes.saturating_sub(match place.is_state && self.spool.is_some() {
+            true => FOOTER_BYTES as u64,
+            false => TAIL_BYTES,
+        });
+        let get = |range| self.get(place, range);
         let tail = get(from..object_bytes).await?;
         let wrong = |damage: crate::format::IndexDamage| place.damaged(None, damage.to_string());
         let footer = Footer::decode(&tail, object_bytes).map_err(wrong)?;

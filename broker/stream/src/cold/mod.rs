@@ -17,13 +17,16 @@ mod read_ahead;
 mod readers;
 mod scan;
 mod search;
+mod source;
 mod whole;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use aquifer_client::MetadataClient;
 use aquifer_image::{CommittedRange, Image, ObjectState};
 use aquifer_objects::{ErrorKind, Store, StoreError};
+use aquifer_spool::Spool;
 use aquifer_types::{ClusterId, ObjectId, StreamId};
 use tokio::sync::Semaphore;
 
@@ -32,8 +35,9 @@ use self::indexes::IndexCache;
 pub(crate) use self::read_ahead::ReadAhead;
 use self::readers::Readers;
 pub use self::scan::Scan;
+pub(crate) use self::source::read_excerpt;
 pub(crate) use self::whole::read_whole;
-use crate::shared::object_key;
+use crate::shared::{object_key, object_of};
 use crate::{DamagedObject, ReadError, StreamsConfig};
 
 /// Maximum number of concurrent read-aheads. Beyond it none is started, and the reader fetches when it gets there.
@@ -43,6 +47,8 @@ const READ_AHEADS_IN_FLIGHT: usize = 8;
 #[derive(Debug)]
 pub(crate) struct ColdReader {
     store: Store,
+    spool: Option<Spool>,
+    metadata: MetadataClient,
     cluster: ClusterId,
     indexes: IndexCache,
     blocks: BlockCache,
@@ -69,6 +75,8 @@ pub(crate) struct Place {
     pub(crate) object_bytes: u64,
     pub(crate) first: u64,
     pub(crate) end: u64,
+    /// Whether excerpts have it.
+    pub(crate) is_state: bool,
 }
 
 impl Place {
@@ -85,6 +93,7 @@ impl Place {
             object_bytes: commit.size_bytes,
             first: range.first,
             end: range.end,
+            is_state: crate::excerpts::is_state(image, range.stream),
         })
     }
 
@@ -116,9 +125,17 @@ impl Place {
 }
 
 impl ColdReader {
-    pub(crate) fn new(store: Store, cluster: ClusterId, config: &StreamsConfig) -> Self {
+    pub(crate) fn new(
+        store: Store,
+        spool: Option<Spool>,
+        metadata: MetadataClient,
+        cluster: ClusterId,
+        config: &StreamsConfig,
+    ) -> Self {
         ColdReader {
             store,
+            spool,
+            metadata,
             cluster,
             indexes: IndexCache::new(config.index_cache_bytes),
             blocks: BlockCache::new(config.block_cache_bytes),
@@ -152,7 +169,15 @@ impl ColdReader {
 
     /// Counts and logs damage once per fetch, however many readers share it.
     fn count_damage(&self, error: ReadError) -> ReadError {
-        if matches!(error, ReadError::Damaged(_) | ReadError::Missing { .. }) {
+        // A parked object is deleted as soon as nobody needs it.
+        let is_needed =
+            |object| matches!(self.metadata.image().object(object), Some(ObjectState::Committed { .. }));
+        let is_damage = match &error {
+            ReadError::Damaged(_) => true,
+            ReadError::Missing { key, .. } => object_of(key).is_none_or(is_needed),
+            _ => false,
+        };
+        if is_damage {
             self.counters.damaged.fetch_add(1, Ordering::Relaxed);
             tracing::error!(%error, "an object cannot be read");
         }

@@ -164,7 +164,12 @@ impl StreamInner {
         let number = index.block_at(meta.get(), range.end - 1).ok_or(hole)?;
         // The blocks behind it are other partitions' checkpoints, which a starting broker asks for next.
         let block = block(&self.shared, &place, &index, number, read_ahead::WIDEST_WINDOW).await?;
-        Ok(block.batches.last().map(|batch| batch.payload.clone().into()))
+        // An empty one stands for one that was given up.
+        Ok(block
+            .batches
+            .last()
+            .map(|batch| Bytes::from(batch.payload.clone()))
+            .filter(|bytes| !bytes.is_empty()))
     }
 }
 

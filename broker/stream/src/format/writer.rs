@@ -1,6 +1,9 @@
 //! Writes an object as a sequence of byte parts, holding one open block and the index.
 
+use std::collections::BTreeSet;
+
 use aquifer_checksum::{Checksum, SummedBytes};
+use aquifer_spool::Excerpt;
 use bytes::BytesMut;
 
 use super::block::OpenBlock;
@@ -57,6 +60,8 @@ pub struct Finished {
     pub object_bytes: u64,
     /// What it holds, one range a stream, in the order written.
     pub ranges: Vec<WrittenRange>,
+    /// See [`ObjectWriter::with_excerpt`]. Empty if no block belongs into it.
+    pub excerpt: Excerpt,
 }
 
 /// Lays out an object. Memory: the open block's references, the parts not yet taken, and 64
@@ -69,6 +74,9 @@ pub struct ObjectWriter {
     entries: Vec<IndexEntry>,
     ranges: Vec<WrittenRange>,
     parts: Parts,
+    /// The data streams that belong into the excerpt, if one is made.
+    excerpted: Option<BTreeSet<u64>>,
+    excerpt: Excerpt,
 }
 
 impl ObjectWriter {
@@ -81,7 +89,14 @@ impl ObjectWriter {
             entries: Vec::new(),
             ranges: Vec::new(),
             parts: Parts::default(),
+            excerpted: None,
+            excerpt: Excerpt::default(),
         }
+    }
+
+    /// Makes an excerpt too: the blocks of checkpoints and of these data streams, the index and the footer.
+    pub fn with_excerpt(self, streams: BTreeSet<u64>) -> Self {
+        Self { excerpted: Some(streams), ..self }
     }
 
     /// Adds a batch. Streams come in the order of (kind, stream); batches of a stream follow
@@ -134,7 +149,7 @@ impl ObjectWriter {
     /// Ends the object with its index and footer.
     pub fn finish(mut self) -> Finished {
         self.close_block();
-        let index = ObjectIndex { origin: self.origin, entries: self.entries };
+        let index = ObjectIndex { origin: self.origin, entries: std::mem::take(&mut self.entries) };
         let encoded = index.encode();
         let index_bytes = encoded.len() as u64;
         let object_bytes = self.position + index_bytes + FOOTER_BYTES as u64;
@@ -145,9 +160,18 @@ impl ObjectWriter {
             index_bytes,
             object_bytes,
         };
-        self.parts.push(encoded.into());
-        self.parts.push(footer.encode().into());
-        Finished { parts: self.parts.take(), object_bytes, ranges: self.ranges }
+        let is_excerpted = !self.excerpt.is_empty();
+        self.lay_out(encoded.into(), is_excerpted);
+        self.lay_out(footer.encode().into(), is_excerpted);
+        Finished { parts: self.parts.take(), object_bytes, ranges: self.ranges, excerpt: self.excerpt }
+    }
+
+    fn lay_out(&mut self, part: SummedBytes, is_excerpted: bool) {
+        if is_excerpted {
+            self.excerpt.push(self.position, part.clone().into());
+        }
+        self.position += part.len() as u64;
+        self.parts.push(part);
     }
 
     fn close_block(&mut self) {
@@ -164,10 +188,13 @@ impl ObjectWriter {
             size: sealed.size,
             max_timestamp_ms: sealed.max_timestamp_ms,
         });
-        self.position += sealed.size;
-        self.parts.push(sealed.head.into());
+        let is_excerpted = self
+            .excerpted
+            .as_ref()
+            .is_some_and(|streams| kind == StreamKind::Meta || streams.contains(&stream));
+        self.lay_out(sealed.head.into(), is_excerpted);
         for batch in sealed.batches {
-            self.parts.push(batch.payload);
+            self.lay_out(batch.payload, is_excerpted);
         }
     }
 }

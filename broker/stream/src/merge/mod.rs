@@ -26,17 +26,15 @@ use self::plan::Rule;
 use crate::cold::{Place, read_whole};
 use crate::format::{StreamKind, WrittenRange};
 use crate::lock::lock;
-use crate::shared::{Shared, object_key, object_of};
+use crate::shared::{Shared, object_of};
 use crate::sweep::is_mostly_unused;
-use crate::upload::{origin, prepare_object, put_object};
+use crate::upload::{Draft, STREAMS_PER_OBJECT, prepare_object};
 use crate::{Batch, ReadError, marker};
 
 /// Number of a stream's newest ranges that are considered. A stream with more ranges is merged whatever its timestamps are.
 const LOOKED_AT: usize = 1_000;
 /// A merged object has this fraction of an upload's size, as it is in memory while it is written.
 const OBJECTS_PER_UPLOAD: u64 = 4;
-/// Maximum number of streams in a merged object, as in an upload.
-const STREAMS_PER_OBJECT: usize = 8_000;
 /// About how many objects are read for a merged one. If one of them is deleted meanwhile, the merge has to start again.
 const SOURCES_PER_OBJECT: usize = 1_000;
 /// An object is sparse if less than this share of it is referenced, in percent. Of an object with one small record for each partition the
@@ -110,6 +108,9 @@ struct Merger {
 impl Merger {
     /// Merges ranges of all streams of this broker.
     async fn round(&mut self, kind: Kind) -> Result<(), String> {
+        if self.shared.outage.is_on() {
+            return Ok(());
+        }
         marker::ensure_ours(&self.shared).await?;
         let mut streams: Vec<_> = lock(&self.shared.streams).keys().copied().collect();
         // In the order of streams in objects, so that reads of an object are adjacent.
@@ -136,7 +137,7 @@ impl Merger {
 
     /// Whether uploads are behind, for less than [`LONGEST_WAIT`].
     fn must_wait(&mut self) -> bool {
-        if !self.shared.is_uploading_late() {
+        if !self.shared.is_store_busy() {
             self.busy_since = None;
             return false;
         }
@@ -203,10 +204,7 @@ impl Merger {
             }
         };
         let object = prepare_object(shared).await.map_err(|error| error.to_string())?;
-        let bytes = batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
-        let written =
-            put_object(&shared.store, origin(shared, object), batches, bytes, &object_key(object)).await;
-        let written = written.map_err(|error| error.to_string())?;
+        let written = Draft::new(shared, object, batches).put().await.map_err(|error| error.to_string())?;
         // Where nothing is compacted, an older release may have to read the command.
         let is_named = image.level() >= Level::TRANSACTIONS;
         let read = |run: &Run| (run[0].stream, objects_read(run.iter().map(|range| range.object)));
@@ -228,7 +226,7 @@ impl Merger {
         shared.metadata.propose(merge).await.map_err(|error| error.to_string())?;
         let merged = runs.iter().map(|run| run.len() as u64).sum();
         shared.gauges.ranges_merged.fetch_add(merged, Ordering::Relaxed);
-        debug!(%object, ranges = merged, streams = runs.len(), bytes, "merged");
+        debug!(%object, ranges = merged, streams = runs.len(), bytes = written.object_bytes, "merged");
         Ok(())
     }
 }

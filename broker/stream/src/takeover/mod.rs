@@ -4,8 +4,11 @@
 //!   its segments ── seal all copies at once ──> the longest copy among enough answers
 //!         │ its frames, split by stream
 //!         v
-//!   one object ── PrepareObjects, PUT ──> TakeOver: segment ends, ranges and new leaders in one metadata entry
+//!   one object ── PrepareObjects, park ──> TakeOver: segment ends, ranges and new leaders in one metadata entry
 //! ```
+//!
+//! The object is parked in the spool whether the store is there or not: there is no time to find out. The store is asked only if the spool
+//! does not take it.
 //!
 //! Any broker may do it, also several at once: the metadata accepts the first entry, and the others find nothing left to do. It is
 //! blocked while too few copies answer. The error then says which ones are missing.
@@ -20,17 +23,17 @@ use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{Image, Outcome, PrepareObjects, RecoveredObject, Rejection, SegmentEnd, TakeOver};
 use aquifer_objects::Store;
 use aquifer_runtime::Clock;
+use aquifer_spool::Spool;
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, SegmentId, TopicId};
 use aquifer_wal::{CopyOf, Lsn, Member, Record, SealedTail};
 use tracing::{info, warn};
 
 pub use self::report::{Blocked, GivenUp, TakeOverError};
-use crate::format::Origin;
+use crate::format::{Origin, StreamKind};
 use crate::marker::StoreCheck;
 use crate::recovery::{self, Gaps, Tails};
-use crate::shared::object_key;
-use crate::upload::{commit_ranges, put_object};
-use crate::{Batch, Describe};
+use crate::upload::{Draft, Target, commit_ranges};
+use crate::{Describe, excerpts};
 
 /// How long an object of a takeover may stay uncommitted: the store may be slow, and much may have waited for it. Not longer than
 /// `StreamsConfig::prepared_limit`, after which the sweep takes an upload for a left-over.
@@ -73,6 +76,8 @@ pub struct Recoverer<C> {
     pub metadata: MetadataClient,
     /// The object store.
     pub store: Store,
+    /// The spool, if there is one.
+    pub spool: Option<Spool>,
     /// Wall time.
     pub clock: Clock,
     /// This broker.
@@ -191,14 +196,18 @@ impl<C: Copies> Recoverer<C> {
         segments
     }
 
-    /// Uploads the recovered batches of all streams as one object.
+    /// Parks or uploads the recovered batches of all streams as one object.
     async fn upload(&self, image: &Image, tails: Tails) -> Result<Option<RecoveredObject>, TakeOverError> {
         if tails.is_empty() {
             return Ok(None);
         }
         let cluster = image.cluster_id().expect("segments are left in a cluster that was formed");
         let Self { store, metadata, node, broker_epoch, .. } = self;
-        StoreCheck { store, metadata, node: *node, broker_epoch: *broker_epoch }.check_once().await?;
+        let check = StoreCheck { store, metadata, node: *node, broker_epoch: *broker_epoch };
+        let spool = self.spool.as_ref().filter(|spool| spool.is_on());
+        if spool.is_none() {
+            check.check_once().await?;
+        }
         let object = self.prepare().await?;
         let origin = Origin {
             object: object.get(),
@@ -207,14 +216,26 @@ impl<C: Copies> Recoverer<C> {
             broker_epoch: self.broker_epoch.get(),
             created_ms: self.clock.wall_ms(),
         };
-        let tails = tails.iter().flat_map(|(stream, tail)| {
-            tail.iter().map(|(_, batch): &(u64, Batch)| {
-                (crate::format::StreamKind::Data, stream.get(), batch.clone())
-            })
+        let batches = tails.into_iter().flat_map(|(stream, tail)| {
+            tail.into_iter().map(move |(_, batch)| (StreamKind::Data, stream.get(), batch))
         });
-        let tails: Vec<_> = tails.collect();
-        let bytes = tails.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
-        let written = put_object(&self.store, origin, tails, bytes, &object_key(object)).await?;
+        let excerpted = spool.map(|_| excerpts::internal_streams(image));
+        let draft = Draft { target: Target { store, spool, origin, excerpted }, batches: batches.collect() };
+        let written = match draft.park().await {
+            Ok(written) => written,
+            Err(_) if spool.is_none() => draft.put().await?,
+            Err(_) => {
+                let put = async {
+                    check.check_once().await?;
+                    Ok::<_, TakeOverError>(draft.put().await?)
+                };
+                tokio::select! {
+                    biased;
+                    written = put => written?,
+                    written = draft.park_until_done() => written,
+                }
+            }
+        };
         Ok(Some(RecoveredObject {
             object,
             size_bytes: written.object_bytes,

@@ -213,7 +213,7 @@ impl<'a> Owner<'a> {
         let broker_epoch = self.node.metadata.image().broker_epoch(node).expect("registered");
         let (metadata, store) = (self.node.metadata.clone(), world.store.clone());
         let clock = world.clock.clone();
-        Recoverer { copies: stores, metadata, store, clock, node, broker_epoch, describe }
+        Recoverer { copies: stores, metadata, store, spool: None, clock, node, broker_epoch, describe }
     }
 
     /// Everything that was acknowledged can be read where the partitions are now.

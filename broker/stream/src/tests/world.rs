@@ -112,6 +112,7 @@ impl World {
         let wal = WalConfig { needed: crate::not_offloaded(&metadata.image()), ..self.wal.clone() };
         let wal = aquifer_wal::open(wal, disk, identity).await?;
         let parts = StreamsParts {
+            spool: None,
             wal,
             store: self.store.clone(),
             metadata: metadata.clone(),

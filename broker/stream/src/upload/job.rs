@@ -14,10 +14,12 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::put::{Written, commit_ranges, put};
-use crate::marker;
-use crate::shared::{Shared, object_key};
+use super::put::{Draft, PutError, Written, commit_ranges};
+use crate::format::StreamKind;
+use crate::outage::put_or_park;
+use crate::shared::Shared;
 use crate::stream::Cut;
+use crate::{Batch, marker};
 
 /// Pause after the first failed attempt. It doubles up to [`LONGEST_PAUSE`]. The store has done its own retries before.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -56,6 +58,19 @@ impl Job {
     pub(crate) fn add(&mut self, cut: Cut) {
         self.bytes += cut.bytes;
         self.cuts.push(cut);
+    }
+
+    /// The batches in the order of the format: data streams, then meta streams, each by id.
+    fn batches(&self) -> Vec<(StreamKind, u64, Batch)> {
+        let mut cuts: Vec<_> = self.cuts.iter().collect();
+        cuts.sort_unstable_by_key(|cut| cut.stream.data);
+        let mut checkpoints: Vec<_> = self.cuts.iter().filter_map(|cut| cut.checkpoint.as_ref()).collect();
+        checkpoints.sort_unstable_by_key(|(meta, _)| *meta);
+        let data = cuts.into_iter().flat_map(|cut| {
+            cut.batches.iter().map(|batch| (StreamKind::Data, cut.stream.data.get(), batch.clone()))
+        });
+        let meta = checkpoints.into_iter().map(|(meta, batch)| (StreamKind::Meta, meta.get(), batch.clone()));
+        data.chain(meta).collect()
     }
 
     /// Removes cuts of this stream that only renew a checkpoint: the partition was handed over meanwhile, with all of its records. False if
@@ -167,27 +182,32 @@ async fn store_object(
 ) -> Result<(ObjectId, Written), UploadError> {
     let mut prepared = None;
     loop {
-        if let Err(reason) = marker::ensure_ours(shared).await {
+        if !shared.can_park()
+            && let Err(reason) = marker::ensure_ours(shared).await
+        {
             warn!(reason, "uploads wait until the store is known to belong to this cluster");
             pause.after_failure(shared).await;
             continue;
         }
-        let object = match prepared.take() {
-            Some(object) => object,
-            None => prepare(shared, pause).await?,
+        // The same draft for the same id: copies of an earlier attempt may lie in the spool.
+        let draft = match prepared.take() {
+            Some(draft) => draft,
+            None => Draft::new(shared, prepare(shared, pause).await?, job.batches()),
         };
+        let object = draft.target.object();
         fault!(shared, Prepared);
-        let key = object_key(object);
-        match put(shared, job, object, &key).await {
+        match put_or_park(shared, &draft).await {
             Ok(written) => {
                 fault!(shared, Put);
-                debug!(key, bytes = written.object_bytes, streams = job.cuts.len(), "uploaded");
+                debug!(%object, bytes = written.object_bytes, streams = job.cuts.len(), "uploaded");
                 return Ok((object, written));
             }
             Err(error) => {
                 // An object that may exist, now or later, gets no second attempt under the same id. It is deleted later.
-                if error.effect == Effect::None && error.kind != ErrorKind::AlreadyExists {
-                    prepared = Some(object);
+                let may_exist = matches!(&error, PutError::Store(error)
+                    if error.effect == Effect::Unknown || error.kind == ErrorKind::AlreadyExists);
+                if !may_exist {
+                    prepared = Some(draft);
                 }
                 warn!(%error, "an upload failed; retrying, and the WAL keeps its records");
                 pause.after_failure(shared).await;

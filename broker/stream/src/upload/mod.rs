@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   dirty streams ── cut at each owner's checkpoint ──> jobs (a few, in order) ── once durable ──> in flight
-//!      each job:  PrepareObjects ─> PUT ─> wait for its turn ─> CommitObject
+//!      each job:  PrepareObjects ─> PUT, or park ─> wait for its turn ─> CommitObject
 //!      in order:  log caches learn what is offloaded ─> WAL trimmed below the oldest that is not
 //! ```
 //!
@@ -31,7 +31,7 @@ use tracing::info;
 
 use self::job::{Done, Job};
 pub(crate) use self::job::{UploadError, prepare_object};
-pub(crate) use self::put::{NewObject, Written, commit_ranges, origin, put_object};
+pub(crate) use self::put::{Draft, NewObject, PutError, STREAMS_PER_OBJECT, Target, Written, commit_ranges};
 use crate::lock::lock;
 use crate::segment;
 use crate::shared::Shared;
@@ -50,8 +50,9 @@ const BUSY_AGE: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// After this time without a commit of the WAL, uploads do not wait for one any longer.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
-/// Maximum number of streams in an upload, so that their ranges fit into one metadata command.
-const STREAMS_PER_JOB: usize = 8_000;
+/// While the store is away, batches wait this many times longer for an upload. The spool is no safer than the WAL, and what is parked
+/// should be large objects.
+const AWAY_AGE_TIMES: u32 = 10;
 
 /// Segments of earlier processes, which are released once they are fully offloaded.
 #[derive(Debug)]
@@ -190,7 +191,7 @@ impl Uploader {
         let since = *self.waiting_since.get_or_insert(now);
         let full = uncut >= shared.config.upload_bytes;
         let age = now.duration_since(since);
-        let old = age >= shared.config.upload_age;
+        let old = age >= upload_age(shared);
         // Uploads begin early if the WAL is full, but not with a tiny object for each append, and not before all offloaded bytes have been
         // trimmed.
         let worth_it = uncut >= shared.config.upload_bytes / 8 || age >= BUSY_AGE;
@@ -202,7 +203,7 @@ impl Uploader {
 
     /// The time of the next check, if nothing else wakes the uploader.
     fn next_check(&self, now: Instant, free: bool) -> Option<Instant> {
-        let age = self.waiting_since.filter(|_| free).map(|since| since + self.shared.config.upload_age);
+        let age = self.waiting_since.filter(|_| free).map(|since| since + upload_age(&self.shared));
         let age = age.map(|at| at.max(self.not_before));
         let busy = self.waiting_since.is_some()
             || !self.in_flight.is_empty()
@@ -327,6 +328,11 @@ impl Uploader {
     }
 }
 
+/// Batches are uploaded when the oldest has waited this long.
+fn upload_age(shared: &Shared) -> Duration {
+    shared.config.upload_age * if shared.outage.is_on() { AWAY_AGE_TIMES } else { 1 }
+}
+
 /// Cuts each stream, and distributes the cuts over jobs. The last job is returned separately, and may be empty.
 async fn pack(
     shared: &Shared,
@@ -338,7 +344,7 @@ async fn pack(
         if let Some(cut) = cut(&stream) {
             job.add(cut);
         }
-        if job.cuts.len() >= STREAMS_PER_JOB || job.bytes >= 2 * shared.config.upload_bytes {
+        if job.cuts.len() >= STREAMS_PER_OBJECT || job.bytes >= 2 * shared.config.upload_bytes {
             jobs.push(std::mem::take(&mut job));
         }
         if at % 64 == 63 {

@@ -1,16 +1,23 @@
-//! Writes a job's object to the store.
+//! Writes an object to the store, or parks it in the spool.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use aquifer_checksum::SummedBytes;
 use aquifer_image::StreamRange;
 use aquifer_objects::{Store, StoreError};
+use aquifer_spool::{ParkError, Spool};
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
 
-use super::job::Job;
-use crate::Batch;
 use crate::format::{Finished, ObjectWriter, Origin, StreamKind, WrittenRange};
-use crate::shared::Shared;
+use crate::shared::{Shared, object_key};
+use crate::{Batch, Durability, excerpts};
 
+/// Maximum number of streams in an object, so that their ranges fit into one metadata command.
+pub(crate) const STREAMS_PER_OBJECT: usize = 8_000;
 /// Larger objects are uploaded in parts.
 const SINGLE_PUT_BYTES: u64 = 128 << 20;
 /// The same for objects of small batches. These are copied into larger buffers, and a whole object of copies would take too much memory.
@@ -19,73 +26,153 @@ const SINGLE_PUT_SMALL_BATCHES_BYTES: u64 = 8 << 20;
 const SMALL_BATCH_BYTES: u64 = 8 << 10;
 /// Bytes that are laid out at a time.
 const PORTION_BYTES: usize = 1 << 20;
+/// The first and the longest pause after an object could not be parked.
+const PARK_PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
+/// How often the log repeats that.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// An object in the store that is not committed yet.
+/// An object in the store or in the spool that is not committed yet.
 pub(crate) struct Written {
     pub(crate) object_bytes: u64,
     pub(crate) ranges: Vec<WrittenRange>,
 }
 
-/// Writes the job's object under `key`.
-pub(crate) async fn put(
-    shared: &Shared,
-    job: &Job,
-    object: ObjectId,
-    key: &str,
-) -> Result<Written, StoreError> {
-    put_object(&shared.store, origin(shared, object), batches(job).collect(), job.bytes, key).await
+/// Why an object is not in the store.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PutError {
+    /// Nothing was written.
+    #[error("the store is not known to belong to this cluster: {0}")]
+    Unchecked(String),
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
-/// The origin of an object that this process writes now.
-pub(crate) fn origin(shared: &Shared, object: ObjectId) -> Origin {
-    Origin {
-        object: object.get(),
-        cluster: *shared.cluster.get().as_bytes(),
-        node: u64::from(shared.node.get()),
-        broker_epoch: shared.broker_epoch.get(),
-        created_ms: shared.clock.wall_ms(),
+/// Where a new object goes, and what is known of it before its batches.
+pub(crate) struct Target<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) spool: Option<&'a Spool>,
+    pub(crate) origin: Origin,
+    /// The data streams whose blocks belong into its excerpt, beside the checkpoints. `None`: its writer hands out no excerpt.
+    pub(crate) excerpted: Option<BTreeSet<u64>>,
+}
+
+impl<'a> Target<'a> {
+    /// For an object that this process writes now.
+    pub(crate) fn new(shared: &'a Shared, object: ObjectId) -> Self {
+        let origin = Origin {
+            object: object.get(),
+            cluster: *shared.cluster.get().as_bytes(),
+            node: u64::from(shared.node.get()),
+            broker_epoch: shared.broker_epoch.get(),
+            created_ms: shared.clock.wall_ms(),
+        };
+        let spool = shared.spool.as_ref();
+        // Where producers wait for each upload, they do not wait for excerpts too.
+        let hands_out = spool.is_some_and(Spool::is_known) && shared.config.durability == Durability::Wal;
+        let excerpted = hands_out.then(|| excerpts::internal_streams(&shared.metadata.image()));
+        Self { store: &shared.store, spool, origin, excerpted }
+    }
+
+    pub(crate) fn object(&self) -> ObjectId {
+        ObjectId(self.origin.object)
+    }
+
+    /// Begins an object of about `bytes` bytes in the store. It is uploaded in parts if these are more than `limit`.
+    pub(crate) async fn begin(&self, bytes: u64, limit: u64) -> Result<NewObject, StoreError> {
+        let key = object_key(self.object());
+        let sink = match bytes <= limit {
+            true => Sink::Single { store: self.store.clone(), key, parts: Vec::new() },
+            false => Sink::Streamed(Box::new(self.store.upload(&key, bytes).await?)),
+        };
+        Ok(NewObject { writer: self.writer(), sink, object: self.object(), spool: self.spool.cloned() })
+    }
+
+    fn writer(&self) -> ObjectWriter {
+        let writer = ObjectWriter::new(self.origin);
+        match &self.excerpted {
+            Some(streams) => writer.with_excerpt(streams.clone()),
+            None => writer,
+        }
     }
 }
 
-/// Writes an object of these batches, which are in the order of the format and have `bytes` bytes in all.
-pub(crate) async fn put_object(
-    store: &Store,
-    origin: Origin,
-    batches: Vec<(StreamKind, u64, Batch)>,
-    bytes: u64,
-    key: &str,
-) -> Result<Written, StoreError> {
-    let small = bytes / (batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
-    let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
-    let mut object = NewObject::begin(store, origin, key, bytes, limit).await?;
-    for (kind, stream, batch) in batches {
-        object.add(kind, stream, batch).await?;
-    }
-    object.finish().await
+/// An object that is to be written. Each attempt gives the same bytes, wherever they go.
+pub(crate) struct Draft<'a> {
+    pub(crate) target: Target<'a>,
+    /// In the order of the format.
+    pub(crate) batches: Vec<(StreamKind, u64, Batch)>,
 }
 
-/// An object that is being written, batch after batch.
+impl<'a> Draft<'a> {
+    /// An object that this process writes now.
+    pub(crate) fn new(shared: &'a Shared, object: ObjectId, batches: Vec<(StreamKind, u64, Batch)>) -> Self {
+        Self { target: Target::new(shared, object), batches }
+    }
+
+    /// Writes it to the store.
+    pub(crate) async fn put(&self) -> Result<Written, StoreError> {
+        let bytes: u64 = self.batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
+        let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
+        let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
+        let mut object = self.target.begin(bytes, limit).await?;
+        for (kind, stream, batch) in &self.batches {
+            object.add(*kind, *stream, batch.clone()).await?;
+        }
+        object.finish().await
+    }
+
+    /// Parks it in the spool.
+    pub(crate) async fn park(&self) -> Result<Written, ParkError> {
+        let spool = self.target.spool.filter(|spool| spool.is_on()).ok_or(ParkError::Off)?;
+        let (object, mut writer, mut parts) = (self.target.object(), self.target.writer(), Vec::new());
+        for (kind, stream, batch) in &self.batches {
+            writer.add(*kind, *stream, batch.clone());
+            parts.extend(next_portion(&mut writer).await.into_iter().flatten());
+        }
+        let Finished { parts: last, object_bytes, ranges, excerpt } = writer.finish();
+        spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect()).await?;
+        // The copies go when the store has the object, the excerpt stays.
+        spool.keep(object, excerpt).await;
+        Ok(Written { object_bytes, ranges })
+    }
+
+    /// The same, again and again.
+    pub(crate) async fn park_until_done(&self) -> Written {
+        let ((mut pause, longest), mut logged) = (PARK_PAUSES, None::<Instant>);
+        loop {
+            match self.park().await {
+                Ok(written) => return written,
+                Err(error) if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) => {
+                    logged = Some(Instant::now());
+                    warn!(%error, "an object cannot be parked; retrying, and the WAL keeps its records");
+                }
+                Err(_) => {}
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(longest);
+        }
+    }
+}
+
+/// Takes what was laid out, once that is a portion.
+async fn next_portion(writer: &mut ObjectWriter) -> Option<Vec<SummedBytes>> {
+    if writer.ready_bytes() < PORTION_BYTES {
+        return None;
+    }
+    // Checksums take time: let producers' requests run in between.
+    tokio::task::yield_now().await;
+    Some(writer.take_parts())
+}
+
+/// An object that is being written to the store, batch after batch.
 pub(crate) struct NewObject {
     writer: ObjectWriter,
     sink: Sink,
+    object: ObjectId,
+    spool: Option<Spool>,
 }
 
 impl NewObject {
-    /// One of about `bytes` bytes, which is uploaded in parts if these are more than `limit`.
-    pub(crate) async fn begin(
-        store: &Store,
-        origin: Origin,
-        key: &str,
-        bytes: u64,
-        limit: u64,
-    ) -> Result<Self, StoreError> {
-        let sink = match bytes <= limit {
-            true => Sink::Single { store: store.clone(), key: key.to_owned(), parts: Vec::new() },
-            false => Sink::Streamed(Box::new(store.upload(key, bytes).await?)),
-        };
-        Ok(Self { writer: ObjectWriter::new(origin), sink })
-    }
-
     /// Adds a batch, in the order of the format.
     pub(crate) async fn add(
         &mut self,
@@ -94,20 +181,26 @@ impl NewObject {
         batch: Batch,
     ) -> Result<(), StoreError> {
         self.writer.add(kind, stream, batch);
-        if self.writer.ready_bytes() >= PORTION_BYTES {
-            self.sink.write(self.writer.take_parts()).await?;
-            // Checksums take time: let producers' requests run in between.
-            tokio::task::yield_now().await;
+        match next_portion(&mut self.writer).await {
+            Some(portion) => self.sink.write(portion).await,
+            None => Ok(()),
         }
-        Ok(())
     }
 
-    /// Ends the object, which is in the store then.
+    /// Ends the object, which is in the store then. Its excerpt is handed out meanwhile.
     pub(crate) async fn finish(self) -> Result<Written, StoreError> {
-        let Self { writer, mut sink } = self;
-        let Finished { parts, object_bytes, ranges } = writer.finish();
-        sink.write(parts).await?;
-        sink.finish().await?;
+        let Self { writer, mut sink, object, spool } = self;
+        let Finished { parts, object_bytes, ranges, excerpt } = writer.finish();
+        let stored = async {
+            sink.write(parts).await?;
+            sink.finish().await
+        };
+        let kept = async {
+            if let Some(spool) = spool {
+                spool.keep(object, excerpt).await;
+            }
+        };
+        futures::future::join(stored, kept).await.0?;
         Ok(Written { object_bytes, ranges })
     }
 }
@@ -124,19 +217,6 @@ pub(crate) fn commit_ranges(written: &[WrittenRange]) -> Vec<StreamRange> {
         replaces_older: range.kind == StreamKind::Meta,
     };
     written.iter().map(range).collect()
-}
-
-/// The job's batches in the order of the format: data streams, then meta streams, each by id.
-fn batches(job: &Job) -> impl Iterator<Item = (StreamKind, u64, Batch)> {
-    let mut cuts: Vec<_> = job.cuts.iter().collect();
-    cuts.sort_unstable_by_key(|cut| cut.stream.data);
-    let mut checkpoints: Vec<_> = job.cuts.iter().filter_map(|cut| cut.checkpoint.as_ref()).collect();
-    checkpoints.sort_unstable_by_key(|(meta, _)| *meta);
-    let data = cuts.into_iter().flat_map(|cut| {
-        cut.batches.iter().map(|batch| (StreamKind::Data, cut.stream.data.get(), batch.clone()))
-    });
-    let meta = checkpoints.into_iter().map(|(meta, batch)| (StreamKind::Meta, meta.get(), batch.clone()));
-    data.chain(meta)
 }
 
 enum Sink {

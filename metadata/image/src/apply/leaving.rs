@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aquifer_types::{Counted, NodeId, TopicId};
 
 use super::moves::cancel;
-use super::{check_epoch, left_by};
+use super::{check_epoch, left_by, spool};
 use crate::command::{ConfigResource, DrainBroker, Outcome, ResumeBroker, StopBroker, UnregisterBroker};
 use crate::entities::{Leaving, Reassignment};
 use crate::image::Image;
@@ -91,6 +91,13 @@ pub(crate) fn left_of(image: &Image, node: NodeId) -> Vec<String> {
             left.push(format!("WAL segment {} of broker {} has a copy on it", segment.id, segment.owner));
         }
     }
+    let parked = spool::needing(image, node);
+    if parked > 0 {
+        left.push(format!(
+            "its spool has {} that too few other brokers have, and the object store has not yet",
+            Counted(parked, "object")
+        ));
+    }
     left
 }
 
@@ -104,6 +111,7 @@ fn forget(image: &mut Image, node: NodeId) {
     if image.configs.remove(&ConfigResource::Broker(Some(node))).is_some() {
         image.changed.configs = image.applied;
     }
+    spool::forget_holder(image, node);
     take_out_of_assignments(image, node);
 }
 

@@ -12,6 +12,7 @@ mod quotas;
 mod registry;
 mod security;
 mod segments;
+mod spool;
 mod takeover;
 mod topics;
 
@@ -72,6 +73,9 @@ impl Image {
             Command::AlterScram(command) => security::alter_scram(self, command),
             Command::AlterQuotas(command) => quotas::alter(self, command),
             Command::AlterTokens(command) => security::alter_tokens(self, command),
+            Command::ParkObject(command) => spool::park(self, command),
+            Command::DropCopies(command) => spool::drop_copies(self, command),
+            Command::MarkStored(command) => spool::mark_stored(self, command),
         }
     }
 

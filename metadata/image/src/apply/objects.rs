@@ -274,6 +274,7 @@ pub(super) fn mark_if_unneeded(image: &mut Image, id: ObjectId, now_ms: i64) {
 fn mark(image: &mut Image, id: ObjectId, commit: Option<Commit>, at_ms: i64) {
     image.objects.insert(id, ObjectState::Marked { at_ms, commit });
     image.marked.insert((at_ms, id));
+    image.parked.remove(&id);
 }
 
 pub(super) fn expire_prepared(image: &mut Image, command: &ExpirePrepared) -> Result<Outcome, Rejection> {

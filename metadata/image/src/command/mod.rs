@@ -10,10 +10,12 @@ use uuid::Uuid;
 mod features;
 mod merges;
 mod security;
+mod spool;
 
 pub use self::features::*;
 pub use self::merges::*;
 pub use self::security::*;
+pub use self::spool::*;
 use crate::entities::{Endpoint, SegmentMember};
 use crate::features::newest_levels;
 pub use crate::outcome::Outcome;
@@ -90,6 +92,12 @@ pub enum Command {
     AlterQuotas(AlterQuotas),
     /// Makes, prolongs and ends delegation tokens.
     AlterTokens(AlterTokens),
+    /// Notes that an object lies on the disks of these brokers, and perhaps not in the store.
+    ParkObject(ParkObject),
+    /// A broker says that it lacks its copies of parked objects.
+    DropCopies(DropCopies),
+    /// The store has a parked object now: its copies may be deleted.
+    MarkStored(MarkStored),
 }
 
 /// See [`Command::Bootstrap`].
@@ -571,4 +579,7 @@ into_command!(
     AlterScram,
     AlterQuotas,
     AlterTokens,
+    ParkObject,
+    DropCopies,
+    MarkStored,
 );

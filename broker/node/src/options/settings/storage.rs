@@ -4,6 +4,7 @@ use std::time::Duration;
 use aquifer_disk::Engine;
 use aquifer_objects::{S3Options, StoreOptions};
 use aquifer_options::{Kind, options, ours};
+use aquifer_spool::SpoolConfig;
 use aquifer_stream::{Durability, StreamsConfig};
 use aquifer_wal::WalConfig;
 
@@ -27,7 +28,7 @@ options! {
         /// Default: `mirror` on a node that names other controllers, else `local`.
         mode: Option<String> = ours("wal.mode", Kind::Choice(&["local", "mirror", "mirror-fast", "object"])),
         /// With `wal.mode` mirror or mirror-fast: with fewer copies than this, the node's own included, nothing is
-        /// acknowledged. A node waits for so many at its start.
+        /// acknowledged, and nothing parked in the spool. A node waits for so many at its start.
         min_copies: usize = ours("wal.min.copies", Kind::Int { min: 1, max: 3 }).default("2"),
         /// With `wal.mode=object`, in place of `store.offload.interval.ms`: records are uploaded when the oldest has waited
         /// this long. Each upload is an object, and an entry of the metadata until it is merged into a larger one.
@@ -72,6 +73,7 @@ pub(crate) struct StorageSettings {
     pub(crate) wal: WalConfig,
     /// The log of copies that are kept for others.
     pub(crate) mirror: WalConfig,
+    pub(crate) spool: SpoolConfig,
     pub(crate) streams: StreamsConfig,
 }
 
@@ -121,6 +123,7 @@ fn settings(
     let engine = problems.keep(engine);
     let store = store_options(given, problems);
     let (wal, streams) = (read::<WalConfig>(given, problems), read::<StreamsConfig>(given, problems));
+    let spool = read::<SpoolConfig>(given, problems);
     let mirror = mode.and_then(|mode| problems.keep(mirror_bytes(given, options, mode)));
     let mirror = WalConfig { capacity_bytes: mirror?, ..WalConfig::default() };
     let (mode, streams) = (mode?, streams?);
@@ -143,6 +146,7 @@ fn settings(
         engine: engine?,
         wal: wal?,
         mirror,
+        spool: spool?,
         streams,
     })
 }

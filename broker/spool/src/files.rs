@@ -1,0 +1,362 @@
+//! The copies on this broker's disk, a file each.
+//!
+//! A file is written under a temporary name, and gets its own once all of it is synced. It never changes after that.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use aquifer_disk::{BlockFile, DeviceFailure, Disk, DiskError, FileEntry};
+use aquifer_types::ClusterId;
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use tokio::time::Instant;
+use tracing::{error, info, warn};
+
+use crate::SpoolConfig;
+use crate::content::{Extents, HEAD_BYTES, Key};
+use crate::page::{self, PageWriter, Pages};
+
+/// The end of a temporary name.
+const PART: &str = ".part";
+/// Number of files that stay open.
+const OPEN_FILES: usize = 16;
+/// Excerpts are small and needed at all times: they leave only this fraction of [`SpoolConfig::free_bytes`] free.
+const EXCERPTS_LEAVE_ONE_IN: u64 = 16;
+
+/// Why a copy cannot be written or read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FileError {
+    #[error("its spool is full: {used} of {limit} bytes are used (wal.spool.size)")]
+    Full { used: u64, limit: u64 },
+    #[error("its file system is full: {available} bytes are left, and {kept} must stay free")]
+    DiskFull { available: u64, kept: u64 },
+    #[error("the copy did not arrive whole: {0}")]
+    Cut(String),
+    #[error("it has no copy")]
+    Missing,
+    #[error("its copy is damaged: {0}")]
+    Damaged(String),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+}
+
+/// What is known of a copy.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    file_bytes: u64,
+    /// When it was written, or found by this process.
+    pub(crate) since: Instant,
+    /// When a read last found damage. Its other pages can still be read.
+    pub(crate) damaged: Option<Instant>,
+    /// Known from the first read on.
+    extents: Option<Arc<Extents>>,
+}
+
+impl Entry {
+    fn new(file_bytes: u64) -> Self {
+        Self { file_bytes, since: Instant::now(), damaged: None, extents: None }
+    }
+}
+
+/// A broker's spool directory. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct SpoolFiles(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    disk: Arc<dyn Disk>,
+    cluster: ClusterId,
+    limit_bytes: u64,
+    free_bytes: u64,
+    state: Mutex<State>,
+    /// Files are opened one at a time, as the disk lets a file be open only once.
+    opening: tokio::sync::Semaphore,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    entries: BTreeMap<Key, Entry>,
+    /// Size of all files, those that are being written included.
+    used_bytes: u64,
+    /// The one that was used last is at the back.
+    open: VecDeque<(Key, Arc<dyn BlockFile>)>,
+    /// Number of temporary names so far.
+    parts: u64,
+}
+
+impl State {
+    fn take(&mut self, key: Key) -> Option<Entry> {
+        self.open.retain(|(other, _)| *other != key);
+        let entry = self.entries.remove(&key)?;
+        self.used_bytes -= entry.file_bytes;
+        Some(entry)
+    }
+
+    fn opened(&mut self, key: Key) -> Option<Arc<dyn BlockFile>> {
+        let at = self.open.iter().position(|(other, _)| *other == key)?;
+        let (_, file) = self.open.remove(at)?;
+        self.open.push_back((key, Arc::clone(&file)));
+        Some(file)
+    }
+
+    fn keep_open(&mut self, key: Key, file: Arc<dyn BlockFile>) {
+        if self.open.len() >= OPEN_FILES {
+            self.open.pop_front();
+        }
+        self.open.push_back((key, file));
+    }
+}
+
+impl SpoolFiles {
+    /// Opens the directory. Reads no copy, so that it takes the same time however much waits there.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub async fn open(
+        config: &SpoolConfig,
+        disk: Arc<dyn Disk>,
+        cluster: ClusterId,
+    ) -> Result<Self, DiskError> {
+        let mut state = State::default();
+        for FileEntry { name, length } in disk.list().await? {
+            if let Some(key) = Key::parse(&name) {
+                state.entries.insert(key, Entry::new(length));
+                state.used_bytes += length;
+            } else if name.ends_with(PART) {
+                disk.remove(&name).await?;
+            }
+        }
+        let limit_bytes = config.limit_bytes(disk.available().await?.saturating_add(state.used_bytes));
+        info!(path = %disk.path().display(), used_bytes = state.used_bytes, limit_bytes, "opened the spool");
+        let (state, opening) = (Mutex::new(state), tokio::sync::Semaphore::new(1));
+        Ok(Self(Arc::new(Inner {
+            disk,
+            cluster,
+            limit_bytes,
+            free_bytes: config.free_bytes,
+            state,
+            opening,
+        })))
+    }
+
+    /// Its size (`wal.spool.size`).
+    pub fn limit_bytes(&self) -> u64 {
+        self.0.limit_bytes
+    }
+
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.state().used_bytes
+    }
+
+    /// Bytes of objects that it could take now.
+    pub(crate) async fn room_bytes(&self) -> Result<u64, DiskError> {
+        let on_disk = self.0.disk.available().await?.saturating_sub(self.0.free_bytes);
+        Ok(on_disk.min(self.0.limit_bytes.saturating_sub(self.used_bytes())))
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.0.disk.path()
+    }
+
+    /// The failure that has ended the use of its disk, if any.
+    pub(crate) fn failure(&self) -> Option<DeviceFailure> {
+        self.0.disk.failure()
+    }
+
+    pub(crate) fn entry(&self, key: Key) -> Option<Entry> {
+        self.state().entries.get(&key).cloned()
+    }
+
+    /// Whether there is a copy in which no damage was found.
+    pub(crate) fn has(&self, key: Key) -> bool {
+        self.state().entries.get(&key).is_some_and(|entry| entry.damaged.is_none())
+    }
+
+    /// Sets room aside for a copy whose content has this length.
+    pub(crate) async fn reserve(&self, key: Key, length: u64) -> Result<NewFile, FileError> {
+        let Inner { disk, limit_bytes: limit, free_bytes, .. } = &*self.0;
+        let is_whole = matches!(key, Key::Whole(_));
+        let kept = if is_whole { *free_bytes } else { free_bytes / EXCERPTS_LEAVE_ONE_IN };
+        let available = disk.available().await?;
+        if available.saturating_sub(kept) < length {
+            return Err(FileError::DiskFull { available, kept });
+        }
+        let (mut state, file_bytes) = (self.state(), page::file_bytes(length));
+        if is_whole && state.used_bytes + file_bytes > *limit {
+            return Err(FileError::Full { used: state.used_bytes, limit: *limit });
+        }
+        state.used_bytes += file_bytes;
+        state.parts += 1;
+        Ok(NewFile { files: self.clone(), key, length, name: format!("{}{PART}", state.parts) })
+    }
+
+    /// Reads a range of the object, if the copy has it.
+    pub(crate) async fn read(&self, key: Key, range: &Range<u64>) -> Result<Bytes, FileError> {
+        let read = match self.read_once(key, range).await {
+            // It may have been damaged on its way from the disk.
+            Err(FileError::Damaged(_)) => self.read_once(key, range).await,
+            read => read,
+        };
+        if let Err(FileError::Damaged(reason)) = &read
+            && let Some(entry) = self.state().entries.get_mut(&key)
+            && entry.damaged.replace(Instant::now()).is_none()
+        {
+            let path = self.path().join(key.to_string());
+            error!(path = %path.display(), reason, "a copy in the spool is damaged: look at the device");
+        }
+        read
+    }
+
+    async fn read_once(&self, key: Key, range: &Range<u64>) -> Result<Bytes, FileError> {
+        let entry = self.entry(key).ok_or(FileError::Missing)?;
+        let (file, pages) = (self.file(key).await?, Pages::of(self.0.cluster, key));
+        let extents = match entry.extents {
+            Some(extents) => extents,
+            None => {
+                let head = read_content(&*file, pages, 0..HEAD_BYTES).await?;
+                let table = Extents::table_bytes(&head).map_err(FileError::Damaged)?;
+                let extents = Arc::new(Extents::decode(&read_content(&*file, pages, 0..table).await?));
+                // Not if the file was replaced meanwhile.
+                let mut state = self.state();
+                if state.opened(key).is_some_and(|open| Arc::ptr_eq(&open, &file)) {
+                    state.entries.entry(key).and_modify(|entry| entry.extents = Some(Arc::clone(&extents)));
+                }
+                extents
+            }
+        };
+        read_content(&*file, pages, extents.find(range).ok_or(FileError::Missing)?).await
+    }
+
+    async fn file(&self, key: Key) -> Result<Arc<dyn BlockFile>, FileError> {
+        if let Some(file) = self.state().opened(key) {
+            return Ok(file);
+        }
+        let _turn = self.0.opening.acquire().await.expect("never closed");
+        if let Some(file) = self.state().opened(key) {
+            return Ok(file);
+        }
+        let file = self.0.disk.open(&key.to_string()).await.map_err(|error| match error {
+            DiskError::NotFound { .. } => FileError::Damaged("the file is gone".to_owned()),
+            error => error.into(),
+        })?;
+        let mut state = self.state();
+        if state.entries.contains_key(&key) && state.opened(key).is_none() {
+            state.keep_open(key, Arc::clone(&file));
+        }
+        Ok(file)
+    }
+
+    /// Notes that all of a copy was read without damage.
+    pub(crate) fn found_intact(&self, key: Key) {
+        self.state().entries.entry(key).and_modify(|entry| entry.damaged = None);
+    }
+
+    /// Removes the copies that are not `needed`.
+    pub(crate) async fn retain(&self, needed: impl Fn(Key) -> bool) {
+        let keys: Vec<Key> = self.state().entries.keys().copied().collect();
+        for key in keys.into_iter().filter(|key| !needed(*key)) {
+            if self.state().take(key).is_some() {
+                self.remove(&key.to_string()).await;
+            }
+        }
+    }
+
+    async fn remove(&self, name: &str) {
+        match self.0.disk.remove(name).await {
+            Ok(()) | Err(DiskError::NotFound { .. }) => {}
+            Err(error) => warn!(%error, "a file of the spool that is not needed stays until the next start"),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // A panic cannot leave a change half done.
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn read_content(file: &dyn BlockFile, pages: Pages, range: Range<u64>) -> Result<Bytes, FileError> {
+    let span = Pages::span(&range, file.length());
+    let span = span.ok_or_else(|| FileError::Damaged("the file is too short".to_owned()))?;
+    let read =
+        file.read(span.start, (span.end - span.start) as usize).await.map_err(|error| match error {
+            DiskError::Io { .. } => FileError::Damaged(error.to_string()),
+            error => error.into(),
+        })?;
+    let damaged = |position| FileError::Damaged(format!("the page at byte {position} has a wrong checksum"));
+    pages.content(&range, &read).map_err(damaged)
+}
+
+/// Room for a copy. It is given back when this is dropped.
+#[derive(Debug)]
+pub(crate) struct NewFile {
+    files: SpoolFiles,
+    key: Key,
+    length: u64,
+    name: String,
+}
+
+impl NewFile {
+    /// Writes the content, in the place of an earlier copy if there is one. It is durable when this returns. If the future is dropped, a
+    /// part of the file may stay until the next start.
+    pub(crate) async fn write(
+        self,
+        content: impl Stream<Item = Result<Bytes, String>>,
+    ) -> Result<(), FileError> {
+        let written = self.write_part(content).await;
+        let file = match written {
+            Ok(file) => file,
+            Err(error) => {
+                self.files.remove(&self.name).await;
+                return Err(error);
+            }
+        };
+        self.files.0.disk.rename(&self.name, &self.key.to_string()).await?;
+        let mut state = self.files.state();
+        state.take(self.key);
+        state.used_bytes += file.length();
+        state.entries.insert(self.key, Entry::new(file.length()));
+        state.keep_open(self.key, file);
+        Ok(())
+    }
+
+    async fn write_part(
+        &self,
+        content: impl Stream<Item = Result<Bytes, String>>,
+    ) -> Result<Arc<dyn BlockFile>, FileError> {
+        let Inner { disk, cluster, .. } = &*self.files.0;
+        let file = disk.create(&self.name, page::file_bytes(self.length)).await?;
+        let mut writer = PageWriter::new(Pages::of(*cluster, self.key), disk.pool().clone(), self.length);
+        let (mut content, mut left) = (pin!(content), self.length);
+        // One write is under way while the next one is filled.
+        let mut writing = None;
+        while left > 0 {
+            let part = content.next().await.unwrap_or_else(|| Err(format!("{left} bytes are missing")));
+            let part = part.map_err(FileError::Cut)?;
+            let too_long = || FileError::Cut("it is longer than it was said to be".to_owned());
+            left = left.checked_sub(part.len() as u64).ok_or_else(too_long)?;
+            let mut rest = &part[..];
+            while let Some((position, pages)) = writer.push(&mut rest) {
+                if let Some(before) = writing.replace(file.write(position, Arc::new(pages))) {
+                    before.await?;
+                }
+            }
+        }
+        let last = writer.flush().map(|(position, pages)| file.write(position, Arc::new(pages)));
+        for write in [writing, last].into_iter().flatten() {
+            write.await?;
+        }
+        Ok(file)
+    }
+}
+
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        self.files.state().used_bytes -= page::file_bytes(self.length);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,97 @@
+use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_types::ObjectId;
+use futures::stream;
+use uuid::Uuid;
+
+use super::*;
+use crate::Excerpt;
+
+const MIB: u64 = 1 << 20;
+const FIRST: Key = Key::Whole(ObjectId(1));
+const SECOND: Key = Key::Whole(ObjectId(2));
+
+fn disk(seed: u64) -> SimulatedDisk {
+    SimulatedDisk::new(seed, SimulatedFaults::default())
+}
+
+async fn open(disk: &SimulatedDisk, size_bytes: u64) -> SpoolFiles {
+    let config = SpoolConfig { size_bytes: Some(size_bytes), free_bytes: 16 * MIB };
+    SpoolFiles::open(&config, disk.attach().unwrap(), ClusterId(Uuid::from_u128(1))).await.unwrap()
+}
+
+fn object(bytes: u64) -> Bytes {
+    (0..bytes).map(|at| (at % 251) as u8).collect()
+}
+
+async fn put(files: &SpoolFiles, key: Key, object: Bytes) -> Result<(), FileError> {
+    let content = Excerpt::whole(vec![object]).into_content();
+    files.reserve(key, content.length).await?.write(stream::iter(content.parts).map(Ok)).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_power_cut_a_copy_is_whole_or_not_there() {
+    let (written, mut outcomes) = (object(3 * MIB), [0, 0]);
+    for seed in 0..12 {
+        let disk = disk(seed);
+        let files = open(&disk, 8 * MIB).await;
+        let limit = std::time::Duration::from_millis(seed);
+        let is_answered = tokio::time::timeout(limit, put(&files, FIRST, written.clone())).await.is_ok();
+        disk.crash();
+        let files = open(&disk, 8 * MIB).await;
+        match files.read(FIRST, &(0..3 * MIB)).await {
+            Ok(read) => assert!(read == written, "seed {seed}"),
+            Err(FileError::Missing) if !is_answered => assert!(disk.files().is_empty(), "seed {seed}"),
+            Err(error) => panic!("seed {seed}: {error}"),
+        }
+        outcomes[usize::from(is_answered)] += 1;
+    }
+    assert!(outcomes.iter().all(|count| *count > 0), "{outcomes:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn objects_stay_within_the_size_and_excerpts_are_taken_beyond_it() {
+    let files = open(&disk(1), 3 * MIB).await;
+    put(&files, FIRST, object(2 * MIB)).await.unwrap();
+    let refused = put(&files, SECOND, object(2 * MIB)).await.unwrap_err();
+    assert!(refused.to_string().contains("wal.spool.size"), "{refused}");
+    put(&files, Key::Excerpt(ObjectId(2)), object(2 * MIB)).await.unwrap();
+    files.retain(|_| false).await;
+    assert_eq!(files.used_bytes(), 0);
+    put(&files, SECOND, object(2 * MIB)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_part_of_the_file_system_stays_free() {
+    let disk = disk(1);
+    disk.set_capacity(17 * MIB);
+    let files = open(&disk, 64 * MIB).await;
+    assert_eq!(files.room_bytes().await.unwrap(), MIB);
+    assert!(matches!(put(&files, FIRST, object(2 * MIB)).await, Err(FileError::DiskFull { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_is_cut_short_or_too_long_leaves_nothing() {
+    let disk = disk(1);
+    let files = open(&disk, 8 * MIB).await;
+    for sent in [99, 101] {
+        let file = files.reserve(FIRST, 100).await.unwrap();
+        let written = file.write(stream::iter([Ok(object(sent))])).await;
+        assert!(matches!(written, Err(FileError::Cut(_))), "{written:?}");
+        assert_eq!((files.used_bytes(), disk.files().len()), (0, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_copy_does_not_count_until_it_is_written_again() {
+    let disk = disk(1);
+    let files = open(&disk, 8 * MIB).await;
+    put(&files, FIRST, object(MIB)).await.unwrap();
+    let used_bytes = files.used_bytes();
+    disk.rot(&FIRST.to_string(), MIB / 2, 1);
+    assert!(matches!(files.read(FIRST, &(0..MIB)).await, Err(FileError::Damaged(_))));
+    assert!(!files.has(FIRST));
+    assert_eq!(files.read(FIRST, &(0..100)).await.unwrap(), object(100), "its other pages are served");
+    put(&files, FIRST, object(MIB)).await.unwrap();
+    assert!(files.has(FIRST) && files.read(FIRST, &(0..MIB)).await.is_ok());
+    assert_eq!(files.used_bytes(), used_bytes);
+}

@@ -1,0 +1,120 @@
+//! Which brokers get copies, and which are asked for them. Pure.
+
+use std::collections::BTreeSet;
+
+use aquifer_image::{Broker, Image, Leaving, Parked};
+use aquifer_types::{NodeId, ObjectId};
+
+/// Number of copies of a parked object, and of an excerpt, where there are so many brokers. As for the WAL.
+pub(crate) const COPIES: usize = 3;
+
+/// The brokers that may get a copy from `node`, the best first: those that could mirror its WAL, but for those in `without`.
+pub(crate) fn others(
+    image: &Image,
+    node: NodeId,
+    without: &[NodeId],
+) -> impl Iterator<Item = NodeId> + use<> {
+    aquifer_controller::mirrors(image, node, usize::MAX, without).into_iter().map(|mirror| mirror.node)
+}
+
+/// The brokers that may hold an object that `node` parks, the best first. It comes last itself if it is leaving.
+pub(crate) fn candidates(image: &Image, node: NodeId) -> Vec<NodeId> {
+    let mut candidates: Vec<_> = others(image, node, &[]).collect();
+    let leaves = image.broker(node).is_some_and(|broker| broker.leaving.is_some());
+    candidates.insert(if leaves { candidates.len() } else { 0 }, node);
+    candidates
+}
+
+/// The holder that uploads an object, and makes copies that are missing: the first one that lives.
+pub(crate) fn first_holder(image: &Image, parked: &Parked) -> Option<NodeId> {
+    parked.holders.iter().copied().find(|holder| image.is_live(*holder))
+}
+
+/// Number of an object's copies on brokers that live and stay.
+pub(crate) fn sound_copies(image: &Image, parked: &Parked) -> usize {
+    parked.holders.iter().filter_map(|holder| image.broker(*holder)).filter(|broker| stays(broker)).count()
+}
+
+fn stays(broker: &Broker) -> bool {
+    broker.is_live() && broker.leaving != Some(Leaving::Decommission)
+}
+
+/// The brokers that should have an object's excerpt, in as many racks as there are. All brokers find the same ones, and few change when a
+/// broker comes or goes. Empty on a node without an internal port.
+pub(crate) fn keepers(image: &Image, object: ObjectId) -> Vec<NodeId> {
+    let mut able: Vec<_> =
+        image.brokers().filter(|broker| stays(broker) && broker.mirror_disk.is_some()).collect();
+    able.sort_by_key(|broker| weight(object, broker.node));
+    let mut racks = BTreeSet::new();
+    let (apart, others): (Vec<&Broker>, Vec<_>) =
+        able.into_iter().partition(|broker| broker.rack.as_ref().is_none_or(|rack| racks.insert(rack)));
+    apart.into_iter().chain(others).take(COPIES).map(|broker| broker.node).collect()
+}
+
+/// Rendezvous hashing, with the finaliser of SplitMix64. It must be the same in all releases, which std's hashers are not.
+fn weight(object: ObjectId, node: NodeId) -> u64 {
+    let mixed = object.get() ^ u64::from(node.get()).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
+}
+
+/// The live brokers that `node` asks for bytes of an object, in order: itself, those that should have them, then all others.
+pub(crate) fn sources(image: &Image, node: NodeId, object: ObjectId) -> Vec<NodeId> {
+    let holders = image.parked(object).into_iter().flat_map(|parked| parked.holders.iter().copied());
+    let others = holders.chain(keepers(image, object)).chain(image.brokers().map(|broker| broker.node));
+    let mut asked = BTreeSet::new();
+    let live = others.filter(|other| image.is_live(*other));
+    std::iter::once(node).chain(live).filter(|source| asked.insert(*source)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_image::{
+        Bootstrap, Command, Endpoint, FenceBroker, OfferMirror, RegisterBroker, SecurityProtocol,
+    };
+    use aquifer_types::{ClusterId, DiskId};
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn apply(image: &mut Image, command: impl Into<Command>) {
+        image.apply(image.applied().next(), &command.into()).expect("valid");
+    }
+
+    /// Brokers 1, 2, … in these racks.
+    fn cluster(racks: &[&str]) -> Image {
+        let mut image = Image::new();
+        apply(&mut image, Bootstrap::new(ClusterId(Uuid::from_u128(1))));
+        for (node, rack) in (1..).map(NodeId).zip(racks) {
+            let (listener, host) = ("PLAINTEXT".to_owned(), "localhost".to_owned());
+            let endpoint = Endpoint { listener, host, port: 9092, security: SecurityProtocol::Plaintext };
+            apply(
+                &mut image,
+                RegisterBroker::new(node, Uuid::nil(), vec![endpoint], Some((*rack).to_owned())),
+            );
+            let broker_epoch = image.broker_epoch(node).expect("registered");
+            apply(&mut image, OfferMirror { node, broker_epoch, disk: DiskId::ZERO });
+        }
+        image
+    }
+
+    #[test]
+    fn excerpts_are_spread_over_racks_and_brokers_and_stay_where_they_are_when_another_broker_dies() {
+        let mut image = cluster(&["a", "a", "b", "b", "c", "c"]);
+        let all =
+            |image: &Image| (1..=300).map(|object| keepers(image, ObjectId(object))).collect::<Vec<_>>();
+        let before = all(&image);
+        assert!(before.iter().all(|keepers| aquifer_controller::racks(&image, keepers.clone()) == 3));
+        for node in (1..=6).map(NodeId) {
+            let kept = before.iter().filter(|keepers| keepers.contains(&node)).count();
+            assert!((110..190).contains(&kept), "broker {node} keeps {kept}");
+        }
+        let (node, broker_epoch) = (NodeId(1), image.broker_epoch(NodeId(1)).expect("registered"));
+        apply(&mut image, FenceBroker { node, broker_epoch });
+        for (before, after) in before.iter().zip(all(&image)) {
+            assert!(after.len() == COPIES && !after.contains(&node));
+            assert!(before.iter().all(|keeper| *keeper == node || after.contains(keeper)));
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Copies on other brokers, over the internal port: both ends of sending one and of reading from one.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers, Serve, StreamReceiver, StreamSender};
+use aquifer_types::{NodeId, ObjectId};
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::SpoolFiles;
+use crate::content::{Content, Key};
+use crate::files::{FileError, NewFile};
+
+/// The most that one frame or one read carries.
+pub(crate) const PIECE_BYTES: usize = 1 << 20;
+/// The most parts in one frame.
+const FRAME_PARTS: usize = 256;
+/// How long the other end may take to answer an opening or a read.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// How long it may take for the next step of a copy.
+const STEP_LIMIT: Duration = Duration::from_secs(10);
+
+/// Carries a copy to a broker. That answers with one frame: an empty one once the copy is durable, else the reason.
+const SPOOL_PUT: Channel = Channel {
+    id: 32,
+    name: "spool-put",
+    class: Class::Wal,
+    max_bytes: PIECE_BYTES,
+    in_flight_bytes: 8 << 20,
+    in_flight_calls: 16,
+};
+/// Reads a range of an object.
+const SPOOL_READ: Channel = Channel { id: 33, name: "spool-read", ..SPOOL_PUT };
+
+/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 32 and 33.
+pub const CHANNELS: [Channel; 2] = [SPOOL_PUT, SPOOL_READ];
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Put {
+    key: Key,
+    length: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Read {
+    object: ObjectId,
+    range: Range<u64>,
+}
+
+fn encode(message: &impl Serialize) -> Bytes {
+    serde_json::to_vec(message).expect("messages of numbers always encode").into()
+}
+
+fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, Declined> {
+    serde_json::from_slice(bytes).map_err(|error| Declined(error.to_string()))
+}
+
+/// Takes copies from other brokers and reads for them, from now on.
+pub fn serve(files: &SpoolFiles, listener: &Listener) {
+    let taking = files.clone();
+    listener.serve_streams(&SPOOL_PUT, move |_: Caller, asked: Bytes| {
+        let files = taking.clone();
+        async move {
+            let Put { key, length } = decode(&asked)?;
+            let file =
+                files.reserve(key, length.max(1)).await.map_err(|error| Declined(error.to_string()))?;
+            let serve: Serve = Box::new(move |answers, parts| Box::pin(receive(file, answers, parts)));
+            Ok(serve)
+        }
+    });
+    let reading = files.clone();
+    listener.serve(&SPOOL_READ, move |_: Caller, asked: Bytes| {
+        let files = reading.clone();
+        async move {
+            let Read { object, range } = decode(&asked)?;
+            if range.end.saturating_sub(range.start) > PIECE_BYTES as u64 {
+                return Err(Declined(format!("a read has at most {PIECE_BYTES} bytes")));
+            }
+            read_here(&files, object, &range).await.map_err(|error| Declined(error.to_string()))
+        }
+    });
+}
+
+/// Reads a range from whichever copy has it.
+pub(crate) async fn read_here(
+    files: &SpoolFiles,
+    object: ObjectId,
+    range: &Range<u64>,
+) -> Result<Bytes, FileError> {
+    match files.read(Key::Excerpt(object), range).await {
+        Ok(bytes) => Ok(bytes),
+        Err(_) => files.read(Key::Whole(object), range).await,
+    }
+}
+
+async fn receive(file: NewFile, mut answers: StreamSender, parts: StreamReceiver) {
+    let content = futures::stream::unfold(parts, async |mut parts| {
+        let part = step(parts.receive()).await.transpose()?;
+        Some((part, parts))
+    });
+    let answer = file.write(content).await.map_or_else(|error| error.to_string().into(), |()| Bytes::new());
+    // The sender may have gone on without this copy.
+    if step(answers.send(&[answer])).await.is_ok() {
+        let _ = step(answers.end()).await;
+    }
+}
+
+/// Sends a copy, and waits until it is durable there. `accepted` is awaited once the broker has set room aside, before any byte goes.
+pub(crate) async fn send(
+    peers: &Peers,
+    to: NodeId,
+    key: Key,
+    content: &Content,
+    accepted: impl Future<Output = ()>,
+) -> Result<(), String> {
+    let asked = encode(&Put { key, length: content.length });
+    let opened = peers.open(to, &SPOOL_PUT, asked, ANSWER_LIMIT).await;
+    let (mut parts, mut answers) = opened.map_err(|error| error.to_string())?;
+    accepted.await;
+    for frame in frames(&content.parts) {
+        step(parts.send(&frame)).await?;
+    }
+    match step(answers.receive()).await? {
+        Some(answer) if answer.is_empty() => Ok(()),
+        Some(reason) => Err(String::from_utf8_lossy(&reason).into_owned()),
+        None => Err("it ended the stream without an answer".to_owned()),
+    }
+}
+
+/// Reads at most [`PIECE_BYTES`] from a broker's copy.
+pub(crate) async fn read(
+    peers: &Peers,
+    from: NodeId,
+    object: ObjectId,
+    range: &Range<u64>,
+) -> Result<Bytes, String> {
+    let asked = encode(&Read { object, range: range.clone() });
+    let bytes =
+        peers.call(from, &SPOOL_READ, asked, ANSWER_LIMIT).await.map_err(|error| error.to_string())?;
+    match bytes.len() as u64 == range.end - range.start {
+        true => Ok(bytes),
+        false => Err(format!("it sent {} bytes for {range:?}", bytes.len())),
+    }
+}
+
+async fn step<T, E: ToString>(step: impl Future<Output = Result<T, E>>) -> Result<T, String> {
+    match timeout(STEP_LIMIT, step).await {
+        Ok(done) => done.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("nothing moved for {STEP_LIMIT:?}")),
+    }
+}
+
+/// Groups the parts into frames of at most [`PIECE_BYTES`], without a copy.
+fn frames(parts: &[Bytes]) -> Vec<Vec<Bytes>> {
+    let (mut frames, mut room) = (Vec::<Vec<Bytes>>::new(), 0);
+    for mut part in parts.iter().cloned() {
+        while !part.is_empty() {
+            if room == 0 || frames.last().is_some_and(|frame| frame.len() == FRAME_PARTS) {
+                frames.push(Vec::new());
+                room = PIECE_BYTES;
+            }
+            let piece = part.split_to(room.min(part.len()));
+            room -= piece.len();
+            frames.last_mut().expect("there is room only in a frame").push(piece);
+        }
+    }
+    frames
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_have_all_bytes_and_fit_the_channel() {
+        let sizes = [0, 7, 3 * PIECE_BYTES].into_iter().chain([1; 600]);
+        let parts: Vec<Bytes> = sizes.map(|size| vec![size as u8; size].into()).collect();
+        let frames = frames(&parts);
+        assert!(frames.concat().concat() == parts.concat());
+        assert!(frames.iter().all(|frame| frame.len() <= FRAME_PARTS && frame.concat().len() <= PIECE_BYTES));
+    }
+}

@@ -1,0 +1,386 @@
+//! A broker's handle of the spool: parks objects and keeps excerpts on several brokers, and reads them wherever they are.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::future::ready;
+use std::ops::{Range, RangeInclusive};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_client::MetadataClient;
+use aquifer_image::{Image, Level, MarkStored, ObjectState, ParkObject, Rejection};
+use aquifer_peer::Peers;
+use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_types::{BrokerEpoch, Counted, LogIndex, NodeId, ObjectId};
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt as _, stream};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::debug;
+
+use crate::content::{Content, Key};
+use crate::placement::{self, COPIES};
+use crate::remote::{self, PIECE_BYTES};
+use crate::{Excerpt, SpoolFiles, SpoolStatus, upkeep};
+
+/// Once enough copies are durable, the others get as long again as those took, and at least this long. Later ones are made by the upkeep.
+const LATE_COPIES: Duration = Duration::from_millis(500);
+/// How long an upload waits for the copies of its excerpt. A broker that has missed one fetches it later.
+const EXCERPT_LIMIT: Duration = Duration::from_millis(500);
+
+/// What a spool is made from.
+#[derive(Debug)]
+pub struct SpoolParts {
+    /// This broker's directory. `None` on a broker without a durable disk, which only reads from others.
+    pub files: Option<SpoolFiles>,
+    /// The way to the other brokers, in a cluster.
+    pub peers: Option<Peers>,
+    /// The metadata, with this broker registered.
+    pub metadata: MetadataClient,
+    /// This node.
+    pub node: NodeId,
+    /// Its registration.
+    pub broker_epoch: BrokerEpoch,
+    /// With fewer copies no object is parked (`wal.min.copies`).
+    pub min_copies: usize,
+    /// Start although objects are missing that no other broker has (`wal.accept.blank`).
+    pub accept_missing: bool,
+    /// Runs the tasks.
+    pub tasks: TaskGroup,
+}
+
+/// The directory lacks objects that only it had.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{} lacks {} with acknowledged records that neither the object store nor another broker has: is the disk mounted? \
+     To give those records up, start once with wal.accept.blank=true",
+    path.display(), Counted(*objects, "object")
+)]
+pub struct MissingCopies {
+    path: PathBuf,
+    objects: usize,
+}
+
+/// Why an object was not parked.
+#[derive(Debug, thiserror::Error)]
+pub enum ParkError {
+    /// See [`Spool::is_on`].
+    #[error("this broker parks nothing: that takes a wal.spool.size above 0, and aquifer.version {}", Level::SPOOL.0)]
+    Off,
+    /// Too few brokers took a copy.
+    #[error("fewer than {need} brokers take a copy (wal.min.copies): {reasons}")]
+    TooFew {
+        /// `wal.min.copies`.
+        need: usize,
+        /// What the others said.
+        reasons: String,
+    },
+    /// The metadata refused.
+    #[error(transparent)]
+    Refused(#[from] Rejection),
+}
+
+/// The spool of a cluster, as one broker uses it. Cheap to clone.
+#[derive(Clone)]
+pub struct Spool {
+    pub(crate) parts: Arc<SpoolParts>,
+    status: watch::Receiver<SpoolStatus>,
+}
+
+impl fmt::Debug for Spool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Spool").field("node", &self.parts.node).finish_non_exhaustive()
+    }
+}
+
+impl Spool {
+    /// Looks after this broker's copies from now on.
+    ///
+    /// # Errors
+    /// See [`MissingCopies`].
+    pub async fn start(parts: SpoolParts) -> Result<Self, MissingCopies> {
+        let image = parts.metadata.image();
+        if let Some(files) = &parts.files {
+            let only_here = image.backlog().filter(|(_, parked)| parked.holders == [parts.node]);
+            let objects = only_here.filter(|(object, _)| files.entry(Key::Whole(*object)).is_none()).count();
+            if objects > 0 && !parts.accept_missing {
+                return Err(MissingCopies { path: files.path(), objects });
+            }
+            // Metadata that were restored from a backup give these ids out again.
+            files.retain(|key| !matches!(key, Key::Excerpt(object) if object >= image.next_object())).await;
+        }
+        let (tell, status) = watch::channel(SpoolStatus::default());
+        let spool = Self { parts: Arc::new(parts), status };
+        upkeep::start(&spool, tell);
+        Ok(spool)
+    }
+
+    /// Whether this broker parks objects: it has a spool of some size, and all brokers know of parked objects.
+    pub fn is_on(&self) -> bool {
+        self.is_known() && self.parts.files.as_ref().is_some_and(|files| files.limit_bytes() > 0)
+    }
+
+    /// Whether the cluster's level says that all brokers have a spool.
+    pub fn is_known(&self) -> bool {
+        self.image().level() >= Level::SPOOL
+    }
+
+    /// Its numbers, at most a second old.
+    pub fn status(&self) -> SpoolStatus {
+        *self.status.borrow()
+    }
+
+    /// Writes a prepared object to several brokers' disks, and tells the metadata. Then it may be committed. Safe to repeat with the
+    /// same bytes.
+    ///
+    /// # Errors
+    /// It must not be committed, unless the store has it.
+    pub async fn park(&self, object: ObjectId, parts: Vec<Bytes>) -> Result<(), ParkError> {
+        if !self.is_on() {
+            return Err(ParkError::Off);
+        }
+        let candidates = placement::candidates(&self.image(), self.parts.node);
+        self.copy_to(object, parts, candidates, self.parts.min_copies..=COPIES).await
+    }
+
+    /// Copies an object to as many candidates as are `wanted`, the first ones that take it. Names them as its holders.
+    pub(crate) async fn copy_to(
+        &self,
+        object: ObjectId,
+        parts: Vec<Bytes>,
+        candidates: Vec<NodeId>,
+        wanted: RangeInclusive<usize>,
+    ) -> Result<(), ParkError> {
+        let (need, most) = wanted.into_inner();
+        if candidates.len() < need {
+            return Err(ParkError::TooFew { need, reasons: "too few are in service".to_owned() });
+        }
+        let (seen, whole) = (self.image().applied(), Excerpt::whole(parts));
+        let (size_bytes, content) = (whole.bytes(), &whole.into_content());
+        // Nothing is written before enough brokers have room: a full spool is asked again and again.
+        let accepting = &watch::Sender::new(0);
+        let enough = async || {
+            accepting.send_modify(|count| *count += 1);
+            drop(accepting.subscribe().wait_for(|count| *count >= need).await);
+        };
+        let send = async |to: NodeId| (to, self.send(to, Key::Whole(object), content, enough()).await);
+        let mut next = candidates.iter().copied();
+        let mut sending: FuturesUnordered<_> = next.by_ref().take(most).map(&send).collect();
+        let (began, mut deadline) = (Instant::now(), None);
+        let (mut holders, mut refusals) = (Vec::new(), Vec::new());
+        while let Some((to, sent)) = match deadline {
+            None => sending.next().await,
+            Some(at) => timeout_at(at, sending.next()).await.unwrap_or(None),
+        } {
+            match sent {
+                Ok(()) => holders.push(to),
+                Err(reason) => {
+                    refusals.push(format!("broker {to}: {reason}"));
+                    sending.extend(next.next().map(&send));
+                }
+            }
+            if candidates.len() - refusals.len() < need {
+                break;
+            }
+            if holders.len() >= need {
+                deadline.get_or_insert_with(|| Instant::now() + began.elapsed().max(LATE_COPIES));
+            }
+        }
+        drop(sending);
+        if holders.len() < need {
+            return Err(ParkError::TooFew { need, reasons: refusals.join("; ") });
+        }
+        holders.sort_by_key(|holder| candidates.iter().position(|candidate| candidate == holder));
+        debug!(%object, size_bytes, ?holders, ?refusals, "copied to spools");
+        Ok(self.add_holders(object, size_bytes, holders, seen).await?)
+    }
+
+    /// Names holders, unless they were changed after the entry `seen`.
+    pub(crate) async fn add_holders(
+        &self,
+        object: ObjectId,
+        size_bytes: u64,
+        holders: Vec<NodeId>,
+        seen: LogIndex,
+    ) -> Result<(), Rejection> {
+        let SpoolParts { node, broker_epoch, ref metadata, .. } = *self.parts;
+        let command = ParkObject { node, broker_epoch, object, size_bytes, holders, seen };
+        metadata.propose_until_known(command, "the parking of an object").await.map(drop)
+    }
+
+    /// Writes a copy to one broker's disk, once that has set room aside and `accepted` has resolved. Gives up when that one is fenced.
+    async fn send(
+        &self,
+        to: NodeId,
+        key: Key,
+        content: &Content,
+        accepted: impl Future<Output = ()>,
+    ) -> Result<(), String> {
+        if to == self.parts.node {
+            return self.write_here(key, content.clone(), accepted).await;
+        }
+        let mut changes = self.parts.metadata.changes();
+        let fenced = async { drop(changes.wait_for(|image| !image.is_live(to)).await) };
+        tokio::select! {
+            biased;
+            sent = remote::send(self.peers()?, to, key, content, accepted) => sent,
+            () = fenced => Err("it was fenced".to_owned()),
+        }
+    }
+
+    /// Writes in a task of its own, which leaves no half of a file if the caller goes away.
+    async fn write_here(
+        &self,
+        key: Key,
+        content: Content,
+        accepted: impl Future<Output = ()>,
+    ) -> Result<(), String> {
+        let file = self.files()?.reserve(key, content.length).await.map_err(|error| error.to_string())?;
+        accepted.await;
+        let (done, written) = oneshot::channel();
+        self.parts.tasks.spawn("spool-write", OnEnd::Continue, async move {
+            let _ = done.send(file.write(stream::iter(content.parts).map(Ok)).await);
+            Ok::<_, Infallible>(())
+        });
+        written.await.map_err(|_| "the node stops".to_owned())?.map_err(|error| error.to_string())
+    }
+
+    /// Reads a range of an object from any broker whose copy or excerpt has it.
+    ///
+    /// # Errors
+    /// What each of them said.
+    pub async fn read(&self, object: ObjectId, range: Range<u64>) -> Result<Bytes, String> {
+        let mut refusals = Vec::new();
+        for source in placement::sources(&self.image(), self.parts.node, object) {
+            let reads = pieces(range.clone()).map(|piece| self.read_piece(source, object, piece));
+            match futures::future::try_join_all(reads).await {
+                Ok(mut pieces) if pieces.len() == 1 => return Ok(pieces.remove(0)),
+                Ok(pieces) => return Ok(pieces.concat().into()),
+                Err(reason) => refusals.push(format!("broker {source}: {reason}")),
+            }
+        }
+        Err(refusals.join("; "))
+    }
+
+    async fn read_piece(&self, source: NodeId, object: ObjectId, piece: Range<u64>) -> Result<Bytes, String> {
+        match source == self.parts.node {
+            true => remote::read_here(self.files()?, object, &piece).await.map_err(|error| error.to_string()),
+            false => remote::read(self.peers()?, source, object, &piece).await,
+        }
+    }
+
+    /// Reads all of this broker's copy of a parked object.
+    ///
+    /// # Errors
+    /// It is missing or damaged.
+    pub async fn load(&self, object: ObjectId, size_bytes: u64) -> Result<Vec<Bytes>, String> {
+        let (files, key) = (self.files()?, Key::Whole(object));
+        let mut parts = Vec::new();
+        for piece in pieces(0..size_bytes) {
+            parts.push(files.read(key, &piece).await.map_err(|error| error.to_string())?);
+        }
+        files.found_intact(key);
+        Ok(parts)
+    }
+
+    /// For how long this broker has had an intact copy of a parked object; `None` if it has none.
+    pub fn held_for(&self, object: ObjectId) -> Option<Duration> {
+        let entry = self.parts.files.as_ref()?.entry(Key::Whole(object))?;
+        entry.damaged.is_none().then(|| entry.since.elapsed())
+    }
+
+    /// The committed objects that this broker holds, oldest first: each with its size, and the holder that is to upload it.
+    pub fn held<'a>(&self, image: &'a Image) -> impl Iterator<Item = (ObjectId, u64, NodeId)> + use<'a> {
+        let node = self.parts.node;
+        let held = image.backlog().filter(move |(_, parked)| parked.holders.contains(&node));
+        held.filter_map(|(object, parked)| {
+            Some((object, parked.size_bytes, placement::first_holder(image, parked)?))
+        })
+    }
+
+    /// Tells the metadata that the store has a parked object.
+    ///
+    /// # Errors
+    /// This broker is fenced.
+    pub async fn mark_stored(&self, object: ObjectId) -> Result<(), Rejection> {
+        let SpoolParts { node, broker_epoch, ref metadata, .. } = *self.parts;
+        let command = MarkStored { node, broker_epoch, object };
+        metadata.propose_until_known(command, "that a parked object is in the store").await.map(drop)
+    }
+
+    /// Gives an object's excerpt to the brokers that should have it, as far as they take it soon.
+    pub async fn keep(&self, object: ObjectId, excerpt: Excerpt) {
+        if excerpt.is_empty() {
+            return;
+        }
+        let content = &excerpt.into_content();
+        let sends = self.keepers(&self.image(), object).into_iter().map(|to| async move {
+            if let Err(reason) = self.send(to, Key::Excerpt(object), content, ready(())).await {
+                debug!(%object, %to, reason, "a broker did not take an excerpt");
+            }
+        });
+        let _ = timeout(EXCERPT_LIMIT, futures::future::join_all(sends)).await;
+    }
+
+    /// Whether this broker should have an object's excerpt, and has none.
+    pub fn lacks_excerpt(&self, image: &Image, object: ObjectId) -> bool {
+        self.parts.files.as_ref().is_some_and(|files| !files.has(Key::Excerpt(object)))
+            && self.keepers(image, object).contains(&self.parts.node)
+    }
+
+    /// Writes an excerpt to this broker's disk.
+    ///
+    /// # Errors
+    /// The disk is full, or failed.
+    pub async fn keep_here(&self, object: ObjectId, excerpt: Excerpt) -> Result<(), String> {
+        self.write_here(Key::Excerpt(object), excerpt.into_content(), ready(())).await
+    }
+
+    /// Removes this broker's excerpts that are not `needed` by this image, unless their objects may still be committed.
+    pub async fn retain_excerpts(&self, image: &Image, needed: impl Fn(ObjectId) -> bool) {
+        let Some(files) = &self.parts.files else { return };
+        let stays = |key| match key {
+            Key::Excerpt(object) => needed(object) || may_be_committed(image, object),
+            Key::Whole(_) => true,
+        };
+        files.retain(stays).await;
+    }
+
+    fn keepers(&self, image: &Image, object: ObjectId) -> Vec<NodeId> {
+        match self.parts.peers {
+            Some(_) => placement::keepers(image, object),
+            None => vec![self.parts.node],
+        }
+    }
+
+    pub(crate) fn image(&self) -> Arc<Image> {
+        self.parts.metadata.image()
+    }
+
+    fn files(&self) -> Result<&SpoolFiles, String> {
+        self.parts.files.as_ref().ok_or_else(|| "it has no spool".to_owned())
+    }
+
+    fn peers(&self) -> Result<&Peers, String> {
+        self.parts.peers.as_ref().ok_or_else(|| "this node has no internal port".to_owned())
+    }
+}
+
+/// Whether an object is younger than this image, or prepared by a process that can still commit it.
+pub(crate) fn may_be_committed(image: &Image, object: ObjectId) -> bool {
+    match image.object(object) {
+        Some(&ObjectState::Prepared { node, broker_epoch, .. }) => {
+            image.is_live(node) && image.broker_epoch(node) == Some(broker_epoch)
+        }
+        Some(_) => false,
+        None => object >= image.next_object(),
+    }
+}
+
+/// A range in pieces that one read carries.
+fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let end = range.end;
+    range.step_by(PIECE_BYTES).map(move |start| start..end.min(start + PIECE_BYTES as u64))
+}

@@ -1,0 +1,169 @@
+//! Keeps a broker's copies and the metadata in agreement, and makes copies that are missing.
+//!
+//! | the metadata says | the disk has | so |
+//! |---|---|---|
+//! | in the store, or given up | a copy | it is deleted |
+//! | held by this broker | none, or a damaged one | DropCopies |
+//! | held by too few, and not by this broker | a copy | it is checked, then ParkObject |
+//! | held by too few, this broker is the first | a copy | it is sent to another broker, then ParkObject |
+
+use std::cmp::Reverse;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use aquifer_disk::DeviceFailure;
+use aquifer_image::{DropCopies, Image, MAX_OBJECTS_PER_COMMAND, Parked};
+use aquifer_runtime::OnEnd;
+use aquifer_types::{NodeId, ObjectId};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, error, warn};
+
+use crate::content::Key;
+use crate::placement::{self, COPIES};
+use crate::spool::may_be_committed;
+use crate::status::Observer;
+use crate::{Spool, SpoolFiles, SpoolParts, SpoolStatus};
+
+/// Interval between two looks.
+const LOOK: Duration = Duration::from_millis(500);
+/// The longest pause after copies that failed. It doubles from [`LOOK`] on.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// A copy in which damage was found is checked again after this time: the device may have failed only for a moment.
+const CHECK_AGAIN: Duration = Duration::from_secs(30);
+/// How often the log repeats that objects cannot be read.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Starts the tasks. They end with their group.
+pub(crate) fn start(spool: &Spool, status: watch::Sender<SpoolStatus>) {
+    let tasks = &spool.parts.tasks;
+    let (looking, stopping) = (spool.clone(), tasks.stopping().clone());
+    // As for the WAL: a broker whose disk has failed must not count as a holder.
+    tasks.spawn("spool-upkeep", OnEnd::StopGroup, async move {
+        stopping.run_until_cancelled(look_after(looking, status)).await.map_or(Ok(()), Err)
+    });
+    if let Some(files) = spool.parts.files.clone() {
+        let (repairing, stopping) = (spool.clone(), tasks.stopping().clone());
+        tasks.spawn("spool-repair", OnEnd::StopGroup, async move {
+            stopping.run_until_cancelled(repair(repairing, files)).await;
+            Ok::<_, Infallible>(())
+        });
+    }
+}
+
+/// Runs until the disk fails.
+async fn look_after(spool: Spool, tell: watch::Sender<SpoolStatus>) -> DeviceFailure {
+    let (mut observer, mut log_at) = (Observer::default(), Instant::now() + CHECK_AGAIN);
+    loop {
+        let image = spool.image();
+        let (mut used_bytes, mut room_bytes) = (0, 0);
+        if let Some(files) = &spool.parts.files {
+            if let Some(failure) = files.failure() {
+                return failure;
+            }
+            let is_needed = |object| image.parked(object).is_some() || may_be_committed(&image, object);
+            files.retain(|key| !matches!(key, Key::Whole(object) if !is_needed(object))).await;
+            (used_bytes, room_bytes) = (files.used_bytes(), files.room_bytes().await.unwrap_or(0));
+        }
+        let status = observer.look(&image, used_bytes, room_bytes, Instant::now());
+        tell.send_replace(status);
+        if status.unreadable_objects > 0 && Instant::now() >= log_at {
+            log_at = Instant::now() + LOG_INTERVAL;
+            error!(
+                objects = status.unreadable_objects,
+                "no live broker holds some objects that the store does not have yet, so their records cannot be read: bring a \
+                 broker back with its disk; to give them up: `aquifer recover ID --accept-loss`"
+            );
+        }
+        drop_missing(&spool, &image).await;
+        sleep(LOOK).await;
+    }
+}
+
+/// Takes this broker off the holders of objects that it lacks.
+async fn drop_missing(spool: &Spool, image: &Image) {
+    let SpoolParts { node, broker_epoch, ref metadata, .. } = *spool.parts;
+    let listed = spool.held(image).map(|(object, ..)| object);
+    let missing = listed.filter(|object| spool.held_for(*object).is_none());
+    let objects: Vec<_> = missing.take(MAX_OBJECTS_PER_COMMAND).collect();
+    if objects.is_empty() {
+        return;
+    }
+    let count = objects.len();
+    match metadata.propose(DropCopies { node, broker_epoch, objects, seen: image.applied() }).await {
+        Ok(_) => warn!(
+            objects = count,
+            "this broker's copies of parked objects are missing or damaged: others make new ones"
+        ),
+        Err(error) => debug!(%error, "missing copies are not in the metadata yet; the next look repeats it"),
+    }
+}
+
+/// What this broker can do for an object with too few copies.
+enum Repair {
+    /// It has a copy that the metadata does not know of.
+    Offer,
+    /// It sends its copy to one of these.
+    Send(Vec<NodeId>),
+}
+
+/// Makes one copy after the other, in at most half of the time.
+async fn repair(spool: Spool, files: SpoolFiles) {
+    let mut pause = LOOK;
+    loop {
+        let Some((object, size_bytes, repair)) = next_repair(&spool, &files, &spool.image()) else {
+            sleep(LOOK).await;
+            continue;
+        };
+        let began = Instant::now();
+        match perform(&spool, object, size_bytes, repair).await {
+            Ok(()) => {
+                pause = LOOK;
+                sleep(began.elapsed()).await;
+            }
+            Err(reason) => {
+                warn!(%object, reason, "a parked object has too few copies for now");
+                sleep(pause).await;
+                pause = (pause * 2).min(LONGEST_PAUSE);
+            }
+        }
+    }
+}
+
+/// Of the objects with the fewest copies the newest one, as it stays longest.
+fn next_repair(spool: &Spool, files: &SpoolFiles, image: &Image) -> Option<(ObjectId, u64, Repair)> {
+    let node = spool.parts.node;
+    let others: Vec<_> = placement::others(image, node, &[]).collect();
+    let repair = |object, parked: &Parked| {
+        let entry = files.entry(Key::Whole(object))?;
+        if !parked.holders.contains(&node) {
+            return entry.damaged.is_none_or(|at| at.elapsed() >= CHECK_AGAIN).then_some(Repair::Offer);
+        }
+        let is_first = placement::first_holder(image, parked) == Some(node) && entry.damaged.is_none();
+        let targets: Vec<_> =
+            others.iter().copied().filter(|other| !parked.holders.contains(other)).collect();
+        (is_first && !targets.is_empty()).then_some(Repair::Send(targets))
+    };
+    let counted =
+        image.backlog().map(|(object, parked)| (placement::sound_copies(image, parked), object, parked));
+    let mut short: Vec<_> = counted.filter(|(copies, ..)| *copies < COPIES).collect();
+    short.sort_unstable_by_key(|(copies, object, _)| (*copies, Reverse(*object)));
+    short
+        .into_iter()
+        .find_map(|(_, object, parked)| Some((object, parked.size_bytes, repair(object, parked)?)))
+}
+
+async fn perform(spool: &Spool, object: ObjectId, size_bytes: u64, repair: Repair) -> Result<(), String> {
+    let seen = spool.image().applied();
+    let parts = spool.load(object, size_bytes).await?;
+    match repair {
+        Repair::Offer => {
+            drop(parts);
+            let offered = spool.add_holders(object, size_bytes, vec![spool.parts.node], seen).await;
+            offered.map_err(|error| error.to_string())
+        }
+        Repair::Send(targets) => {
+            spool.copy_to(object, parts, targets, 1..=1).await.map_err(|error| error.to_string())
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Uploads parked objects from the spool to the store, oldest first, and tells how far that is.
+//!
+//! Each object is uploaded by the first of its holders that lives, with the bytes and under the key that it would have had anyway. New
+//! objects go straight to the store meanwhile, and go first.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use aquifer_objects::ErrorKind;
+use aquifer_spool::{Spool, SpoolStatus};
+use aquifer_types::{NodeId, ObjectId};
+use futures::{StreamExt as _, stream};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+use crate::shared::{Shared, object_key};
+use crate::{marker, outage};
+
+/// Interval between two looks for work, and at a store that is away.
+const LOOK: Duration = Duration::from_millis(500);
+/// The longest pause after uploads that a store refused although it answers. It doubles from [`LOOK`] on.
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+/// An object stays in the spool at least this long. That of a takeover has no checkpoints: the next leaders read it to open their
+/// partitions, which must not depend on the store.
+const REST: Duration = Duration::from_secs(2);
+/// Number of objects that are uploaded at a time, and are in memory for it.
+const IN_FLIGHT: usize = 2;
+/// Number of objects that are chosen at a time.
+const ROUND: usize = 32;
+/// How long an object waits while new ones are late. Then it goes all the same, or a busy cluster would never catch up.
+const YIELD: Duration = Duration::from_secs(2);
+/// Other holders take over from one that has uploaded nothing for this long.
+const STALLED: Duration = Duration::from_secs(20);
+/// Pause for an object that could not be uploaded for a reason of its own.
+const SKIPPED: Duration = Duration::from_secs(10);
+/// How often the log tells of the progress, and how often of a store that is still away.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+const AWAY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Catches up until the streams stop.
+pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infallible> {
+    let (oldest, helped, skipped) = (None, None, BTreeMap::new());
+    let catch_up = CatchUp { shared: &shared, spool: &spool, oldest, helped, skipped };
+    shared.stop.run_until_cancelled(futures::future::join(catch_up.work(), report(&shared, &spool))).await;
+    Ok(())
+}
+
+/// Waits until this broker has nothing more to upload from its spool, or the store is away.
+pub(crate) async fn until_idle(shared: &Shared, spool: &Spool) {
+    let has_work = || spool.held(&shared.metadata.image()).any(|(.., first)| first == shared.node);
+    while has_work() && !shared.outage.is_on() {
+        sleep(LOOK / 10).await;
+    }
+}
+
+struct CatchUp<'a> {
+    shared: &'a Shared,
+    spool: &'a Spool,
+    /// The oldest object here that another holder should upload, and since when it is that.
+    oldest: Option<(ObjectId, Instant)>,
+    /// The holder whose objects are uploaded from here too, as it does not get on.
+    helped: Option<NodeId>,
+    /// Objects that are not tried again before a time.
+    skipped: BTreeMap<ObjectId, Instant>,
+}
+
+/// Why an object is not in the store yet.
+enum Failed {
+    /// The store failed, and would for the next one too.
+    Store(String),
+    /// Something is wrong with this one.
+    Object(String),
+}
+
+impl CatchUp<'_> {
+    async fn work(mut self) {
+        let Shared { outage, store, .. } = self.shared;
+        let mut pause = LOOK;
+        loop {
+            if outage.is_on() {
+                (self.oldest, self.helped) = (None, None);
+                if outage::answers(store).await.is_err() {
+                    sleep(LOOK).await;
+                    continue;
+                }
+            }
+            let (due, resting) = self.due();
+            if due.is_empty() {
+                // There is nothing to try the store with: the next upload will.
+                if resting == 0 && outage.lasts().is_some_and(|lasts| lasts >= REST) {
+                    outage.end();
+                }
+                sleep(LOOK).await;
+            } else if let Err(reason) = self.upload_all(due).await {
+                outage.begin(&reason);
+                sleep(pause).await;
+                pause = (pause * 2).min(LONGEST_PAUSE);
+            } else {
+                pause = LOOK;
+            }
+        }
+    }
+
+    /// The objects to upload next with their sizes, and how many others rest before their turn.
+    fn due(&mut self) -> (Vec<(ObjectId, u64)>, usize) {
+        let (image, node, now) = (self.shared.metadata.image(), self.shared.node, Instant::now());
+        self.skipped.retain(|_, until| *until > now);
+        let oldest = self.spool.held(&image).find(|(.., first)| *first != node);
+        match (oldest, self.oldest) {
+            (None, _) => (self.oldest, self.helped) = (None, None),
+            (Some((object, _, first)), Some((known, since))) if object == known => {
+                self.helped = self.helped.or((now >= since + STALLED).then_some(first));
+            }
+            (Some((object, ..)), _) => self.oldest = Some((object, now)),
+        }
+        let is_closed = self.shared.closed.load(Ordering::Acquire);
+        let (mut due, mut resting) = (Vec::new(), 0);
+        let ours =
+            self.spool.held(&image).filter(|(.., first)| *first == node || Some(*first) == self.helped);
+        for (object, size_bytes, _) in ours.filter(|(object, ..)| !self.skipped.contains_key(object)) {
+            match self.spool.held_for(object) {
+                Some(held) if held < REST && !is_closed => resting += 1,
+                Some(_) if due.len() < ROUND => due.push((object, size_bytes)),
+                Some(_) => break,
+                None => {}
+            }
+        }
+        (due, resting)
+    }
+
+    /// Fails with the reason if the store does.
+    async fn upload_all(&mut self, due: Vec<(ObjectId, u64)>) -> Result<(), String> {
+        let (shared, spool) = (self.shared, self.spool);
+        let upload =
+            |(object, size_bytes)| async move { (object, upload(shared, spool, object, size_bytes).await) };
+        let mut uploads = stream::iter(due).map(upload).buffer_unordered(IN_FLIGHT);
+        while let Some((object, uploaded)) = uploads.next().await {
+            match uploaded {
+                Ok(()) => {}
+                Err(Failed::Store(reason)) => return Err(reason),
+                Err(Failed::Object(reason)) => {
+                    warn!(%object, reason, "a parked object stays in the spool for now");
+                    self.skipped.insert(object, Instant::now() + SKIPPED);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), Failed> {
+    let Shared { outage, store, metadata, gauges, .. } = shared;
+    let began = Instant::now();
+    while shared.is_uploading_late() && !outage.is_on() && began.elapsed() < YIELD {
+        sleep(LOOK / 10).await;
+    }
+    if metadata.image().parked(object).is_none() {
+        return Ok(());
+    }
+    let parts = spool.load(object, size_bytes).await.map_err(Failed::Object)?;
+    let put = async {
+        marker::ensure_ours(shared).await.map_err(Failed::Store)?;
+        store.put_again(&object_key(object), parts).await.map_err(|error| match error.kind {
+            ErrorKind::AlreadyExists => Failed::Object(error.to_string()),
+            _ => Failed::Store(error.to_string()),
+        })
+    };
+    // The PUT goes on: it is what finds out that the store is back.
+    let watch = async {
+        outage.noticed(store).await;
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        put = put => put?,
+        () = watch => {}
+    }
+    outage.end();
+    spool.mark_stored(object).await.map_err(|rejection| Failed::Object(rejection.to_string()))?;
+    gauges.caught_up_bytes.fetch_add(size_bytes, Ordering::Relaxed);
+    debug!(%object, size_bytes, "uploaded from the spool");
+    Ok(())
+}
+
+/// Tells the log how much waits, as long as anything does for more than a moment.
+async fn report(shared: &Shared, spool: &Spool) {
+    let (mut looks, mut told_away) = (0_u64, Instant::now());
+    loop {
+        sleep(PROGRESS_INTERVAL).await;
+        let SpoolStatus {
+            waiting_objects: objects,
+            waiting_bytes: bytes,
+            room_bytes,
+            full_in,
+            stored_in,
+            ..
+        } = spool.status();
+        match shared.outage.lasts() {
+            Some(lasts) if lasts.min(told_away.elapsed()) >= AWAY_INTERVAL => {
+                told_away = Instant::now();
+                let (away_s, full_in_s) = (lasts.as_secs(), full_in.map(|time| time.as_secs()));
+                warn!(away_s, objects, bytes, room_bytes, full_in_s, "the object store is still away");
+            }
+            None if objects > 0 && looks > 0 => {
+                let left_s = stored_in.map(|time| time.as_secs());
+                info!(objects, bytes, left_s, "the object store catches up with the spools");
+            }
+            None if objects == 0 && looks > 1 => info!("the object store has all that waited in the spools"),
+            _ => {}
+        }
+        looks = if objects > 0 { looks + 1 } else { 0 };
+    }
+}

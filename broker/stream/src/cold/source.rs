@@ -1,0 +1,115 @@
+//! Where the bytes of an object come from: the store, the spool while the object is parked, or an excerpt.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_spool::{Excerpt, Spool};
+use bytes::Bytes;
+use tokio::time::{sleep, timeout};
+
+use super::blocks::decode;
+use super::indexes::index;
+use super::{ColdReader, Place};
+use crate::ReadError;
+use crate::format::{Footer, ObjectIndex, StreamKind};
+use crate::shared::{Shared, object_key};
+
+/// How long brokers may take to send a part of an excerpt before the store is asked too.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// Pause before they are asked again while the store does not answer. One that has the excerpt may be starting.
+const ASK_AGAIN: Duration = Duration::from_millis(500);
+
+impl ColdReader {
+    /// Reads a range of the object at `place`.
+    pub(super) async fn get(&self, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {
+        let bytes = match &self.spool {
+            Some(spool) => self.get_with(spool, place, range).await?,
+            None => self.get_stored(place, range).await?,
+        };
+        self.fetched(bytes.len() as u64);
+        Ok(bytes)
+    }
+
+    async fn get_stored(&self, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {
+        self.store.get_range(&object_key(place.object), range).await.map_err(|error| place.store_error(error))
+    }
+
+    async fn get_with(&self, spool: &Spool, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {
+        let read = || spool.read(place.object, range.clone());
+        let is_parked = || self.metadata.image().parked(place.object).is_some();
+        if is_parked() {
+            match read().await {
+                Ok(bytes) => return Ok(bytes),
+                Err(said) if is_parked() => {
+                    let reason = format!(
+                        "object {} is not in the store yet, and no spool gives it: {said}",
+                        place.object
+                    );
+                    return Err(ReadError::Store { stream: place.stream, reason });
+                }
+                // The store has it by now.
+                Err(_) => {}
+            }
+        }
+        if !place.is_state || !spool.is_known() {
+            return self.get_stored(place, range).await;
+        }
+        if let Ok(Ok(bytes)) = timeout(HEAD_START, read()).await {
+            return Ok(bytes);
+        }
+        let excerpt = async {
+            loop {
+                match read().await {
+                    Ok(bytes) => return bytes,
+                    Err(_) => sleep(ASK_AGAIN).await,
+                }
+            }
+        };
+        let error = tokio::select! {
+            biased;
+            bytes = excerpt => return Ok(bytes),
+            stored = self.get_stored(place, range.clone()) => match stored {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => error,
+            },
+        };
+        // The store may have failed sooner than a broker could answer.
+        read().await.map_err(|_| error)
+    }
+}
+
+/// Reads the excerpt of an object, as its writer makes it, with the blocks of the data `streams`. All of it is checked: an excerpt is
+/// preferred to the store, and must not keep what was damaged on the way.
+pub(crate) async fn read_excerpt(
+    shared: &Arc<Shared>,
+    place: &Place,
+    streams: &BTreeSet<u64>,
+) -> Result<Excerpt, ReadError> {
+    let (cold, index) = (&shared.cold, index(shared, place).await?);
+    let mut excerpt = Excerpt::default();
+    let kept = index
+        .entries
+        .iter()
+        .filter(|entry| entry.kind == StreamKind::Meta || streams.contains(&entry.stream));
+    let kept: Vec<_> = kept.collect();
+    for run in kept.chunk_by(|before, next| before.position + before.size == next.position) {
+        let (first, last) = (run[0].position, run[run.len() - 1]);
+        let bytes = cold.get(place, first..last.position + last.size).await?;
+        for entry in run {
+            let from = (entry.position - first) as usize;
+            let block = bytes.slice(from..from + entry.size as usize);
+            decode(&block, entry).map_err(|reason| place.damaged(None, reason))?;
+        }
+        excerpt.push(first, bytes);
+    }
+    let position = index.entries.last().map_or(0, |last| last.position + last.size);
+    let tail = cold.get(place, position..place.object_bytes).await?;
+    let checked = Footer::decode(&tail, place.object_bytes).and_then(|footer| {
+        ObjectIndex::decode(tail.get(..footer.index_bytes as usize).unwrap_or_default(), &footer)
+    });
+    checked.map_err(|damage| place.damaged(None, damage.to_string()))?;
+    excerpt.push(position, tail);
+    Ok(excerpt)
+}

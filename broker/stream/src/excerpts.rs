@@ -1,0 +1,104 @@
+//! Keeps on brokers' disks what it takes to open partitions, so that they open while the store is away.
+//!
+//! That is the *state* in objects: the newest checkpoint of each partition, and the records of internal topics, which coordinators load.
+//! An object's excerpt has those blocks, its index and its footer. The writer of the object hands it out before the commit. This task
+//! fetches the excerpts that a broker has missed, from other brokers or from the store, and removes those that nobody needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{CommittedRange, INTERNAL_TOPICS, Image, StreamKind};
+use aquifer_spool::Spool;
+use aquifer_types::{ObjectId, StreamId};
+use futures::{StreamExt as _, stream};
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+
+use crate::cold::{Place, read_excerpt};
+use crate::shared::Shared;
+
+/// Number of excerpts that are fetched at a time.
+const FETCHES_IN_FLIGHT: usize = 4;
+/// How long one may take. Others must not wait for one that only a store has that is away.
+const FETCH_LIMIT: Duration = Duration::from_secs(10);
+/// How long checkpoints that are to be written again wait for others, so that they share an object.
+const RENEWAL_DELAY: Duration = Duration::from_millis(500);
+
+/// Whether a partition's leader needs this stream to open it.
+pub(crate) fn is_state(image: &Image, stream: StreamId) -> bool {
+    image.stream(stream).is_some_and(|stream| {
+        let is_internal =
+            || image.topic(stream.topic).is_some_and(|topic| INTERNAL_TOPICS.contains(&&*topic.name));
+        stream.kind == StreamKind::Meta || is_internal()
+    })
+}
+
+/// The data streams of internal topics.
+pub(crate) fn internal_streams(image: &Image) -> BTreeSet<u64> {
+    let topics = INTERNAL_TOPICS.iter().filter_map(|name| image.topic_by_name(name));
+    topics
+        .flat_map(|topic| image.partitions_of(topic.id))
+        .map(|(_, partition)| partition.data.get())
+        .collect()
+}
+
+/// Looks after this broker's excerpts until the streams stop.
+pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infallible> {
+    let keeping = async {
+        loop {
+            if spool.is_known() {
+                round(&shared, &spool).await;
+            }
+            sleep(shared.config.sweep_interval).await;
+        }
+    };
+    let renewing = async {
+        loop {
+            shared.signals.renewal.notified().await;
+            sleep(RENEWAL_DELAY).await;
+            shared.signals.ask_flush();
+        }
+    };
+    shared.stop.run_until_cancelled(futures::future::join(keeping, renewing)).await;
+    Ok(())
+}
+
+async fn round(shared: &Arc<Shared>, spool: &Spool) {
+    let image = shared.metadata.image();
+    let needed = objects_with_state(&image).await;
+    spool.retain_excerpts(&image, |object| needed.contains_key(&object)).await;
+    let missing: Vec<_> =
+        needed.into_values().filter(|range| spool.lacks_excerpt(&image, range.object)).collect();
+    let fetch = |range: CommittedRange| async move {
+        // Earlier fetches may have taken long.
+        let image = shared.metadata.image();
+        let is_live = image.range_at(range.stream, range.first).is_some_and(|now| now.object == range.object);
+        let Some(place) = Place::of(&image, range).filter(|_| is_live) else { return };
+        let kept = match timeout(FETCH_LIMIT, read_excerpt(shared, &place, &internal_streams(&image))).await {
+            Ok(Ok(excerpt)) => spool.keep_here(range.object, excerpt).await,
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err(format!("no answer within {FETCH_LIMIT:?}")),
+        };
+        if let Err(reason) = kept {
+            debug!(object = %range.object, reason, "an excerpt is missing here until the next round");
+        }
+    };
+    stream::iter(missing).map(fetch).buffer_unordered(FETCHES_IN_FLIGHT).count().await;
+}
+
+/// The objects that have state, each with one of its ranges of state.
+async fn objects_with_state(image: &Image) -> BTreeMap<ObjectId, CommittedRange> {
+    let internal = internal_streams(image);
+    let mut objects = BTreeMap::new();
+    for (at, stream) in image.streams().enumerate() {
+        if stream.kind == StreamKind::Meta || internal.contains(&stream.id.get()) {
+            objects.extend(image.ranges(stream.id, 0).map(|range| (range.object, range)));
+        }
+        if at % 1024 == 1023 {
+            tokio::task::yield_now().await;
+        }
+    }
+    objects
+}

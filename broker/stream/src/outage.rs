@@ -1,0 +1,156 @@
+//! Finds out that the object store is away, and parks uploads in the spool meanwhile.
+//!
+//! ```text
+//!   PUT under way ── the store is silent, or fails ──> away: this object and the next ones are parked
+//!         ^                                                  │
+//!         └────────── the store has taken an object ─────────┘
+//! ```
+//!
+//! A store that is only slow is not away: producers are throttled to its pace. A mistake costs some writes, and loses nothing.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use aquifer_objects::{ErrorKind, Operation, Store};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use crate::lock::lock;
+use crate::marker::MARKER;
+use crate::shared::Shared;
+use crate::upload::{Draft, PutError, Written};
+
+/// While a PUT is under way, the store is asked at this interval whether it answers.
+const LOOK: Duration = Duration::from_millis(300);
+/// How long it may take for that. At 100 MB/s the WAL takes records for 1.8 s before producers are throttled.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+/// A store that answers is away all the same if it has finished no upload for this long.
+const UPLOAD_LIMIT: Duration = Duration::from_secs(10);
+/// Or if so many attempts to write have failed since it finished one.
+const FAILED_WRITES: u64 = 3;
+/// Number of objects that are parked at a time. Each may be in memory a second time meanwhile.
+const PARKED_AT_ONCE: usize = 2;
+
+/// What this broker knows of the store.
+#[derive(Debug)]
+pub(crate) struct Outage {
+    /// Since when it is away.
+    since: watch::Sender<Option<Instant>>,
+    /// When it last took an object.
+    last_upload: Mutex<Instant>,
+    parking: Semaphore,
+}
+
+impl Outage {
+    pub(crate) fn new() -> Self {
+        let (last_upload, parking) = (Mutex::new(Instant::now()), Semaphore::new(PARKED_AT_ONCE));
+        Self { since: watch::Sender::new(None), last_upload, parking }
+    }
+
+    /// For how long the store has been away; `None` if it is not.
+    pub(crate) fn lasts(&self) -> Option<Duration> {
+        self.since.borrow().map(|since| since.elapsed())
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.since.borrow().is_some()
+    }
+
+    /// Notes that the store is away.
+    pub(crate) fn begin(&self, reason: &str) {
+        if self.since.send_if_modified(|since| since.is_none() && since.replace(Instant::now()).is_none()) {
+            warn!(reason, "the object store is away: objects wait in the spool until it is back");
+        }
+    }
+
+    /// Notes that the store has taken an object, or may be given one.
+    pub(crate) fn end(&self) {
+        *lock(&self.last_upload) = Instant::now();
+        if let Some(since) = self.since.send_replace(None) {
+            info!(away_s = since.elapsed().as_secs(), "the object store is back");
+        }
+    }
+
+    /// Resolves when the store is away. To be awaited beside a PUT.
+    pub(crate) async fn noticed(&self, store: &Store) {
+        let mut since = self.since.subscribe();
+        let known = async { drop(since.wait_for(Option::is_some).await) };
+        tokio::select! {
+            biased;
+            () = known => {}
+            reason = self.look(store) => self.begin(&reason),
+        }
+    }
+
+    /// Resolves with the reason when the store seems to be away.
+    async fn look(&self, store: &Store) -> String {
+        let (mut since, mut failed) = (Instant::now(), failed_writes(store));
+        loop {
+            sleep(LOOK).await;
+            let answer = answers(store).await;
+            let last_upload = *lock(&self.last_upload);
+            if last_upload > since {
+                (since, failed) = (last_upload, failed_writes(store));
+            } else if let Err(reason) = answer {
+                return reason;
+            } else if failed_writes(store) >= failed + FAILED_WRITES {
+                return "it answers, but uploads fail".to_owned();
+            } else if since.elapsed() >= UPLOAD_LIMIT {
+                return format!("it answers, but has finished no upload for {UPLOAD_LIMIT:?}");
+            }
+        }
+    }
+}
+
+/// Whether the store says anything in time.
+pub(crate) async fn answers(store: &Store) -> Result<(), String> {
+    match timeout(ANSWER_LIMIT, store.head_once(MARKER)).await {
+        Ok(Err(error)) if error.kind.is_transient() => Err(error.to_string()),
+        Ok(_) => Ok(()),
+        Err(_) => Err(format!("{} said nothing within {ANSWER_LIMIT:?}", store.url())),
+    }
+}
+
+fn failed_writes(store: &Store) -> u64 {
+    let metrics = store.metrics();
+    let is_write =
+        |operation| matches!(operation, Operation::PutNew | Operation::UploadPart | Operation::Upload);
+    let writes = metrics.operations.iter().filter(|of| is_write(of.operation));
+    writes.flat_map(|of| of.failures).map(|(_, count)| count).sum()
+}
+
+/// Writes an object to the store, or to the spool while the store is away. With a full spool it waits for whichever takes it first.
+pub(crate) async fn put_or_park(shared: &Shared, draft: &Draft<'_>) -> Result<Written, PutError> {
+    let put = async {
+        crate::marker::ensure_ours(shared).await.map_err(PutError::Unchecked)?;
+        Ok(draft.put().await?)
+    };
+    if !shared.can_park() {
+        return put.await;
+    }
+    let outage = &shared.outage;
+    let turn = async || outage.parking.acquire().await.expect("never closed");
+    if outage.is_on() {
+        let _turn = turn().await;
+        if let Ok(written) = draft.park().await {
+            return Ok(written);
+        }
+    }
+    let parked = async {
+        outage.noticed(&shared.store).await;
+        let _turn = turn().await;
+        draft.park_until_done().await
+    };
+    let written = tokio::select! {
+        biased;
+        written = put => written,
+        written = parked => return Ok(written),
+    };
+    match &written {
+        Ok(_) => outage.end(),
+        Err(PutError::Store(error)) if error.kind == ErrorKind::AlreadyExists => {}
+        Err(error) => outage.begin(&error.to_string()),
+    }
+    written
+}
