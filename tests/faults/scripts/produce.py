@@ -2,6 +2,7 @@
 
 produce.py BOOTSTRAP TOPIC HISTORY [name=value ...]
 Names: kind=idempotent|plain codec=none partitions=3 size=1500 burst=50 pace_ms=5 timeout_ms=300000 create=1 config.NAME=VALUE
+With bytes_per_s=N it keeps that rate, in bursts no larger than `burst`, and makes up for a delay of up to five seconds.
 Says "begins" once the topic is there.
 Told "run N": says "ran" once N more records were acknowledged, and goes on; "each N": once there are N more in each
 partition. Told "rest": sends nothing until "go".
@@ -26,6 +27,8 @@ options = {"kind": "idempotent", "codec": "none", "partitions": "3", "size": "15
 options |= dict(word.split("=", 1) for word in sys.argv[4:])
 PARTITIONS, SIZE, BURST = int(options["partitions"]), int(options["size"]), int(options["burst"])
 PACE_S = int(options["pace_ms"]) / 1_000
+RATE = int(options.get("bytes_per_s", 0))
+MADE_UP_S = 5
 
 if options["create"] == "1":
     config = {name.removeprefix("config."): value for name, value in options.items() if name.startswith("config.")}
@@ -69,11 +72,17 @@ def delivered(error, message):
 
 goal = goals = None
 resting = False
+due = time.monotonic()
 while True:
+    due = max(due, time.monotonic() - (0 if resting else MADE_UP_S))
     for _ in range(0 if resting else BURST):
+        if due > time.monotonic():
+            break
         try:
-            producer.produce(TOPIC, payload(number, SIZE), partition=number % PARTITIONS, on_delivery=delivered)
+            value = payload(number, SIZE)
+            producer.produce(TOPIC, value, partition=number % PARTITIONS, on_delivery=delivered)
             number += 1
+            due += len(value) / RATE if RATE else 0
         except BufferError:
             producer.poll(0.05)
             break

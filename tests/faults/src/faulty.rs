@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_harness::Node;
 use aquifer_services::{Artifact, Fault, Proxy, or_skip};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// Much is offloaded, in small objects, and nothing but the store keeps it then.
 pub const OFFLOADING: [(&str, &str); 7] = [
@@ -17,6 +17,12 @@ pub const OFFLOADING: [(&str, &str); 7] = [
     ("cache.block.bytes", "8MiB"),
 ];
 
+/// Nothing is parked: while the store is away the WAL fills, and then producers wait.
+pub const NO_SPOOL: (&str, &str) = ("wal.spool.size", "0");
+
+/// The spool's metrics are at most so old.
+const SPOOL_METRICS_AGE: Duration = Duration::from_secs(1);
+
 /// How often something that shall come is looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -25,23 +31,36 @@ pub fn away(proxy: &Proxy) {
     proxy.inject_one_of(1, "", "", Fault::LoseRequest);
 }
 
-/// Waits until nothing waits for the store any more; how long that took.
+/// Waits until nothing waits for the store any more, in the WAL or in a spool; how long that took.
 ///
 /// # Panics
 /// If it does not come so far within `limit`.
 pub async fn settled(node: &Node, limit: Duration) -> Duration {
+    const PARKED: &str = "aquifer_spool_waiting_objects";
+    let start = Instant::now();
+    until_metric(node, "aquifer_wal_unoffloaded_bytes", limit, |bytes| bytes == 0).await;
+    let offloaded = start.elapsed();
+    // What has just left the WAL may have gone to the spool.
+    sleep(SPOOL_METRICS_AGE).await;
+    if node.metric(PARKED).await == Some(0) {
+        return offloaded;
+    }
+    until_metric(node, PARKED, limit.saturating_sub(offloaded), |objects| objects == 0).await;
+    start.elapsed()
+}
+
+/// Waits until a metric without labels is as `wanted`; its value.
+///
+/// # Panics
+/// If it does not come so far within `limit`.
+pub async fn until_metric(node: &Node, name: &str, limit: Duration, wanted: impl Fn(u64) -> bool) -> u64 {
     let start = Instant::now();
     loop {
-        let waiting = node.metric("aquifer_wal_unoffloaded_bytes").await;
-        if waiting == Some(0) {
-            return start.elapsed();
+        match node.metric(name).await {
+            Some(value) if wanted(value) => return value,
+            value => assert!(start.elapsed() < limit, "{name} is {value:?} after {limit:?}:\n{}", node.log()),
         }
-        assert!(
-            start.elapsed() < limit,
-            "{waiting:?} bytes wait for the store after {limit:?}:\n{}",
-            node.log()
-        );
-        tokio::time::sleep(LOOK_EVERY).await;
+        sleep(LOOK_EVERY).await;
     }
 }
 

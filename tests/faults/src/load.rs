@@ -2,11 +2,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_harness::{Script, run_script};
+use tokio::time::Instant;
 
 use crate::{Expected, History, Kept};
 
 /// How long a script may need for what it is told, faults included.
 const LIMIT: Duration = Duration::from_secs(600);
+
+/// For reading all that a long run wrote. The script itself gives up once nothing comes any more.
+const READ_LIMIT: Duration = Duration::from_secs(3_600);
 
 /// A producer under fire, and the history that it keeps.
 #[derive(Debug)]
@@ -64,6 +68,23 @@ impl Load {
         self.script.tell("rest").await;
     }
 
+    /// Rests, and waits until each record that was sent has its answer; how many were acknowledged.
+    ///
+    /// # Panics
+    /// If one has failed, or the answers do not come.
+    pub async fn rest_acknowledged(&mut self) -> u64 {
+        self.rest().await;
+        let start = Instant::now();
+        loop {
+            let [acknowledged, failed, sent] = self.counts().await;
+            assert_eq!(failed, 0, "records of {} have failed", self.topic);
+            if acknowledged == sent {
+                return sent;
+            }
+            assert!(start.elapsed() < LIMIT, "{acknowledged} of {sent} records are acknowledged");
+        }
+    }
+
     /// Goes on.
     pub async fn go(&mut self) {
         self.script.tell("go").await;
@@ -113,7 +134,8 @@ pub async fn read(
 ) -> u64 {
     let (partitions, size, out) = (partitions.to_string(), size.to_string(), out.display().to_string());
     let arguments = [&[bootstrap, topic, &partitions, &size, &out], settings].concat();
-    let said = run_script("read.py", &arguments, "read", LIMIT).await.expect("the clients are installed");
+    let said =
+        run_script("read.py", &arguments, "read", READ_LIMIT).await.expect("the clients are installed");
     let count = said[0].strip_prefix("read ").and_then(|count| count.parse().ok());
     count.unwrap_or_else(|| panic!("read.py said {said:?}"))
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aquifer_faults::{Failing, FailingDisk, Kept, Load, SmallDisk, measured, settled};
+use aquifer_faults::{Failing, FailingDisk, Kept, Load, NO_SPOOL, SmallDisk, measured, settled};
 use aquifer_harness::{LIMIT, Node, http_get, run_script};
 use aquifer_services::skip;
 use tokio::time::{Instant, sleep};
@@ -113,6 +113,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
         ("wal.size", "64MiB"),
         ("wal.unoffloaded.max.bytes", "1GiB"),
         ("wal.retain.after.offload.ms", "0"),
+        NO_SPOOL,
     ];
     let mut node = Node::start(dir.path(), &settings).await;
     // Slow enough that all of it fits the disk once there is room again.

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_faults::{Kept, Load, OFFLOADING, Scale, Times, measured, rounds, settled};
+use aquifer_faults::{Kept, Load, NO_SPOOL, OFFLOADING, Scale, Times, measured, rounds, settled};
 use aquifer_harness::{Node, run_script};
 use aquifer_services::{HaHdfs, Hdfs, Kdc, Protection, or_skip};
 use tokio::time::{Instant, sleep, timeout};
@@ -22,7 +22,7 @@ async fn committed(node: &Node) -> u64 {
     node.metric("aquifer_objects_committed_total").await.expect("the node runs")
 }
 
-/// Waits until one more object was committed than `before`.
+/// Waits until one more object was committed than `before`. Only without a spool does that say that the store took it.
 async fn one_more(node: &Node, before: u64) {
     let start = Instant::now();
     while committed(node).await <= before {
@@ -134,7 +134,7 @@ async fn hdfs_fails_over_from_one_namenode_to_the_other_and_back() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let url = format!("hdfs://{}/aquifer/fire", HaHdfs::NAME_SERVICE);
     let namenodes = hdfs.namenodes().join(",");
-    let own = [("store.url", url.as_str()), ("store.hdfs.namenodes", &namenodes)];
+    let own = [("store.url", url.as_str()), ("store.hdfs.namenodes", &namenodes), NO_SPOOL];
     let mut node = Node::start(dir.path(), &[&own[..], &OFFLOADING].concat()).await;
     let Some(mut load) = producer(&node, "pair", 2).await else { return };
     load.run(500).await;
@@ -187,6 +187,7 @@ impl Secured {
             ("store.hdfs.config.dir", &config),
             ("store.hdfs.principal", Kdc::USER),
             ("store.hdfs.keytab", &keytab),
+            NO_SPOOL,
         ];
         let mut node = Node::prepare(dir, &[&own[..], &OFFLOADING].concat());
         node.set_environment("KRB5_CONFIG", &kdc.config().display().to_string());

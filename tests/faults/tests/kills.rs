@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_faults::{Kept, Load, Scale, away, measured, memory_mib};
+use aquifer_faults::{Kept, Load, NO_SPOOL, Scale, away, measured, memory_mib};
 use aquifer_harness::{Node, Script};
 use aquifer_runtime::Random;
 use aquifer_services::{Minio, Proxy, or_skip};
@@ -105,6 +105,7 @@ async fn a_node_with_a_full_wal_is_back_soon_after_a_kill() {
         ("store.s3.secret.key", Minio::ACCESS_KEY),
         ("wal.size", "1GiB"),
         ("store.time.limit.ms", "2000"),
+        NO_SPOOL,
     ];
     let mut node = Node::start(dir.path(), &settings).await;
     away(&proxy);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_faults::{
-    FalseClock, Hostile, Kept, Load, OFFLOADING, Scale, away, fetch, measured, read, settled,
+    FalseClock, Hostile, Kept, Load, NO_SPOOL, OFFLOADING, Scale, away, fetch, measured, read, settled,
 };
 use aquifer_harness::{Node, run_script};
 use aquifer_services::{Fault, Minio, Proxy, or_skip};
@@ -206,7 +206,8 @@ async fn a_store_that_misbehaves_costs_time_and_nothing_else() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let Some(mut site) = Site::start(dir.path(), &[("store.time.limit.ms", "2000")]).await else { return };
+    let settings = [("store.time.limit.ms", "2000"), NO_SPOOL];
+    let Some(mut site) = Site::start(dir.path(), &settings).await else { return };
     let options = ["size=20000", "burst=20", "pace_ms=20"];
     let Some(mut load) = Load::start(dir.path(), &site.node.bootstrap(), "away", &options).await else {
         return;

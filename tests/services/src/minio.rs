@@ -129,6 +129,22 @@ impl Minio {
         self.process.kill();
     }
 
+    /// Stops it in its tracks: connections to it stand, and nobody answers.
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub fn freeze(&self) -> Result<(), ServiceError> {
+        self.process.freeze()
+    }
+
+    /// Lets it go on after [`Self::freeze`], with the requests that came meanwhile.
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub fn thaw(&self) -> Result<(), ServiceError> {
+        self.process.thaw()
+    }
+
     /// Starts it again after [`Self::kill`], on the same port with the same data.
     ///
     /// # Errors

@@ -71,13 +71,25 @@ impl Process {
         let _ = self.child.wait();
     }
 
-    /// Stops it in its tracks (SIGSTOP): it answers nobody until it is killed.
+    /// Stops it in its tracks (SIGSTOP): it answers nobody until it is thawed or killed.
     ///
     /// # Errors
     /// If it has ended.
     pub fn freeze(&self) -> Result<(), ServiceError> {
-        let sent = Command::new("kill").args(["-STOP", &self.child.id().to_string()]).status();
-        let sent = sent.map_err(ServiceError::io(format!("freeze {}", self.name)))?;
+        self.signal("-STOP")
+    }
+
+    /// Lets it go on after [`Self::freeze`].
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub fn thaw(&self) -> Result<(), ServiceError> {
+        self.signal("-CONT")
+    }
+
+    fn signal(&self, signal: &str) -> Result<(), ServiceError> {
+        let sent = Command::new("kill").args([signal, &self.child.id().to_string()]).status();
+        let sent = sent.map_err(ServiceError::io(format!("send {signal} to {}", self.name)))?;
         if sent.success() { Ok(()) } else { Err(self.ended_error()) }
     }
 
