@@ -5,11 +5,12 @@
 //! the same run, to the last line of its trace.
 //!
 //! ```text
-//!   seed ──> Scenario ──> World: machines ── supervisor ──> Process (quorum, WAL, streams, partitions, groups)
+//!   seed ──> Scenario ──> World: machines ── supervisor ──> Process (quorum, WAL, spool, streams, partitions, groups)
 //!                           │       disk, metadata, clock        │
 //!                           ├── SimulatedNetwork <──────────────>┤
 //!                           ├── SimulatedStore   <──────────────>┘
 //!                           ├── nemesis: kills, cuts, outages, moves …
+//!                           ├── outage: the store is away for most of a run, and all must go on
 //!                           ├── operator: drains, joins, replaces, takes out for good; upgrade: a new release, node by node
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
 //! ```
@@ -21,17 +22,19 @@ mod clients;
 mod machine;
 mod nemesis;
 mod operator;
+mod outage;
 mod planted;
 mod process;
 mod release;
 mod scenario;
 mod simulation;
+mod spools;
 mod supervisor;
 mod trace;
 mod upgrade;
 mod world;
 
 pub use planted::Planted;
-pub use scenario::{Fault, Scenario, WalMode};
+pub use scenario::{Away, Fault, Scenario, WalMode};
 pub use simulation::{Outcome, run};
 pub use trace::Trace;

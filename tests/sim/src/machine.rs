@@ -5,17 +5,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_image::Image;
 use aquifer_objects::SimulatedStore;
 use aquifer_peer::SimulatedNetwork;
 use aquifer_quorum::MemoryStorage;
 use aquifer_runtime::{Clock, Random, SimulatedClock};
 use aquifer_types::{DiskId, NodeId};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::planted::Planted;
 use crate::process::Process;
 use crate::release::Releases;
 use crate::scenario::{Scenario, WalMode};
+use crate::spools::SpoolDisk;
 
 /// Orders that may wait for a supervisor; more are dropped, as it is busy killing anyway.
 const ORDERS: usize = 16;
@@ -39,7 +41,7 @@ pub(crate) enum Order {
 /// Which disks are lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Loss {
-    /// Of its WAL, and of the copies that it keeps for others.
+    /// Of its WAL, of the copies that it keeps for others, and of its spool.
     pub(crate) wal: bool,
     /// Of its part of the quorum.
     pub(crate) metadata: bool,
@@ -57,6 +59,8 @@ pub(crate) struct Machine {
     wal_disk: Mutex<Identified>,
     /// Where it keeps copies of others' segments.
     mirror_disk: Mutex<Identified>,
+    spool_disk: Mutex<SpoolDisk>,
+    pub(crate) spool_bytes: u64,
     pub(crate) wal_bytes: u64,
     pub(crate) mirror_bytes: u64,
     pub(crate) wal_mode: WalMode,
@@ -71,6 +75,8 @@ pub(crate) struct Machine {
     pub(crate) drift: i64,
     /// The process, while one serves.
     running: Mutex<Option<Arc<Process>>>,
+    /// The metadata of each process that it has had, also of one that still starts.
+    images: Mutex<Vec<watch::Receiver<Arc<Image>>>>,
     /// Nobody starts a process.
     off: AtomicBool,
     /// The first release founds the cluster.
@@ -115,6 +121,8 @@ impl Machine {
             controller,
             wal_disk: Mutex::new(blank(random, &faults)),
             mirror_disk: Mutex::new(blank(random, &faults)),
+            spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),
+            spool_bytes: scenario.spool_bytes * u64::from(1 + node.0 % 3),
             wal_bytes: 4 << 20,
             mirror_bytes: scenario.mirror_bytes,
             wal_mode: scenario.wal_mode,
@@ -127,6 +135,7 @@ impl Machine {
             hand,
             drift: about(scenario.clock_drift),
             running: Mutex::default(),
+            images: Mutex::default(),
             off: AtomicBool::new(off),
             founds_first_release: scenario.upgrade,
             // Who joins later has the new one.
@@ -168,6 +177,27 @@ impl Machine {
         lock(&self.mirror_disk).clone()
     }
 
+    /// Where it parks objects and keeps excerpts.
+    pub(crate) fn spool(&self) -> MutexGuard<'_, SpoolDisk> {
+        lock(&self.spool_disk)
+    }
+
+    /// The longest that the disks of its WAL and its spool take from now on.
+    pub(crate) fn set_disk_latency_ms(&self, latency_ms: u64) {
+        self.wal_disk().0.set_latency_ms(latency_ms);
+        self.spool().disk.set_latency_ms(latency_ms);
+    }
+
+    /// A process has got the metadata.
+    pub(crate) fn follows(&self, images: watch::Receiver<Arc<Image>>) {
+        lock(&self.images).push(images);
+    }
+
+    /// The newest metadata that any of its processes has had, and may have acted on.
+    pub(crate) fn newest_image(&self) -> Option<Arc<Image>> {
+        lock(&self.images).iter().map(|images| images.borrow().clone()).max_by_key(|image| image.applied())
+    }
+
     /// Puts a blank disk in the place of the one with copies.
     pub(crate) fn replace_mirror_disk(&self, random: &Random) {
         let (disk, id) = blank(random, &self.faults);
@@ -176,10 +206,11 @@ impl Machine {
         *replaced = (disk, id);
     }
 
-    /// Puts blank disks in the place of those of its WAL and of the copies beside it. Nobody may be using them.
+    /// Puts blank disks in the place of those of its WAL, of the copies beside it and of its spool. Nobody may be using them.
     pub(crate) fn replace_disks(&self, random: &Random) {
         *lock(&self.wal_disk) = blank(random, &self.faults);
         self.replace_mirror_disk(random);
+        self.spool().replace(blank_spool(random, &self.faults, self.planted));
     }
 
     /// Puts blank disks in the place of those that are lost, as was ordered. Nobody may be using them.
@@ -245,6 +276,11 @@ impl Machine {
 
 fn blank(random: &Random, faults: &SimulatedFaults) -> Identified {
     (SimulatedDisk::new(random.next_u64(), faults.clone()), DiskId(random.uuid()))
+}
+
+fn blank_spool(random: &Random, faults: &SimulatedFaults, planted: Option<Planted>) -> SimulatedDisk {
+    let lies = faults.lies || planted == Some(Planted::LyingSpool);
+    SimulatedDisk::new(random.next_u64(), SimulatedFaults { lies, ..faults.clone() })
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -13,8 +13,9 @@ use crate::clients::TOPIC;
 use crate::event;
 use crate::machine::{Machine, Order};
 use crate::operator::{self, until};
+use crate::outage;
 use crate::process::Process;
-use crate::scenario::Fault;
+use crate::scenario::{Away, Fault};
 use crate::world::World;
 
 /// How far a wall clock jumps at most, in milliseconds.
@@ -33,7 +34,7 @@ pub(crate) async fn run(world: Arc<World>, enough: watch::Receiver<bool>) {
         if *enough.borrow() {
             break;
         }
-        if let Some(fault) = pick(&world, &faults) {
+        if let Some(fault) = pick(&world, &faults).filter(|_| !world.outage().is_calm) {
             begin(&world, fault);
         }
     }
@@ -49,23 +50,30 @@ fn pick<T: Copy>(world: &World, choices: &[T]) -> Option<T> {
 pub(crate) fn mend(world: &World) {
     event!(world.trace, "everything is mended");
     world.mended.cancel();
+    outage::set_away(world, false);
+    world.store.set_faults(store_faults(world));
+    mend_machines(world);
+}
+
+/// Ends everything that was done to network and disks.
+pub(crate) fn mend_machines(world: &World) {
     world.network.heal();
     world.network.break_one_in(0);
     world.network.set_delay(Duration::from_micros(50), world.scenario.network_delay);
     world.unreachable().clear();
-    world.store.set_faults(store_faults(world));
     for machine in world.machines.values() {
-        machine.wal_disk().0.set_latency_ms(world.scenario.disk_latency_ms);
+        machine.set_disk_latency_ms(world.scenario.disk_latency_ms);
         machine.set_log_sync(world.scenario.log_sync);
     }
 }
 
-/// The store as it is on a good day.
-fn store_faults(world: &World) -> StoreFaults {
+/// The store as it is on a good day, or in a long outage.
+pub(crate) fn store_faults(world: &World) -> StoreFaults {
+    let away = world.scenario.outage.filter(|_| world.outage().is_on());
     StoreFaults {
-        down: false,
+        down: away == Some(Away::Hanging),
         latency_ms: world.scenario.store_latency_ms,
-        refused_per_mille: 0,
+        refused_per_mille: if away == Some(Away::Refusing) { 1_000 } else { 0 },
         unanswered_per_mille: 0,
         ..world.store.faults()
     }
@@ -128,11 +136,12 @@ fn begin(world: &Arc<World>, fault: Fault) {
         }
         Fault::SlowStore => trouble(world, long, StoreFaults { latency_ms: 8_000, ..store_faults(world) }),
         Fault::SlowDisk => {
-            machine.wal_disk().0.set_latency_ms(400);
+            machine.set_disk_latency_ms(400);
             later(world, long, move |world| {
-                world.machines[&node].wal_disk().0.set_latency_ms(world.scenario.disk_latency_ms);
+                world.machines[&node].set_disk_latency_ms(world.scenario.disk_latency_ms);
             });
         }
+        Fault::DiskFailure if world.random.below(3) == 0 => machine.spool().disk.fail_next_write(),
         Fault::DiskFailure => machine.wal_disk().0.fail_next_write(),
         Fault::SlowLog => {
             machine.set_log_sync(Duration::from_millis(300));
@@ -164,7 +173,8 @@ fn begin(world: &Arc<World>, fault: Fault) {
         | Fault::Join
         | Fault::LoseDisks
         | Fault::LoseMetadata
-        | Fault::LoseHost => operator::begin(world, fault, node),
+        | Fault::LoseHost
+        | Fault::SpoolRot => operator::begin(world, fault, node),
     }
 }
 
@@ -227,7 +237,7 @@ fn trouble(world: &Arc<World>, long: Duration, faults: StoreFaults) {
 async fn rolling_restart(world: Arc<World>) {
     for machine in world.machines.values().filter(|machine| !machine.is_off()) {
         let safe = until(SAFE_LIMIT, || operator::is_safe_to_stop(&world, machine.node)).await;
-        if !safe || world.mended.is_cancelled() {
+        if !safe || world.mended.is_cancelled() || world.outage().is_calm {
             return;
         }
         let before = machine.process().map(|process| process.epoch);

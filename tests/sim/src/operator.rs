@@ -19,6 +19,7 @@ use crate::event;
 use crate::machine::{Loss, Machine, Order};
 use crate::nemesis::a_while;
 use crate::scenario::{Fault, WalMode};
+use crate::spools::have_their_copies;
 use crate::world::World;
 
 /// How often a condition is looked at that is waited for.
@@ -78,6 +79,7 @@ async fn operate(world: &World, fault: Fault, node: NodeId) {
         Fault::LoseDisks => lose(world, machine, Loss { wal: true, metadata: false }).await,
         Fault::LoseMetadata => lose(world, machine, Loss { wal: false, metadata: true }).await,
         Fault::LoseHost => lose(world, machine, Loss { wal: true, metadata: true }).await,
+        Fault::SpoolRot => rot(world),
         _ => unreachable!("the nemesis does that"),
     }
 }
@@ -110,10 +112,18 @@ async fn drain(world: &World, node: NodeId, times: Times) {
 /// Takes a node out of the cluster, and lets it in again, blank mostly.
 async fn decommission(world: &World, machine: &Machine, times: Times) {
     let node = machine.node;
-    let left = if world.scenario.wal_mode.copies_and_needed().is_some() { 2 } else { 1 };
+    let left = world.scenario.wal_mode.min_copies();
     let last_voter = world.leader().is_none_or(|leader| leader.status().voters == [node]);
     if last_voter || !others_remain(world, node, left) {
         return;
+    }
+    // A dead broker is forgotten once one other has each of its objects, and nobody knows of a copy that is rotten.
+    match times {
+        Times::Calm => {
+            demand(world, "parked objects get their copies again", || parked_have_their_copies(world)).await;
+        }
+        Times::Hard if parked_have_their_copies(world) => {}
+        Times::Hard => return,
     }
     if !propose(world, DrainBroker { node, for_good: true }).await {
         return;
@@ -163,7 +173,8 @@ async fn start(world: &World, machine: &Machine) {
     }
 }
 
-async fn switch_off(world: &World, machine: &Machine) {
+/// Kills a machine's process, and leaves it off.
+pub(crate) async fn switch_off(world: &World, machine: &Machine) {
     eventually(world, || {
         machine.order(Order::Halt);
         machine.is_off()
@@ -183,6 +194,9 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
     if machine.is_off() || loss == Loss::default() || !replaceable || only_there(world, machine) {
         return;
     }
+    if loss.wal && !parked_have_their_copies(world) {
+        return event!(world.trace, "node {} keeps its disks: parked objects lack copies", machine.node);
+    }
     let lost = [machine.wal_disk().1, machine.mirror_disk().1];
     let losses = machine.losses();
     if !machine.order(Order::Lose { loss, down: Duration::from_millis(world.random.below(1_000)) }) {
@@ -196,6 +210,22 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
         votes_again(world, machine).await;
     }
     event!(world.trace, "node {} is replaced: {loss:?}", machine.node);
+}
+
+/// Damages files of a spool. It is the same machine's throughout a run: nobody may notice, so it counts as a loss that lasts.
+fn rot(world: &World) {
+    let node =
+        NodeId(1 + u32::try_from(world.scenario.seed % u64::from(world.scenario.nodes())).expect("a few"));
+    if world.scenario.wal_mode.min_copies() > 1 && parked_have_their_copies(world) {
+        event!(world.trace, "the spool of node {node} rots");
+        world.machines[&node].spool().rot(&world.random);
+    }
+}
+
+/// Whether parked objects have got over all earlier losses, so that one more disk may be lost.
+pub(crate) fn parked_have_their_copies(world: &World) -> bool {
+    let min_copies = world.scenario.wal_mode.min_copies();
+    world.newest_image_ever().is_some_and(|image| have_their_copies(&image, &world.spools(), min_copies))
 }
 
 /// Whether a WAL segment may have its only copy on the machine.
@@ -243,7 +273,7 @@ fn others_remain(world: &World, node: NodeId, count: usize) -> bool {
 
 /// Whether `node` may be stopped now, as far as the active controller knows.
 pub(crate) fn is_safe_to_stop(world: &World, node: NodeId) -> bool {
-    let needed = if world.scenario.wal_mode.copies_and_needed().is_some() { 2 } else { 1 };
+    let needed = world.scenario.wal_mode.min_copies();
     world
         .leader()
         .is_some_and(|leader| stop_hazards(&leader.image(), node, &voters(&leader), needed).is_empty())
@@ -302,4 +332,18 @@ pub(crate) async fn until(limit: Duration, mut condition: impl FnMut() -> bool) 
         sleep(POLL).await;
     }
     true
+}
+
+/// Waits for a condition; what spoke against it last if it does not come.
+pub(crate) async fn until_ok(
+    limit: Duration,
+    mut check: impl FnMut() -> Result<(), String>,
+) -> Result<(), String> {
+    let mut last = Ok(());
+    until(limit, || {
+        last = check();
+        last.is_ok()
+    })
+    .await;
+    last.map_err(|text| format!("after {limit:?} {text}"))
 }

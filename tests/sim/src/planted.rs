@@ -46,11 +46,21 @@ pub enum Planted {
     SharedKeys,
     /// Nodes of an older release say that they support what only the new one does.
     BoastfulRelease,
+    /// The disks of the spools acknowledge what a power cut takes away.
+    LyingSpool,
+    /// Nodes park an object although only one of them has room for it.
+    SingleCopy,
+    /// Nodes are wired without a spool.
+    NoSpool,
+    /// Excerpts are erased as soon as they are written.
+    ErasedExcerpts,
+    /// Parked objects are marked as stored without an upload.
+    HastyMark,
 }
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 19] = [
+    pub const ALL: [Planted; 24] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -70,7 +80,20 @@ impl Planted {
         Planted::CredulousReader,
         Planted::SharedKeys,
         Planted::BoastfulRelease,
+        Planted::LyingSpool,
+        Planted::SingleCopy,
+        Planted::NoSpool,
+        Planted::ErasedExcerpts,
+        Planted::HastyMark,
     ];
+
+    /// Whether it does its harm while the store is away.
+    pub(crate) fn needs_outage(self) -> bool {
+        matches!(
+            self,
+            Self::LyingSpool | Self::SingleCopy | Self::NoSpool | Self::ErasedExcerpts | Self::HastyMark
+        )
+    }
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
@@ -94,6 +117,11 @@ impl Planted {
             Self::CredulousReader => "credulous-reader",
             Self::SharedKeys => "shared-keys",
             Self::BoastfulRelease => "boastful-release",
+            Self::LyingSpool => "lying-spool",
+            Self::SingleCopy => "single-copy",
+            Self::NoSpool => "no-spool",
+            Self::ErasedExcerpts => "erased-excerpts",
+            Self::HastyMark => "hasty-mark",
         }
     }
 }

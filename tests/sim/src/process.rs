@@ -20,6 +20,7 @@ use aquifer_quorum::{
 };
 use aquifer_rebalancing::{depart, until_others_have_stopped};
 use aquifer_runtime::{CancellationToken, OnEnd, Random, TaskGroup};
+use aquifer_spool::{Spool, SpoolConfig, SpoolFiles, SpoolParts};
 use aquifer_stream::{Durability, Mirroring, Recoverer, Streams, StreamsConfig, StreamsParts};
 use aquifer_transactions::{TransactionConfig, Transactions};
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
@@ -134,6 +135,7 @@ pub(crate) async fn start(
     };
     let config = ClientConfig { form_limit: None, ..ClientConfig::default() };
     let metadata = MetadataClient::start(source.clone(), config, &random, &body.storing).await?;
+    machine.follows(metadata.changes());
     let cluster = metadata.image().cluster_id().expect("the client waits until there is a cluster");
     let (mirrors, mirror_disk) = open_mirrors(machine, cluster, &random, &body.storing).await?;
     let member = MirrorServer::serve(mirrors, metadata.clone(), &port.listener, &body.storing);
@@ -147,6 +149,11 @@ pub(crate) async fn start(
         ..WalConfig::default()
     };
     let wal = aquifer_wal::open(wal, wal_disk.attach()?, identity).await?;
+    let has_spool = !first_release && machine.planted != Some(Planted::NoSpool);
+    let files = match has_spool && !disposable {
+        true => Some(open_spool(machine, cluster, &port.listener).await?),
+        false => None,
+    };
     let kafka = Endpoint {
         listener: "PLAINTEXT".to_owned(),
         host: format!("host-{node}"),
@@ -163,6 +170,21 @@ pub(crate) async fn start(
     let (peers, listener) = (port.peers.clone(), port.listener.clone());
     Heart { port, source, metadata: metadata.clone(), epoch, interval: HEARTBEAT_INTERVAL }.start(&beating);
     stop_with(&beating, &body.storing);
+    let parts = SpoolParts {
+        files,
+        peers: Some(peers.clone()),
+        metadata: metadata.clone(),
+        node,
+        broker_epoch: epoch,
+        min_copies: if machine.planted == Some(Planted::SingleCopy) {
+            1
+        } else {
+            machine.wal_mode.min_copies()
+        },
+        accept_missing: false,
+        tasks: body.storing.clone(),
+    };
+    let spool = if has_spool { Some(Spool::start(parts).await?) } else { None };
     if machine.wal_mode != WalMode::Object {
         metadata.propose(OfferMirror { node, broker_epoch: epoch, disk: mirror_disk }).await?;
     }
@@ -171,7 +193,7 @@ pub(crate) async fn start(
         copies: PeerCopies::new(peers.clone(), Some(left.clone())),
         metadata: metadata.clone(),
         store: body.store.clone(),
-        spool: None,
+        spool: spool.clone(),
         clock: machine.clock.clone(),
         node,
         broker_epoch: epoch,
@@ -183,7 +205,7 @@ pub(crate) async fn start(
     let links = Links::new(peers.clone(), body.storing.clone());
     let mirroring = machine.wal_mode.copies_and_needed().map(|(copies, needed)| Mirroring {
         copies,
-        min_copies: 2,
+        min_copies: machine.wal_mode.min_copies(),
         needed,
         connect: Arc::new(move |segment, member, acks| links.connect(segment, member, acks)),
     });
@@ -191,7 +213,7 @@ pub(crate) async fn start(
         mirroring,
         wal,
         store: body.store.clone(),
-        spool: None,
+        spool,
         metadata: metadata.clone(),
         node,
         broker_epoch: epoch,
@@ -314,6 +336,15 @@ async fn open_mirrors(
     Ok((store, id))
 }
 
+/// Opens the spool's directory, and serves it to other brokers.
+async fn open_spool(machine: &Machine, cluster: ClusterId, listener: &Listener) -> Attempt<SpoolFiles> {
+    let config = SpoolConfig { size_bytes: Some(machine.spool_bytes), ..SpoolConfig::default() };
+    let disk = machine.spool().disk.attach()?;
+    let files = SpoolFiles::open(&config, disk, cluster).await?;
+    aquifer_spool::serve(&files, listener);
+    Ok(files)
+}
+
 /// Who writes on a disk.
 fn identity(cluster: ClusterId, disk: DiskId, node: NodeId) -> Identity {
     let cluster = cluster.0.as_u64_pair();
@@ -326,6 +357,7 @@ fn open_port(machine: &Machine, instance: u64, tasks: &TaskGroup) -> Port {
         .into_iter()
         .chain([HEARTBEAT])
         .chain(aquifer_mirror::CHANNELS)
+        .chain(aquifer_spool::CHANNELS.into_iter().filter(|_| !machine.runs_first_release()))
         .chain(aquifer_groups::CHANNELS)
         .chain(aquifer_transactions::CHANNELS)
         .collect();

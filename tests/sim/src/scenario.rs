@@ -8,6 +8,9 @@ use aquifer_types::NodeId;
 
 use crate::planted::Planted;
 
+/// A spool that no run fills.
+const LARGE_SPOOL_BYTES: u64 = 1 << 30;
+
 /// Something that goes wrong from time to time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -61,17 +64,19 @@ pub enum Fault {
     Decommission,
     /// A node joins that was not there from the start.
     Join,
-    /// The disks of a WAL and of the copies beside it are replaced by blank ones.
+    /// The disks of a WAL, of the copies beside it and of the spool are replaced by blank ones.
     LoseDisks,
     /// The disk of a controller's metadata is replaced by a blank one.
     LoseMetadata,
     /// A host is replaced: nothing is left of what was on it.
     LoseHost,
+    /// Files of a spool are damaged, silently.
+    SpoolRot,
 }
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Fault; 28] = [
+    pub const ALL: [Fault; 29] = [
         Fault::Kill,
         Fault::PowerCut,
         Fault::LeaderPowerCut,
@@ -100,7 +105,32 @@ impl Fault {
         Fault::LoseDisks,
         Fault::LoseMetadata,
         Fault::LoseHost,
+        Fault::SpoolRot,
     ];
+
+    /// Those that every run with a long outage has.
+    const IN_OUTAGE: [Fault; 7] = [
+        Fault::Kill,
+        Fault::PowerCut,
+        Fault::Restart,
+        Fault::Move,
+        Fault::Drain,
+        Fault::Join,
+        Fault::LoseDisks,
+    ];
+
+    fn is_of_store(self) -> bool {
+        matches!(self, Self::StoreOutage | Self::StoreTrouble | Self::SlowStore)
+    }
+}
+
+/// How a store is away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Away {
+    /// It refuses every request at once.
+    Refusing,
+    /// It answers none.
+    Hanging,
 }
 
 /// `wal.mode`
@@ -124,6 +154,11 @@ impl WalMode {
             Self::Mirror => Some((3, None)),
             Self::MirrorFast => Some((3, Some(2))),
         }
+    }
+
+    /// `wal.min.copies`, as far as the mode has copies.
+    pub(crate) fn min_copies(self) -> usize {
+        if self.copies_and_needed().is_some() { 2 } else { 1 }
     }
 }
 
@@ -162,6 +197,10 @@ pub struct Scenario {
     pub faults: BTreeSet<Fault>,
     /// Where a machine keeps copies of others' segments. The smaller, the more often it is written round.
     pub mirror_bytes: u64,
+    /// The size of the smallest spool. Others have up to three times as much, so that they do not get full together.
+    pub spool_bytes: u64,
+    /// How the store is away for most of the run, if it is.
+    pub outage: Option<Away>,
     /// The longest time that the disks take.
     pub disk_latency_ms: u64,
     /// The longest time that a sync of the quorum's log takes.
@@ -206,7 +245,7 @@ impl Scenario {
         // Drawn apart, so that the rest of a seed's scenario does not depend on it.
         let transactional = Random::seeded(seed.wrapping_mul(7).wrapping_add(2)).below(3);
         let upserters = Random::seeded(seed.wrapping_mul(11).wrapping_add(5)).below(3);
-        Self {
+        let scenario = Self {
             seed,
             controllers,
             brokers,
@@ -230,6 +269,8 @@ impl Scenario {
             calm: Duration::from_millis(among(300, 2_500)),
             faults,
             mirror_bytes: among(1, 2) << 21,
+            spool_bytes: LARGE_SPOOL_BYTES,
+            outage: None,
             disk_latency_ms: among(0, 12),
             log_sync: Duration::from_millis(among(0, 15)),
             clock_skew_ms: among(0, 1) * among(0, 5_000),
@@ -239,7 +280,32 @@ impl Scenario {
             last_blackout: random.below(2) == 0,
             upgrade,
             planted,
+        };
+        scenario.with_spools(&Random::seeded(seed.wrapping_mul(13).wrapping_add(7)))
+    }
+
+    /// Draws the size of the spools, and whether the store is away for most of the run.
+    fn with_spools(mut self, random: &Random) -> Self {
+        let needs_outage = self.planted.is_some_and(Planted::needs_outage);
+        let is_small = random.below(6) == 0 && !needs_outage || self.planted == Some(Planted::SingleCopy);
+        if is_small {
+            self.spool_bytes = 32 << 10 << random.below(6);
         }
+        // A quarter of the runs with mirrors: a fifth of them are upgrades, whose first release has no spool.
+        let is_drawn = random.below(16) < 5 || needs_outage;
+        if is_drawn && self.wal_mode.copies_and_needed().is_some() && !self.upgrade {
+            self.outage = Some(if random.below(2) == 0 { Away::Refusing } else { Away::Hanging });
+            self.faults.retain(|fault| !fault.is_of_store());
+            self.faults.extend(Fault::IN_OUTAGE);
+            self.late = self.late.or((random.below(3) == 0).then_some(false));
+            self.calm = self.calm.min(Duration::from_millis(300 + random.below(1_000)));
+        }
+        self
+    }
+
+    /// Whether the spools may get full.
+    pub(crate) fn has_small_spools(&self) -> bool {
+        self.spool_bytes < LARGE_SPOOL_BYTES
     }
 
     /// The nodes that are there from the start.

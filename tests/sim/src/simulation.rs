@@ -10,15 +10,16 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-use crate::checkers::{Observation, check_orphans};
+use crate::checkers::{Observation, check_orphans, check_spools_are_empty};
 use crate::clients::{
     Auditor, Consumer, Member, Producer, TOPIC, TRANSFERS_PARTITIONS, TransactionalProducer, Upserter, audit,
     offsets_topic, prices_topic, read_all, read_offsets, read_prices, topic_id, transaction_topics,
 };
 use crate::event;
-use crate::machine::{Machine, Order};
+use crate::machine::Order;
 use crate::nemesis;
-use crate::operator::{self, until};
+use crate::operator::{self, until, until_ok};
+use crate::outage;
 use crate::scenario::Scenario;
 use crate::trace::Trace;
 use crate::upgrade;
@@ -81,7 +82,10 @@ async fn phases(world: &Arc<World>) {
     let clients = start_clients(world, &told);
     world.spawn("nemesis", nemesis::run(world.clone(), told));
     let upgrade = world.scenario.upgrade.then(|| upgrade::begin(world));
-    sleep(world.scenario.chaos).await;
+    match world.scenario.outage {
+        Some(_) => outage::run(world).await,
+        None => sleep(world.scenario.chaos).await,
+    }
     event!(world.trace, "enough");
     enough.send_replace(true);
     nemesis::mend(world);
@@ -96,6 +100,10 @@ async fn phases(world: &Arc<World>) {
     if let Some(begun) = upgrade {
         begun.cancelled().await;
         upgrade::in_calm(world).await;
+    }
+    // Then all is read from what the spools have uploaded. In the other runs they are in the midst of it.
+    if world.scenario.outage.is_some() && world.random.below(2) == 0 {
+        caught_up(world).await;
     }
     if world.scenario.last_blackout {
         for machine in world.machines.values() {
@@ -129,6 +137,7 @@ async fn phases(world: &Arc<World>) {
         }
         world.observe(&Observation::Audited);
     }
+    caught_up(world).await;
     collected(world).await;
     if !until(HEALING_LIMIT, || agree(world)).await {
         served_not(world, "the nodes do not come to the same metadata, each controller with a vote");
@@ -137,12 +146,7 @@ async fn phases(world: &Arc<World>) {
 }
 
 fn served_not(world: &World, what: &str) {
-    let state = |(node, machine): (&NodeId, &Arc<Machine>)| match machine.process() {
-        Some(_) => format!("node {node} serves"),
-        None => format!("node {node} does not, after {}", machine.last_end()),
-    };
-    let states: Vec<String> = world.machines.iter().map(state).collect();
-    world.trace.violation("everything is served again", format_args!("{what}; {}", states.join("; ")));
+    world.trace.violation("everything is served again", format_args!("{what}; {}", world.states()));
 }
 
 /// Creates the topics as soon as every broker is registered.
@@ -260,6 +264,11 @@ fn look(world: &World, newest: &mut LogIndex) {
         *newest = image.applied();
         world.observe(&Observation::Store { image: &image, stored: &world.store.objects() });
     }
+    if let Some(image) = world.newest_image_ever() {
+        let (stored, spools) = (&world.store.objects(), &world.spools());
+        let min_copies = world.scenario.wal_mode.min_copies();
+        world.observe(&Observation::Spools { image: &image, stored, spools, min_copies });
+    }
 }
 
 /// Whether all nodes serve and have the same entries, and each controller votes.
@@ -270,6 +279,17 @@ fn agree(world: &World) -> bool {
     let first = indexes.next();
     let vote = world.processes().filter_map(|process| process.quorum.clone()).all(|member| member.is_voter());
     vote && applied.len() == world.machines.len() && indexes.all(|other| Some(other) == first)
+}
+
+/// Waits until the store has everything, and the spools have nothing that nobody needs.
+async fn caught_up(world: &World) {
+    let check = || {
+        let image = world.newest_image().ok_or("no node serves")?;
+        check_spools_are_empty(&image, &world.spools())
+    };
+    if let Err(text) = until_ok(HEALING_LIMIT, check).await {
+        world.trace.violation("the store catches up", format_args!("{text}"));
+    }
 }
 
 /// Waits until nothing is in the store that nobody needs.

@@ -195,7 +195,8 @@ impl Supervisor {
         machine.network.kill(&machine.address());
         machine.store.kill(body.store_process);
         machine.storage.crash();
-        for (disk, _) in [machine.wal_disk(), machine.mirror_disk()] {
+        let spool_disk = machine.spool().disk.clone();
+        for disk in [machine.wal_disk().0, machine.mirror_disk().0, spool_disk] {
             match end {
                 End::Killed => disk.kill(),
                 End::PowerCut | End::Lost(_) => disk.crash(),

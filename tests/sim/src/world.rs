@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use aquifer_image::{Image, ObjectState};
+use aquifer_image::{Image, MarkStored, ObjectState};
 use aquifer_objects::{SimulatedStore, StoreFaults};
 use aquifer_peer::SimulatedNetwork;
 use aquifer_quorum::{Quorum, Role};
@@ -15,10 +15,12 @@ use tokio::time::sleep;
 
 use crate::checkers::{Checkers, Observation};
 use crate::machine::Machine;
+use crate::outage::Outage;
 use crate::planted::Planted;
 use crate::process::Process;
 use crate::release::Releases;
 use crate::scenario::Scenario;
+use crate::spools::Spools;
 use crate::supervisor::Supervisor;
 use crate::trace::Trace;
 
@@ -46,6 +48,7 @@ pub(crate) struct World {
     pub(crate) operated: AtomicBool,
     /// Cancelled when nothing goes wrong any more.
     pub(crate) mended: CancellationToken,
+    outage: Mutex<Outage>,
     checkers: Mutex<Checkers>,
 }
 
@@ -86,6 +89,7 @@ impl World {
             tasks: tasks.clone(),
             store_hand,
             unreachable: Mutex::default(),
+            outage: Mutex::default(),
             operated: AtomicBool::new(false),
             mended: CancellationToken::new(),
         });
@@ -101,8 +105,11 @@ impl World {
             world.spawn("supervisor", supervisor.run());
         }
         world.spawn("clocks", tick(world.clone()));
-        if world.scenario.planted == Some(Planted::EagerSweeper) {
-            world.spawn("eager sweeper", sweep_eagerly(world.clone()));
+        match world.scenario.planted {
+            Some(Planted::EagerSweeper) => world.spawn("eager sweeper", sweep_eagerly(world.clone())),
+            Some(Planted::ErasedExcerpts) => world.spawn("eraser", erase_excerpts(world.clone())),
+            Some(Planted::HastyMark) => world.spawn("hasty marker", mark_hastily(world.clone())),
+            _ => {}
         }
         world
     }
@@ -131,6 +138,28 @@ impl World {
         self.processes().map(|process| process.metadata.image()).max_by_key(|image| image.applied())
     }
 
+    /// The newest metadata that a process has ever had: no spool has acted on a later one.
+    pub(crate) fn newest_image_ever(&self) -> Option<Arc<Image>> {
+        self.machines
+            .values()
+            .filter_map(|machine| machine.newest_image())
+            .max_by_key(|image| image.applied())
+    }
+
+    /// What lies in the spools.
+    pub(crate) fn spools(&self) -> Spools {
+        self.machines.iter().map(|(node, machine)| (*node, machine.spool().copies())).collect()
+    }
+
+    /// Which nodes serve, and why the others do not.
+    pub(crate) fn states(&self) -> String {
+        let state = |(node, machine): (&NodeId, &Arc<Machine>)| match machine.process() {
+            Some(_) => format!("node {node} serves"),
+            None => format!("node {node} does not, after {}", machine.last_end()),
+        };
+        self.machines.iter().map(state).collect::<Vec<_>>().join("; ")
+    }
+
     /// The member of the quorum that takes itself for its leader; of several the one of the latest term.
     pub(crate) fn leader(&self) -> Option<Quorum> {
         let members = self.processes().filter_map(|process| process.quorum.clone());
@@ -151,6 +180,12 @@ impl World {
     /// Shows something to the checkers.
     pub(crate) fn observe(&self, observation: &Observation<'_>) {
         self.checkers().observe(observation, &self.trace);
+        self.outage().note(observation);
+    }
+
+    /// The long outage of the store, in runs that have one.
+    pub(crate) fn outage(&self) -> MutexGuard<'_, Outage> {
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn checkers(&self) -> MutexGuard<'_, Checkers> {
@@ -174,6 +209,27 @@ async fn sweep_eagerly(world: Arc<World>) {
                 world.store.remove(&key);
             }
         }
+    }
+}
+
+/// The planted eraser: no excerpt lasts.
+async fn erase_excerpts(world: Arc<World>) {
+    loop {
+        sleep(TICK).await;
+        world.machines.values().for_each(|machine| machine.spool().erase_excerpts());
+    }
+}
+
+/// The planted marker: says that the store has the oldest parked object.
+async fn mark_hastily(world: Arc<World>) {
+    loop {
+        sleep(TICK).await;
+        let Some(process) = world.process(world.any_node()) else { continue };
+        let Some(object) = process.metadata.image().backlog().next().map(|(object, _)| object) else {
+            continue;
+        };
+        let command = MarkStored { node: process.node, broker_epoch: process.epoch, object };
+        process.body.dead.run_until_cancelled(process.metadata.propose(command)).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use aquifer_sim::Planted;
+use aquifer_sim::{Planted, Scenario, WalMode};
 
 fn simulate(arguments: &[&str]) -> (Output, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_aquifer-sim")).args(arguments).output().expect("it runs");
@@ -31,6 +31,16 @@ fn a_dozen_seeds_break_no_rule() {
 }
 
 #[test]
+fn the_store_is_away_for_long_in_a_quarter_of_the_runs_with_mirrors() {
+    let scenarios = (0..2_000).map(|seed| Scenario::new(seed, None));
+    let mirrored: Vec<_> = scenarios
+        .filter(|scenario| matches!(scenario.wal_mode, WalMode::Mirror | WalMode::MirrorFast))
+        .collect();
+    let outages = mirrored.iter().filter(|scenario| scenario.outage.is_some()).count();
+    assert!((20..30).contains(&(100 * outages / mirrored.len())), "{outages} of {}", mirrored.len());
+}
+
+#[test]
 fn planted_bugs_are_found() {
     // The quick ones; `tests/run sim` looks for all of them.
     for planted in [
@@ -39,6 +49,8 @@ fn planted_bugs_are_found() {
         Planted::SharedProducerId,
         Planted::IdleController,
         Planted::CarelessAssignor,
+        Planted::NoSpool,
+        Planted::HastyMark,
     ] {
         let (output, said) = simulate(&["--planted", planted.name(), "--seeds", "0..500", "--until-found"]);
         assert!(output.status.success(), "{} is not found: {said}", planted.name());

@@ -15,6 +15,7 @@ mod objects;
 mod once;
 mod order;
 mod ownership;
+mod parked;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,10 +24,12 @@ use aquifer_image::Image;
 use aquifer_types::NodeId;
 
 use crate::clients::RecordId;
+use crate::spools::Spools;
 use crate::trace::Trace;
 
 pub(crate) use atomicity::Fate;
 pub(crate) use objects::check_orphans;
+pub(crate) use parked::check_spools_are_empty;
 
 /// Something that was seen.
 pub(crate) enum Observation<'a> {
@@ -57,6 +60,8 @@ pub(crate) enum Observation<'a> {
     Image { node: NodeId, image: &'a Image },
     /// A committed image beside what the store itself has.
     Store { image: &'a Image, stored: &'a BTreeMap<String, u64> },
+    /// The newest image that there has been, beside what the store and the spools have.
+    Spools { image: &'a Image, stored: &'a BTreeMap<String, u64>, spools: &'a Spools, min_copies: usize },
     /// A member of the group was told which partitions it owns in a generation.
     Assigned { at: Duration, generation: i32, owner: &'a str, partitions: &'a [i32] },
     /// A member of the group was told that these offsets are committed.
@@ -117,6 +122,7 @@ impl Checkers {
             Box::<images::EqualIndexesHaveEqualImages>::default(),
             Box::<growth::MetadataOnlyGrow>::default(),
             Box::<objects::ObjectsExist>::default(),
+            Box::<parked::ParkedObjectsAreHeld>::default(),
             Box::<ownership::GroupOwnershipIsExclusive>::default(),
             Box::<commits::CommittedOffsetsStand>::default(),
             Box::<atomicity::TransactionsAreAtomic>::default(),

@@ -5,7 +5,7 @@ use crate::world::numbered;
 use aquifer_image::{Image, ObjectState};
 use aquifer_types::ObjectId;
 
-/// Every object that the metadata need is in the store, as long as it was written.
+/// Every object that the metadata need is in the store, as long as it was written, or else it is parked.
 #[derive(Debug, Default)]
 pub(crate) struct ObjectsExist;
 
@@ -20,7 +20,8 @@ impl Checker for ObjectsExist {
         for (id, state) in image.objects() {
             let ObjectState::Committed { commit, .. } = state else { continue };
             match keys.get(&id).map(|key| stored[key]) {
-                None => return Err(format!("object {id} is committed and not in the store")),
+                None if image.parked(id).is_some() => {}
+                None => return Err(format!("object {id} is committed, not parked and not in the store")),
                 Some(size) if size != commit.size_bytes => {
                     return Err(format!(
                         "object {id} has {size} bytes, committed were {}",

@@ -1,3 +1,4 @@
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +60,12 @@ impl Consumer {
         loop {
             match self.step().await {
                 Step::On => {}
-                Step::Again => back_off(&self.world).await,
+                Step::Again => {
+                    // Or it would wait for the store throughout a long outage, and nobody would read from the spools.
+                    let readable = self.world.outage().readable(self.partition);
+                    self.offset = self.offset.max(readable.map_or(0, |offsets| offsets.start));
+                    back_off(&self.world).await;
+                }
                 Step::End(_) => {
                     sleep(IDLE).await;
                     if self.world.random.below(20) == 0 {
@@ -162,6 +168,25 @@ pub(crate) async fn read_all(world: &Arc<World>, partition: i32, limit: Duration
         }
     }
     None
+}
+
+/// Reads these offsets, as far as they are not deleted. Fails with the offset that it has not got past within `limit`.
+pub(crate) async fn read_range(
+    world: &Arc<World>,
+    partition: i32,
+    offsets: Range<i64>,
+    limit: Duration,
+) -> Result<(), i64> {
+    let deadline = Instant::now() + limit;
+    let mut reader = Consumer { offset: offsets.start, ..Consumer::new(world, u64::MAX, partition) };
+    while reader.offset < offsets.end {
+        match reader.step().await {
+            _ if Instant::now() > deadline => return Err(reader.offset),
+            Step::On => {}
+            Step::End(_) | Step::Again => back_off(world).await,
+        }
+    }
+    Ok(())
 }
 
 /// What the handler of Fetch does for one partition.

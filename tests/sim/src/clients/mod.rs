@@ -17,10 +17,10 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 pub(crate) use auditor::{Auditor, audit};
-pub(crate) use consumer::{Consumer, read_all};
+pub(crate) use consumer::{Consumer, read_all, read_range};
 pub(crate) use member::{Member, offsets_topic, read_offsets};
 pub(crate) use producer::Producer;
-pub(crate) use transactional::{TRANSFERS_PARTITIONS, TransactionalProducer, transaction_topics};
+pub(crate) use transactional::{TRANSFERS, TRANSFERS_PARTITIONS, TransactionalProducer, transaction_topics};
 pub(crate) use upserter::{Upserter, prices_topic, read_prices};
 
 use crate::process::Process;

@@ -109,6 +109,7 @@ impl Producer {
         }
         let mut marked = true;
         let mut attempt = 0;
+        let sent = self.world.trace.elapsed();
         let acknowledged = loop {
             attempt += 1;
             let batch = self.batch(&ids, filling, marked.then_some(sequence));
@@ -187,6 +188,8 @@ impl Producer {
             leader_epoch: acknowledged.leader_epoch,
             duplicate: acknowledged.duplicate,
         });
+        let offsets = acknowledged.base_offset..acknowledged.last_offset + 1;
+        self.world.outage().note_batch(self.partition, sent, offsets);
         self.known_epoch = self.known_epoch.max(acknowledged.leader_epoch);
         self.next_record += records;
         self.next_sequence += i32::try_from(records).expect("a few");

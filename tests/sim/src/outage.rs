@@ -1,0 +1,219 @@
+//! Runs in which the store is away most of the time, and the cluster must go on without it.
+//!
+//! ```text
+//!   store    ──────┐ away                                      (back for a moment)                   ┌───────
+//!   faults   ██████████████████░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░██████████████░░░░░░░░░░░░░░░░████████░░░░░░░░
+//!                              calm: progress? one node dies: progress?      calm: the same          enough
+//! ```
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::Image;
+use tokio::time::sleep;
+
+use crate::checkers::{Fate, Observation};
+use crate::clients::{TOPIC, TRANSFERS, read_range};
+use crate::event;
+use crate::machine::Order;
+use crate::nemesis::{self, a_while};
+use crate::operator::{self, until, until_ok};
+use crate::world::World;
+
+/// The rule that is checked here.
+const PROGRESS: &str = "the cluster goes on without the store";
+/// Calm moments in a run.
+const CALM_MOMENTS: u32 = 2;
+/// The longest time for which the store is there at first, so that it has something.
+const PRELUDE_MS: u64 = 6_000;
+/// How long it may take in a calm moment until every node serves, and an operator is done.
+const SETTLING_LIMIT: Duration = Duration::from_secs(60);
+/// How long it may take then until every client has got on. A request that is lost costs 4 s.
+const PROGRESS_LIMIT: Duration = Duration::from_secs(25);
+/// How long a partition may take to be read.
+const READING_LIMIT: Duration = Duration::from_secs(40);
+/// How long it is waited for that the cluster can spare a node.
+const SPARE_LIMIT: Duration = Duration::from_secs(3);
+
+/// The state of the outage, and what clients have got done in it.
+#[derive(Debug, Default)]
+pub(crate) struct Outage {
+    /// Since when the store is away.
+    since: Option<Duration>,
+    /// Nothing else goes wrong for now.
+    pub(crate) is_calm: bool,
+    /// By partition: the offsets of what was first sent, and acknowledged, since the store is away.
+    acknowledged: BTreeMap<i32, Range<i64>>,
+    done: Done,
+}
+
+/// What clients have got done since a moment.
+#[derive(Debug, Default)]
+struct Done {
+    since: Duration,
+    /// Batches by partition.
+    batches: BTreeMap<i32, u64>,
+    offset_commits: u64,
+    transactions: u64,
+    upserts: u64,
+}
+
+impl Outage {
+    pub(crate) fn is_on(&self) -> bool {
+        self.since.is_some()
+    }
+
+    /// The offsets of a partition that can be read without the store.
+    pub(crate) fn readable(&self, partition: i32) -> Option<Range<i64>> {
+        self.acknowledged.get(&partition).cloned()
+    }
+
+    /// Notes that a batch was acknowledged that was first sent at `sent`.
+    pub(crate) fn note_batch(&mut self, partition: i32, sent: Duration, offsets: Range<i64>) {
+        if self.since.is_some_and(|since| since < sent) {
+            let known = self.acknowledged.entry(partition).or_insert(offsets.clone());
+            *known = known.start.min(offsets.start)..known.end.max(offsets.end);
+        }
+        if self.done.since < sent {
+            *self.done.batches.entry(partition).or_default() += 1;
+        }
+    }
+
+    /// Notes what other clients were told.
+    pub(crate) fn note(&mut self, observation: &Observation<'_>) {
+        let done = &mut self.done;
+        match *observation {
+            Observation::Committed { began, .. } if done.since < began => done.offset_commits += 1,
+            Observation::Ended { fate: Fate::Committed, .. } => done.transactions += 1,
+            Observation::Upserted { .. } => done.upserts += 1,
+            _ => {}
+        }
+    }
+}
+
+/// Takes the store away while things go wrong, and looks at calm moments whether the cluster goes on. The store stays away at the end.
+pub(crate) async fn run(world: &Arc<World>) {
+    let act = world.scenario.chaos / (CALM_MOMENTS + 1);
+    sleep(Duration::from_millis(world.random.below(PRELUDE_MS))).await;
+    set_away(world, true);
+    for _ in 0..CALM_MOMENTS {
+        sleep(act).await;
+        // With a full spool producers wait for the store.
+        if !world.scenario.has_small_spools() {
+            calm_moment(world).await;
+        }
+        if world.random.below(4) == 0 {
+            set_away(world, false);
+            sleep(a_while(world)).await;
+            set_away(world, true);
+        }
+    }
+    sleep(act).await;
+}
+
+/// Takes the store away, or brings it back.
+pub(crate) fn set_away(world: &World, away: bool) {
+    if world.outage().is_on() == away {
+        return;
+    }
+    event!(world.trace, "the store is {}", if away { "away" } else { "back" });
+    let since = away.then(|| world.trace.elapsed());
+    *world.outage() = Outage { since, ..Outage::default() };
+    world.store.set_faults(nemesis::store_faults(world));
+}
+
+async fn calm_moment(world: &Arc<World>) {
+    event!(world.trace, "a calm moment begins");
+    world.outage().is_calm = true;
+    nemesis::mend_machines(world);
+    if let Err(text) = goes_on_with_all_and_without_one(world).await {
+        world.trace.violation(PROGRESS, format_args!("{text}; {}", world.states()));
+    }
+    event!(world.trace, "the calm moment ends");
+    world.outage().is_calm = false;
+}
+
+async fn goes_on_with_all_and_without_one(world: &Arc<World>) -> Result<(), String> {
+    goes_on(world).await?;
+    // Else a node that comes back could make up for takeovers that do not work.
+    let machine = &world.machines[&world.any_node()];
+    let can_be_spared =
+        || operator::is_safe_to_stop(world, machine.node) && operator::parked_have_their_copies(world);
+    if machine.is_off() || world.random.below(2) == 0 || !until(SPARE_LIMIT, can_be_spared).await {
+        return Ok(());
+    }
+    event!(world.trace, "node {} dies, and stays away", machine.node);
+    operator::switch_off(world, machine).await;
+    goes_on(world).await?;
+    machine.order(Order::Start);
+    Ok(())
+}
+
+/// Waits until all is served that should be.
+async fn goes_on(world: &Arc<World>) -> Result<(), String> {
+    until_ok(SETTLING_LIMIT, || is_settled(world)).await?;
+    let since = world.trace.elapsed();
+    world.outage().done = Done { since, ..Done::default() };
+    let mut ends = BTreeMap::new();
+    until_ok(PROGRESS_LIMIT, || {
+        let image = world.newest_image().ok_or("no node serves")?;
+        partitions_are_open(world, &image, &mut ends)?;
+        clients_got_on(world)
+    })
+    .await?;
+    event!(world.trace, "all clients got on within {:?}", world.trace.elapsed() - since);
+    let read = async |partition| {
+        let offsets = world.outage().readable(partition).expect("something was acknowledged just now");
+        let read = read_range(world, partition, offsets.clone(), READING_LIMIT).await;
+        read.map_err(|at| format!("{TOPIC}-{partition} cannot be read at {at}, of {offsets:?}"))
+    };
+    futures::future::try_join_all((0..world.scenario.partitions).map(read)).await.map(drop)
+}
+
+fn is_settled(world: &World) -> Result<(), String> {
+    if world.machines.values().any(|machine| !machine.is_off() && machine.process().is_none()) {
+        return Err("a node has not started".to_owned());
+    }
+    match operator::is_done(world) {
+        true => Ok(()),
+        false => Err("an operator is still at work".to_owned()),
+    }
+}
+
+/// Every partition of every topic is open on its leader, and those of transactions have grown beyond their `ends`, as first seen.
+fn partitions_are_open(world: &World, image: &Image, ends: &mut BTreeMap<i32, i64>) -> Result<(), String> {
+    let mut verdict = Ok(());
+    for topic in image.topics() {
+        for (index, partition) in image.partitions_of(topic.id) {
+            let name = &topic.name;
+            let leader = partition.leader.and_then(|leader| world.process(leader));
+            let leader = leader.ok_or_else(|| format!("{name}-{index} has no leader that serves"))?;
+            let open = leader.partitions.get(topic.id, index);
+            let open = open.map_err(|error| format!("{name}-{index} on node {}: {error}", leader.node))?;
+            if &**name == TRANSFERS
+                && open.high_watermark() <= *ends.entry(index).or_insert(open.log_end_offset())
+            {
+                verdict = Err(format!("{name}-{index} has taken nothing"));
+            }
+        }
+    }
+    verdict
+}
+
+fn clients_got_on(world: &World) -> Result<(), String> {
+    let (scenario, outage) = (&world.scenario, world.outage());
+    let done = &outage.done;
+    if let Some(index) = (0..scenario.partitions).find(|index| !done.batches.contains_key(index)) {
+        return Err(format!("{TOPIC}-{index} has acknowledged nothing"));
+    }
+    // Each of these clients may have had an answer on its way.
+    let lags = |clients: u64, done: u64| clients > 0 && done <= clients;
+    let lagging = [
+        (scenario.members > 0 && done.offset_commits == 0, "the group has committed no offsets"),
+        (lags(scenario.transactional, done.transactions), "no transaction was committed"),
+        (lags(scenario.upserters, done.upserts), "the compacted topic has acknowledged nothing"),
+    ];
+    lagging.into_iter().find(|(lags, _)| *lags).map_or(Ok(()), |(_, text)| Err(text.to_owned()))
+}

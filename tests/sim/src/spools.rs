@@ -1,0 +1,139 @@
+//! The disks of the spools, as the test sees them: which copies lie there, and which ones it has destroyed itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use aquifer_disk::{FileEntry, SimulatedDisk};
+use aquifer_image::{Image, ObjectState};
+use aquifer_runtime::Random;
+use aquifer_types::{NodeId, ObjectId};
+use tokio::time::Instant;
+
+/// The ends of the names of files.
+const WHOLE: &str = ".object";
+const EXCERPT: &str = ".excerpt";
+/// A parked object that is not committed within this time never is: it is of a takeover that another one has beaten.
+const COMMIT_LIMIT: Duration = Duration::from_secs(15);
+
+/// What lies in one machine's spool.
+#[derive(Debug, Default)]
+pub(crate) struct Copies {
+    /// Whole objects, rotten ones included.
+    pub(crate) whole: BTreeSet<ObjectId>,
+    /// Those of them in which the test has flipped a bit.
+    pub(crate) rotten: BTreeSet<ObjectId>,
+    pub(crate) excerpts: BTreeSet<ObjectId>,
+    /// Objects of which the test has ever destroyed a copy here, and when.
+    pub(crate) destroyed: BTreeMap<ObjectId, Instant>,
+}
+
+impl Copies {
+    pub(crate) fn has_intact(&self, object: ObjectId) -> bool {
+        self.whole.contains(&object) && !self.rotten.contains(&object)
+    }
+
+    /// Whether a copy is here, or would be but for the test.
+    pub(crate) fn accounts_for(&self, object: ObjectId) -> bool {
+        self.whole.contains(&object) || self.destroyed.contains_key(&object)
+    }
+}
+
+/// What lies in all spools.
+pub(crate) type Spools = BTreeMap<NodeId, Copies>;
+
+/// The disk of a machine's spool, and what was done to it and to those before it.
+#[derive(Debug)]
+pub(crate) struct SpoolDisk {
+    pub(crate) disk: SimulatedDisk,
+    /// Position and value of the rotten byte. A copy that is written again has another value there.
+    rotten: BTreeMap<ObjectId, (u64, Vec<u8>)>,
+    destroyed: BTreeMap<ObjectId, Instant>,
+}
+
+impl SpoolDisk {
+    pub(crate) fn new(disk: SimulatedDisk) -> Self {
+        Self { disk, rotten: BTreeMap::new(), destroyed: BTreeMap::new() }
+    }
+
+    /// Puts another disk in its place.
+    pub(crate) fn replace(&mut self, disk: SimulatedDisk) {
+        self.destroyed.extend(self.files(WHOLE).into_keys().map(|object| (object, Instant::now())));
+        self.rotten.clear();
+        self.disk = disk;
+    }
+
+    pub(crate) fn copies(&self) -> Copies {
+        let whole = self.files(WHOLE);
+        let is_rotten = |object: &ObjectId| {
+            let (position, value) = &self.rotten[object];
+            whole.get(object).is_some_and(|file| self.disk.bytes(&file.name, *position, 1) == *value)
+        };
+        Copies {
+            rotten: self.rotten.keys().copied().filter(is_rotten).collect(),
+            whole: whole.into_keys().collect(),
+            excerpts: self.files(EXCERPT).into_keys().collect(),
+            destroyed: self.destroyed.clone(),
+        }
+    }
+
+    /// Flips a bit in about half of the files, silently. A file rots once, or the bit could flip back.
+    pub(crate) fn rot(&mut self, random: &Random) {
+        for (object, file) in self.files(WHOLE) {
+            if random.below(2) == 0 && !self.rotten.contains_key(&object) {
+                self.destroyed.insert(object, Instant::now());
+                let position = random.below(file.length);
+                self.disk.rot(&file.name, position, 1);
+                self.rotten.insert(object, (position, self.disk.bytes(&file.name, position, 1)));
+            }
+        }
+        for file in self.files(EXCERPT).into_values().filter(|_| random.below(2) == 0) {
+            self.disk.rot(&file.name, random.below(file.length), 1);
+        }
+    }
+
+    /// Makes every excerpt unreadable.
+    pub(crate) fn erase_excerpts(&self) {
+        const HEAD: [u8; 8] = [0; 8];
+        for file in self.files(EXCERPT).into_values() {
+            self.disk.overwrite(&file.name, 0, &HEAD);
+        }
+    }
+
+    fn files(&self, ending: &str) -> BTreeMap<ObjectId, FileEntry> {
+        let numbered =
+            |file: FileEntry| Some((ObjectId(file.name.strip_suffix(ending)?.parse().ok()?), file));
+        self.disk.files().into_iter().filter_map(numbered).collect()
+    }
+}
+
+/// Whether an object is prepared by a process that can still commit it, or is younger than the image.
+pub(crate) fn may_be_committed(image: &Image, object: ObjectId) -> bool {
+    match image.object(object) {
+        Some(&ObjectState::Prepared { node, broker_epoch, .. }) => {
+            image.is_live(node) && image.broker_epoch(node) == Some(broker_epoch)
+        }
+        Some(_) => false,
+        None => object >= image.next_object(),
+    }
+}
+
+/// Whether all earlier losses are made up for, so that the contract allows one more: each object that has lost a copy has `min_copies`
+/// intact ones again. Other objects are not looked at. That they have enough is what the product promises.
+pub(crate) fn have_their_copies(image: &Image, spools: &Spools, min_copies: usize) -> bool {
+    let is_whole = |object: ObjectId| {
+        let holders = image.parked(object).map_or(&[][..], |parked| &parked.holders);
+        holders.iter().filter(|holder| spools[*holder].has_intact(object)).count() >= min_copies
+    };
+    let has_lost_one = |object: ObjectId, holders: &[NodeId]| {
+        // A broker that is forgotten takes its copies with it, also if it keeps its disk.
+        let has_left =
+            |node: &NodeId, copies: &Copies| copies.whole.contains(&object) && !holders.contains(node);
+        spools.iter().any(|(node, copies)| copies.destroyed.contains_key(&object) || has_left(node, copies))
+    };
+    let committed = image.backlog().filter(|(object, parked)| has_lost_one(*object, &parked.holders));
+    // Their commit, and the command that names the lost copy, may be on their way.
+    let destroyed = spools.values().flat_map(|copies| &copies.destroyed);
+    let prepared =
+        destroyed.filter(|(object, at)| at.elapsed() < COMMIT_LIMIT && may_be_committed(image, **object));
+    committed.map(|(object, _)| object).chain(prepared.map(|(object, _)| *object)).all(is_whole)
+}
