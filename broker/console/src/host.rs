@@ -11,6 +11,9 @@ pub trait Host: Send + Sync + 'static {
     /// Whether it serves clients; the text says what is missing.
     fn ready(&self) -> Result<(), String>;
 
+    /// What else needs attention by its own word, a sentence each.
+    fn concerns(&self) -> Vec<String>;
+
     /// How it stands with a node of the cluster, or why that is not known.
     async fn describe(&self, node: u32) -> Result<NodeReport, String>;
 

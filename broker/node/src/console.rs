@@ -142,6 +142,10 @@ impl Host for ConsoleHost {
         crate::http::Health::ready(&*self.health)
     }
 
+    fn concerns(&self) -> Vec<String> {
+        self.health.concerns()
+    }
+
     async fn describe(&self, node: u32) -> Result<NodeReport, String> {
         let asked = timeout(LOOK_LIMIT, self.ask(node, Action::Describe)).await;
         let answer = asked.map_err(|_| format!("the controllers did not answer within {LOOK_LIMIT:?}"))??;

@@ -11,7 +11,8 @@ use aquifer_quorum::{Quorum, Role};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_stream::{Backpressure, Streams};
 use aquifer_transactions::Transactions;
-use aquifer_types::NodeId;
+use aquifer_types::{Counted, NodeId};
+use indicatif::BinaryBytes;
 use tokio::time::{Instant, sleep};
 
 use crate::http::Health;
@@ -53,6 +54,16 @@ impl GrowingHealth {
     /// Records that the groups which this node coordinates have not read.
     pub(crate) fn lags(&self) -> Vec<(String, i64)> {
         self.0.get().map_or_else(Vec::new, |health| health.page.group_lags())
+    }
+
+    /// What needs attention although this node is ready.
+    pub(crate) fn concerns(&self) -> Vec<String> {
+        let Some(BrokerHealth { streams, .. }) = self.0.get().and_then(|health| health.broker.as_ref())
+        else {
+            return Vec::new();
+        };
+        let status = streams.spool_status().unwrap_or_default();
+        spool_concerns(streams.outage().is_some(), status.room_bytes, status.unreadable_objects)
     }
 
     /// The other brokers that serve.
@@ -113,6 +124,23 @@ impl Health for NodeHealth {
     fn metrics(&self) -> String {
         self.page.render()
     }
+}
+
+/// What needs attention by the numbers of a broker's spool, a sentence each.
+pub(crate) fn spool_concerns(is_store_away: bool, room_bytes: u64, unreadable_objects: u64) -> Vec<String> {
+    let away = is_store_away.then(|| {
+        format!(
+            "the object store is away: records wait in the spool, which has room for {} more",
+            BinaryBytes(room_bytes)
+        )
+    });
+    let unreadable = (unreadable_objects > 0).then(|| {
+        let objects = Counted(unreadable_objects as usize, "object");
+        format!(
+            "no live broker holds {objects} that the object store has not yet: start the nodes that are down"
+        )
+    });
+    away.into_iter().chain(unreadable).collect()
 }
 
 fn hears_the_quorum(quorum: &Quorum) -> Result<(), String> {

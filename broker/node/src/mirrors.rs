@@ -95,7 +95,7 @@ impl Mirrors {
     pub(crate) async fn take_over(
         &self,
         left: OwnCopies,
-        (metadata, store, spool, clock): (&MetadataClient, &Store, &Spool, &Clock),
+        (metadata, store, spool, clock): (&MetadataClient, &Store, Option<&Spool>, &Clock),
         broker_epoch: BrokerEpoch,
         tell: &watch::Sender<Option<Takeovers<PeerCopies>>>,
         tasks: &TaskGroup,
@@ -104,7 +104,7 @@ impl Mirrors {
             copies: PeerCopies::new(self.port.peers.clone(), Some(left.clone())),
             metadata: metadata.clone(),
             store: store.clone(),
-            spool: Some(spool.clone()),
+            spool: spool.cloned(),
             clock: clock.clone(),
             node: self.port.peers.node(),
             broker_epoch,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aquifer_types::Counted;
 use hyper::Method;
-use indicatif::{HumanBytes, HumanDuration};
+use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -201,7 +201,7 @@ fn described(report: &NodeReport) -> String {
 
 fn waits_for_store(backlog: Backlog) -> String {
     let Backlog { objects, bytes, unreadable_objects, stored_in_s } = backlog;
-    let (objects, size) = (Counted(objects as usize, "object"), HumanBytes(bytes));
+    let (objects, size) = (Counted(objects as usize, "object"), BinaryBytes(bytes));
     let mut text = format!("not in the object store yet: {size} in {objects}, in the whole cluster");
     if let Some(seconds) = stored_in_s {
         text += &format!("; it will have them in about {}", HumanDuration(Duration::from_secs(seconds)));
@@ -214,7 +214,8 @@ fn waits_for_store(backlog: Backlog) -> String {
 
 fn filling(spool: SpoolReport) -> String {
     let SpoolReport { used_bytes, room_bytes, store_away_s, full_in_s } = spool;
-    let mut text = format!("its spool: {} used, room for {}", HumanBytes(used_bytes), HumanBytes(room_bytes));
+    let mut text =
+        format!("its spool: {} used, room for {}", BinaryBytes(used_bytes), BinaryBytes(room_bytes));
     if let Some(seconds) = full_in_s {
         text += &format!(", full in about {}", HumanDuration(Duration::from_secs(seconds)));
     }

@@ -236,11 +236,12 @@ impl Joined {
         };
         // After the WAL, which refuses the directory of another node or cluster.
         let spool = ground.open_spool(self.cluster).await?;
-        let can_park = spool.as_ref().is_some_and(|files| files.limit_bytes() > 0);
-        let can_wait =
-            can_park && aquifer_stream::starts_without_store(&self.metadata.image(), settings.node);
-        if wal.as_ref().is_none_or(|wal| wal.blank) && !can_wait {
-            aquifer_stream::until_answered(&store, storage.streams.store_wait).await?;
+        if wal.as_ref().is_none_or(|wal| wal.blank) {
+            let limit = storage.streams.store_wait;
+            match spool.as_ref().is_some_and(|files| files.limit_bytes() > 0) {
+                true => _ = aquifer_stream::until_answered_or_missed(&store, &self.metadata, limit).await?,
+                false => aquifer_stream::until_answered(&store, limit).await?,
+            }
         }
         Ok(Recovered { joined: self, store, spool, disk, disk_id, identity, wal })
     }
@@ -298,8 +299,10 @@ impl Registered {
         if let Some(mirrors) = &joined.mirrors {
             mirrors.offer(storage, metadata, epoch).await?;
             let left = OwnCopies::new(settings.node, disk_id, &wal.recovered);
+            // With one copy it would make the records of mirrored segments less safe than they were.
+            let parks = (storage.mode != WalMode::Local).then_some(&spool);
             let ending =
-                mirrors.take_over(left, (metadata, &store, &spool, clock), epoch, tell_takeovers, storing);
+                mirrors.take_over(left, (metadata, &store, parks, clock), epoch, tell_takeovers, storing);
             takeovers =
                 Some(told("the end of what its last process left in the WAL", String::new, ending).await?);
             mirroring = mirrors.mirroring(storage, storing);

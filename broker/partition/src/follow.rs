@@ -1,6 +1,7 @@
 //! Following the image: opening, closing and configuring partitions, and what is due from time to time.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use aquifer_image::{Image, Partition as PartitionMetadata, PartitionChange, Topi
 use aquifer_options::Options as _;
 use aquifer_runtime::OnEnd;
 use aquifer_types::TopicId;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{MissedTickBehavior, timeout};
 use tracing::{info, warn};
 
 use crate::config::ConfigSources;
@@ -20,6 +21,8 @@ use crate::past::Past;
 /// First and longest pause before a failed opening is retried.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(200);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// After this time an opening lets the next one begin. It may wait for a store that is away, which others do not need.
+const OPENING_TURN: Duration = Duration::from_secs(2);
 
 /// Starts the tasks that follow and keep up. They end with the group, or when the last handle of the registry is gone.
 pub(crate) fn start(inner: &Arc<Inner>) {
@@ -184,11 +187,18 @@ async fn open_until_done(weak: Weak<Inner>, key: (TopicId, i32)) {
 }
 
 async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> {
-    let _permit = inner.opening.acquire().await.expect("never closed");
+    let permit = inner.opening.acquire().await.expect("never closed");
     let Some(metadata) = inner.metadata.image().partition(key.0, key.1).copied() else { return Ok(()) };
     let stream = inner.streams.stream(metadata.data, metadata.meta);
     let stream = stream.map_err(|error| OpenError::Stream(error.to_string()))?;
-    let past = Past::load(&stream).await?;
+    let mut loading = pin!(Past::load(&stream));
+    let past = match timeout(OPENING_TURN, &mut loading).await {
+        Ok(past) => past?,
+        Err(_) => {
+            drop(permit);
+            loading.await?
+        }
+    };
     // The image may have moved on meanwhile: only what it says now counts, and the follower closes later what it sees
     // later.
     let image = inner.metadata.image();

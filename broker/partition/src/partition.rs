@@ -237,9 +237,9 @@ impl Partition {
         kafka_offset(self.stream.committed_end())
     }
 
-    /// Offset behind the last record that is in the object store, and so outlives every WAL.
+    /// Offset behind the last record that is in the object store or in several spools, and so outlives every WAL.
     pub fn offloaded_end_offset(&self) -> i64 {
-        kafka_offset(self.stream.stored_end())
+        kafka_offset(self.stream.redundant_end())
     }
 
     /// Offset up to which read_committed consumers may read: the first record of the oldest transaction that may still be committed or

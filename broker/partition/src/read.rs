@@ -106,6 +106,11 @@ impl Partition {
         self.finish_read(result, &read, answer)
     }
 
+    /// Whether a read that memory cannot answer would wait for an object store that is away.
+    pub fn waits_for_store(&self, request: &ReadRequest) -> bool {
+        u64::try_from(request.offset).is_ok_and(|offset| self.stream().waits_for_store(offset))
+    }
+
     /// Where parts of the log begin that lie in different objects, after `start`: whoever reads all of it may ask for several at once.
     pub fn parts_after(&self, start: i64) -> Vec<i64> {
         let ends = self.stream().ranges().into_iter().map(|range| kafka_offset(range.end));

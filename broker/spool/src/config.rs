@@ -9,8 +9,12 @@ options! {
     pub struct SpoolConfig {
         /// Room below `wal.dir` for objects that wait while the object store is away, this broker's and copies of others'.
         /// It is not reserved, and the last GiB of the file system stays free. With 0 this broker takes none, and its
-        /// producers wait once its WAL is full. Default: half of what the file system has free at the start, at most 256 GiB.
+        /// producers wait once its WAL is full. What it takes to open partitions is kept there in any case, usually some MB.
+        /// Default: half of what the file system has free at the start, at most 256 GiB.
         pub size_bytes: Option<u64> = ours("wal.spool.size", Kind::Bytes { min: 0, max: i64::MAX }),
+        /// The most ranges that parked objects may have in the cluster: one for each partition in each object. Every node keeps
+        /// about 100 bytes of memory for each. Beyond, the spool counts as full.
+        pub max_ranges: u64 = ours("wal.spool.max.ranges", Kind::Int { min: 1_000, max: i64::MAX }).default("1000000"),
     } and {
         /// Objects leave this much of the file system free: the metadata may lie on it too.
         pub free_bytes: u64 = 1 << 30,

@@ -69,8 +69,8 @@ pub struct SpoolFiles(Arc<Inner>);
 struct Inner {
     disk: Arc<dyn Disk>,
     cluster: ClusterId,
+    config: SpoolConfig,
     limit_bytes: u64,
-    free_bytes: u64,
     state: Mutex<State>,
     /// Files are opened one at a time, as the disk lets a file be open only once.
     opening: tokio::sync::Semaphore,
@@ -132,19 +132,16 @@ impl SpoolFiles {
         let limit_bytes = config.limit_bytes(disk.available().await?.saturating_add(state.used_bytes));
         info!(path = %disk.path().display(), used_bytes = state.used_bytes, limit_bytes, "opened the spool");
         let (state, opening) = (Mutex::new(state), tokio::sync::Semaphore::new(1));
-        Ok(Self(Arc::new(Inner {
-            disk,
-            cluster,
-            limit_bytes,
-            free_bytes: config.free_bytes,
-            state,
-            opening,
-        })))
+        Ok(Self(Arc::new(Inner { disk, cluster, limit_bytes, config: config.clone(), state, opening })))
     }
 
     /// Its size (`wal.spool.size`).
     pub fn limit_bytes(&self) -> u64 {
         self.0.limit_bytes
+    }
+
+    pub(crate) fn max_ranges(&self) -> u64 {
+        self.0.config.max_ranges
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {
@@ -153,7 +150,7 @@ impl SpoolFiles {
 
     /// Bytes of objects that it could take now.
     pub(crate) async fn room_bytes(&self) -> Result<u64, DiskError> {
-        let on_disk = self.0.disk.available().await?.saturating_sub(self.0.free_bytes);
+        let on_disk = self.0.disk.available().await?.saturating_sub(self.0.config.free_bytes);
         Ok(on_disk.min(self.0.limit_bytes.saturating_sub(self.used_bytes())))
     }
 
@@ -177,9 +174,9 @@ impl SpoolFiles {
 
     /// Sets room aside for a copy whose content has this length.
     pub(crate) async fn reserve(&self, key: Key, length: u64) -> Result<NewFile, FileError> {
-        let Inner { disk, limit_bytes: limit, free_bytes, .. } = &*self.0;
+        let Inner { disk, limit_bytes: limit, config, .. } = &*self.0;
         let is_whole = matches!(key, Key::Whole(_));
-        let kept = if is_whole { *free_bytes } else { free_bytes / EXCERPTS_LEAVE_ONE_IN };
+        let kept = if is_whole { config.free_bytes } else { config.free_bytes / EXCERPTS_LEAVE_ONE_IN };
         let available = disk.available().await?;
         if available.saturating_sub(kept) < length {
             return Err(FileError::DiskFull { available, kept });

@@ -41,9 +41,10 @@ impl Pages {
         self.0.append(&number.to_le_bytes()).append(payload).crc().to_le_bytes()
     }
 
-    /// The part of a file of this size that has a range of its content. `None` if the file ends before.
+    /// The part of a file of this size that has a range of its content. `None` if the file ends before, or within a block.
     pub(crate) fn span(range: &Range<u64>, file_bytes: u64) -> Option<Range<u64>> {
         let fits = range.end <= file_bytes && self::file_bytes(range.end) <= file_bytes;
+        let fits = fits && file_bytes.is_multiple_of(BLOCK as u64);
         let pages = fits.then(|| range.start / PAYLOAD..range.end.div_ceil(PAYLOAD))?;
         Some(pages.start * PAGE as u64..file_bytes.min(pages.end * PAGE as u64))
     }
@@ -163,6 +164,7 @@ mod tests {
                 prop_assert!(read(pages(1), &file, range).unwrap() == expected);
             }
             prop_assert_eq!(Pages::span(&(0..length + BLOCK as u64), file.len() as u64), None);
+            prop_assert_eq!(Pages::span(&(0..1), file.len() as u64 + 1), None);
         }
     }
 
@@ -178,6 +180,6 @@ mod tests {
 
     #[test]
     fn the_checksum_of_a_page_stays_as_it_is() {
-        assert_eq!(file(b"content", 7)[..CRC], [0, 0, 0, 0]);
+        assert_eq!(file(b"content", 7)[..CRC], [35, 247, 194, 195]);
     }
 }

@@ -34,9 +34,11 @@ const SPOOL_PUT: Channel = Channel {
 };
 /// Reads a range of an object.
 const SPOOL_READ: Channel = Channel { id: 33, name: "spool-read", ..SPOOL_PUT };
+/// Asks how many bytes a spool can take.
+const SPOOL_ROOM: Channel = Channel { id: 34, name: "spool-room", ..SPOOL_PUT };
 
-/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 32 and 33.
-pub const CHANNELS: [Channel; 2] = [SPOOL_PUT, SPOOL_READ];
+/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 32 to 34.
+pub const CHANNELS: [Channel; 3] = [SPOOL_PUT, SPOOL_READ, SPOOL_ROOM];
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Put {
@@ -69,6 +71,13 @@ pub fn serve(files: &SpoolFiles, listener: &Listener) {
                 files.reserve(key, length.max(1)).await.map_err(|error| Declined(error.to_string()))?;
             let serve: Serve = Box::new(move |answers, parts| Box::pin(receive(file, answers, parts)));
             Ok(serve)
+        }
+    });
+    let measuring = files.clone();
+    listener.serve(&SPOOL_ROOM, move |_: Caller, _: Bytes| {
+        let files = measuring.clone();
+        async move {
+            files.room_bytes().await.map(|room| encode(&room)).map_err(|error| Declined(error.to_string()))
         }
     });
     let reading = files.clone();
@@ -144,6 +153,12 @@ pub(crate) async fn read(
         true => Ok(bytes),
         false => Err(format!("it sent {} bytes for {range:?}", bytes.len())),
     }
+}
+
+/// How many bytes a broker's spool can take; 0 if it does not say.
+pub(crate) async fn room_bytes(peers: &Peers, of: NodeId) -> u64 {
+    let answer = peers.call(of, &SPOOL_ROOM, Bytes::new(), ANSWER_LIMIT).await;
+    answer.ok().and_then(|answer| decode(&answer).ok()).unwrap_or(0)
 }
 
 async fn step<T, E: ToString>(step: impl Future<Output = Result<T, E>>) -> Result<T, String> {

@@ -14,8 +14,9 @@ use aquifer_peer::Peers;
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{BrokerEpoch, Counted, LogIndex, NodeId, ObjectId};
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use futures::{StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
@@ -69,6 +70,9 @@ pub enum ParkError {
     /// See [`Spool::is_on`].
     #[error("this broker parks nothing: that takes a wal.spool.size above 0, and aquifer.version {}", Level::SPOOL.0)]
     Off,
+    /// The metadata of parked objects would take too much memory.
+    #[error("the parked objects have as many ranges of partitions as they may (wal.spool.max.ranges)")]
+    TooManyRanges,
     /// Too few brokers took a copy.
     #[error("fewer than {need} brokers take a copy (wal.min.copies): {reasons}")]
     TooFew {
@@ -141,8 +145,24 @@ impl Spool {
         if !self.is_on() {
             return Err(ParkError::Off);
         }
+        if self.status().is_out_of_ranges {
+            return Err(ParkError::TooManyRanges);
+        }
         let candidates = placement::candidates(&self.image(), self.parts.node);
         self.copy_to(object, parts, candidates, self.parts.min_copies..=COPIES).await
+    }
+
+    /// Whether enough brokers have room for this many bytes, by their own word.
+    pub async fn could_park(&self, bytes: u64) -> bool {
+        let status = self.status();
+        let room = async |node| match &self.parts.peers {
+            Some(peers) if node != self.parts.node => remote::room_bytes(peers, node).await,
+            _ => status.room_bytes,
+        };
+        let rooms =
+            join_all(placement::candidates(&self.image(), self.parts.node).into_iter().map(room)).await;
+        let able = rooms.into_iter().filter(|room| *room >= bytes).count();
+        self.is_on() && !status.is_out_of_ranges && able >= self.parts.min_copies
     }
 
     /// Copies an object to as many candidates as are `wanted`, the first ones that take it. Names them as its holders.
@@ -276,13 +296,16 @@ impl Spool {
     /// # Errors
     /// It is missing or damaged.
     pub async fn load(&self, object: ObjectId, size_bytes: u64) -> Result<Vec<Bytes>, String> {
-        let (files, key) = (self.files()?, Key::Whole(object));
-        let mut parts = Vec::new();
-        for piece in pieces(0..size_bytes) {
-            parts.push(files.read(key, &piece).await.map_err(|error| error.to_string())?);
-        }
-        files.found_intact(key);
+        let parts = self.parts(object, size_bytes).try_collect().await?;
+        self.files()?.found_intact(Key::Whole(object));
         Ok(parts)
+    }
+
+    /// The same, a part at a time.
+    pub fn parts(&self, object: ObjectId, size_bytes: u64) -> impl Stream<Item = Result<Bytes, String>> {
+        stream::iter(pieces(0..size_bytes)).then(move |piece| async move {
+            self.files()?.read(Key::Whole(object), &piece).await.map_err(|error| error.to_string())
+        })
     }
 
     /// For how long this broker has had an intact copy of a parked object; `None` if it has none.
@@ -321,7 +344,12 @@ impl Spool {
                 debug!(%object, %to, reason, "a broker did not take an excerpt");
             }
         });
-        let _ = timeout(EXCERPT_LIMIT, futures::future::join_all(sends)).await;
+        let _ = timeout(EXCERPT_LIMIT, join_all(sends)).await;
+    }
+
+    /// Whether any broker should have an object's excerpt.
+    pub fn keeps_excerpt(&self, object: ObjectId) -> bool {
+        self.is_known() && !self.keepers(&self.image(), object).is_empty()
     }
 
     /// Whether this broker should have an object's excerpt, and has none.
@@ -351,7 +379,7 @@ impl Spool {
     fn keepers(&self, image: &Image, object: ObjectId) -> Vec<NodeId> {
         match self.parts.peers {
             Some(_) => placement::keepers(image, object),
-            None => vec![self.parts.node],
+            None => self.parts.files.iter().map(|_| self.parts.node).collect(),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use aquifer_image::Image;
+use aquifer_image::{Image, ObjectState};
 use tokio::time::Instant;
 
 /// Estimates follow the change within this time.
@@ -14,8 +14,10 @@ const TREND: Duration = Duration::from_secs(30);
 pub struct SpoolStatus {
     /// Size of this broker's copies, excerpts included.
     pub used_bytes: u64,
-    /// How much more it can take: within `wal.spool.size`, and on its file system.
+    /// How much more it can take: within `wal.spool.size` and `wal.spool.max.ranges`, and on its file system.
     pub room_bytes: u64,
+    /// Whether `wal.spool.max.ranges` is reached.
+    pub is_out_of_ranges: bool,
     /// When that room will be used up, if it shrinks as it did lately.
     pub full_in: Option<Duration>,
     /// Objects of all brokers that the store does not have yet.
@@ -43,20 +45,29 @@ impl Observer {
         image: &Image,
         used_bytes: u64,
         room_bytes: u64,
+        max_ranges: u64,
         now: Instant,
     ) -> SpoolStatus {
         let mut status = SpoolStatus { used_bytes, room_bytes, ..SpoolStatus::default() };
-        for (_, parked) in image.backlog() {
+        let mut ranges = 0;
+        for (object, parked) in image.backlog() {
+            if let Some(ObjectState::Committed { live_ranges, .. }) = image.object(object) {
+                ranges += live_ranges;
+            }
             let live = parked.holders.iter().filter(|holder| image.is_live(**holder)).count();
             status.waiting_objects += 1;
             status.waiting_bytes += parked.size_bytes;
             status.single_objects += u64::from(live == 1);
             status.unreadable_objects += u64::from(live == 0);
         }
+        if let Some(range_bytes) = status.waiting_bytes.checked_div(ranges) {
+            status.room_bytes = room_bytes.min(max_ranges.saturating_sub(ranges).saturating_mul(range_bytes));
+            status.is_out_of_ranges = ranges >= max_ranges;
+        }
         let (growth, backlog) =
             (self.used.note(used_bytes, now), self.waiting.note(status.waiting_bytes, now));
         if status.waiting_objects > 0 {
-            status.full_in = time_for(room_bytes, growth).filter(|_| backlog > 0.0);
+            status.full_in = time_for(status.room_bytes, growth).filter(|_| backlog > 0.0);
             status.stored_in = time_for(status.waiting_bytes, -backlog);
         }
         status

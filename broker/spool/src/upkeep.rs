@@ -8,11 +8,12 @@
 //! | held by too few, this broker is the first | a copy | it is sent to another broker, then ParkObject |
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use aquifer_disk::DeviceFailure;
-use aquifer_image::{DropCopies, Image, MAX_OBJECTS_PER_COMMAND, Parked};
+use aquifer_image::{DropCopies, Image, MAX_OBJECTS_PER_COMMAND, ObjectState, Parked};
 use aquifer_runtime::OnEnd;
 use aquifer_types::{NodeId, ObjectId};
 use tokio::sync::watch;
@@ -57,15 +58,20 @@ async fn look_after(spool: Spool, tell: watch::Sender<SpoolStatus>) -> DeviceFai
     loop {
         let image = spool.image();
         let (mut used_bytes, mut room_bytes) = (0, 0);
+        let max_ranges = spool.parts.files.as_ref().map_or(u64::MAX, SpoolFiles::max_ranges);
         if let Some(files) = &spool.parts.files {
             if let Some(failure) = files.failure() {
                 return failure;
             }
-            let is_needed = |object| image.parked(object).is_some() || may_be_committed(&image, object);
+            // One that was parked by a process that is gone, and not committed, is listed until its time limit.
+            let is_needed = |object| match image.object(object) {
+                Some(ObjectState::Committed { .. }) => image.parked(object).is_some(),
+                _ => may_be_committed(&image, object),
+            };
             files.retain(|key| !matches!(key, Key::Whole(object) if !is_needed(object))).await;
             (used_bytes, room_bytes) = (files.used_bytes(), files.room_bytes().await.unwrap_or(0));
         }
-        let status = observer.look(&image, used_bytes, room_bytes, Instant::now());
+        let status = observer.look(&image, used_bytes, room_bytes, max_ranges, Instant::now());
         tell.send_replace(status);
         if status.unreadable_objects > 0 && Instant::now() >= log_at {
             log_at = Instant::now() + LOG_INTERVAL;
@@ -109,9 +115,11 @@ enum Repair {
 
 /// Makes one copy after the other, in at most half of the time.
 async fn repair(spool: Spool, files: SpoolFiles) {
-    let mut pause = LOOK;
+    // Objects that failed wait until all others had their turn.
+    let (mut pause, mut failed) = (LOOK, BTreeSet::new());
     loop {
-        let Some((object, size_bytes, repair)) = next_repair(&spool, &files, &spool.image()) else {
+        let Some((object, size_bytes, repair)) = next_repair(&spool, &files, &spool.image(), &failed) else {
+            failed.clear();
             sleep(LOOK).await;
             continue;
         };
@@ -123,6 +131,7 @@ async fn repair(spool: Spool, files: SpoolFiles) {
             }
             Err(reason) => {
                 warn!(%object, reason, "a parked object has too few copies for now");
+                failed.insert(object);
                 sleep(pause).await;
                 pause = (pause * 2).min(LONGEST_PAUSE);
             }
@@ -131,7 +140,12 @@ async fn repair(spool: Spool, files: SpoolFiles) {
 }
 
 /// Of the objects with the fewest copies the newest one, as it stays longest.
-fn next_repair(spool: &Spool, files: &SpoolFiles, image: &Image) -> Option<(ObjectId, u64, Repair)> {
+fn next_repair(
+    spool: &Spool,
+    files: &SpoolFiles,
+    image: &Image,
+    failed: &BTreeSet<ObjectId>,
+) -> Option<(ObjectId, u64, Repair)> {
     let node = spool.parts.node;
     let others: Vec<_> = placement::others(image, node, &[]).collect();
     let repair = |object, parked: &Parked| {
@@ -146,7 +160,8 @@ fn next_repair(spool: &Spool, files: &SpoolFiles, image: &Image) -> Option<(Obje
     };
     let counted =
         image.backlog().map(|(object, parked)| (placement::sound_copies(image, parked), object, parked));
-    let mut short: Vec<_> = counted.filter(|(copies, ..)| *copies < COPIES).collect();
+    let mut short: Vec<_> =
+        counted.filter(|(copies, object, _)| *copies < COPIES && !failed.contains(object)).collect();
     short.sort_unstable_by_key(|(copies, object, _)| (*copies, Reverse(*object)));
     short
         .into_iter()

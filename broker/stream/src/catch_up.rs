@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_objects::ErrorKind;
+use aquifer_objects::{ErrorKind, StoreError};
 use aquifer_spool::{Spool, SpoolStatus};
 use aquifer_types::{NodeId, ObjectId};
 use futures::{StreamExt as _, stream};
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::shared::{Shared, object_key};
-use crate::{marker, outage};
+use crate::{marker, outage, replace};
 
 /// Interval between two looks for work, and at a store that is away.
 const LOOK: Duration = Duration::from_millis(500);
@@ -28,6 +29,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 const REST: Duration = Duration::from_secs(2);
 /// Number of objects that are uploaded at a time, and are in memory for it.
 const IN_FLIGHT: usize = 2;
+/// Larger objects, as of a takeover, go from their file to the store in parts.
+const SINGLE_PUT_BYTES: u64 = 64 << 20;
 /// Number of objects that are chosen at a time.
 const ROUND: usize = 32;
 /// How long an object waits while new ones are late. Then it goes all the same, or a busy cluster would never catch up.
@@ -44,7 +47,10 @@ const AWAY_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infallible> {
     let (oldest, helped, skipped) = (None, None, BTreeMap::new());
     let catch_up = CatchUp { shared: &shared, spool: &spool, oldest, helped, skipped };
-    shared.stop.run_until_cancelled(futures::future::join(catch_up.work(), report(&shared, &spool))).await;
+    shared
+        .stop
+        .run_until_cancelled(futures::future::join(Box::pin(catch_up.work()), report(&shared, &spool)))
+        .await;
     Ok(())
 }
 
@@ -57,7 +63,7 @@ pub(crate) async fn until_idle(shared: &Shared, spool: &Spool) {
 }
 
 struct CatchUp<'a> {
-    shared: &'a Shared,
+    shared: &'a Arc<Shared>,
     spool: &'a Spool,
     /// The oldest object here that another holder should upload, and since when it is that.
     oldest: Option<(ObjectId, Instant)>,
@@ -73,12 +79,23 @@ enum Failed {
     Store(String),
     /// Something is wrong with this one.
     Object(String),
+    /// The store has other bytes under its key.
+    Taken,
+}
+
+impl From<StoreError> for Failed {
+    fn from(error: StoreError) -> Self {
+        match error.kind {
+            ErrorKind::AlreadyExists => Self::Taken,
+            _ => Self::Store(error.to_string()),
+        }
+    }
 }
 
 impl CatchUp<'_> {
     async fn work(mut self) {
-        let Shared { outage, store, .. } = self.shared;
-        let mut pause = LOOK;
+        let Shared { outage, store, metadata, .. } = &**self.shared;
+        let (mut pause, mut oldest) = (LOOK, None);
         loop {
             if outage.is_on() {
                 (self.oldest, self.helped) = (None, None);
@@ -87,10 +104,13 @@ impl CatchUp<'_> {
                     continue;
                 }
             }
-            let (due, resting) = self.due();
+            let due = self.due();
+            let before =
+                std::mem::replace(&mut oldest, metadata.image().backlog().next().map(|(object, _)| object));
             if due.is_empty() {
-                // There is nothing to try the store with: the next upload will.
-                if resting == 0 && outage.lasts().is_some_and(|lasts| lasts >= REST) {
+                // There is nothing here to try the store with. It takes objects if others get on, or nothing waits anywhere.
+                let is_taking = oldest.is_none() || (before.is_some() && before < oldest);
+                if is_taking && outage.lasts().is_some_and(|lasts| lasts >= REST) {
                     outage.end();
                 }
                 sleep(LOOK).await;
@@ -104,31 +124,24 @@ impl CatchUp<'_> {
         }
     }
 
-    /// The objects to upload next with their sizes, and how many others rest before their turn.
-    fn due(&mut self) -> (Vec<(ObjectId, u64)>, usize) {
+    /// The objects to upload next with their sizes.
+    fn due(&mut self) -> Vec<(ObjectId, u64)> {
         let (image, node, now) = (self.shared.metadata.image(), self.shared.node, Instant::now());
         self.skipped.retain(|_, until| *until > now);
         let oldest = self.spool.held(&image).find(|(.., first)| *first != node);
         match (oldest, self.oldest) {
             (None, _) => (self.oldest, self.helped) = (None, None),
             (Some((object, _, first)), Some((known, since))) if object == known => {
-                self.helped = self.helped.or((now >= since + STALLED).then_some(first));
+                self.helped = (now >= since + STALLED).then_some(first).or(self.helped);
             }
             (Some((object, ..)), _) => self.oldest = Some((object, now)),
         }
         let is_closed = self.shared.closed.load(Ordering::Acquire);
-        let (mut due, mut resting) = (Vec::new(), 0);
+        let has_rested = |object| self.spool.held_for(object).is_some_and(|held| held >= REST || is_closed);
         let ours =
             self.spool.held(&image).filter(|(.., first)| *first == node || Some(*first) == self.helped);
-        for (object, size_bytes, _) in ours.filter(|(object, ..)| !self.skipped.contains_key(object)) {
-            match self.spool.held_for(object) {
-                Some(held) if held < REST && !is_closed => resting += 1,
-                Some(_) if due.len() < ROUND => due.push((object, size_bytes)),
-                Some(_) => break,
-                None => {}
-            }
-        }
-        (due, resting)
+        let due = ours.filter(|(object, ..)| !self.skipped.contains_key(object) && has_rested(*object));
+        due.map(|(object, size_bytes, _)| (object, size_bytes)).take(ROUND).collect()
     }
 
     /// Fails with the reason if the store does.
@@ -137,17 +150,26 @@ impl CatchUp<'_> {
         let upload =
             |(object, size_bytes)| async move { (object, upload(shared, spool, object, size_bytes).await) };
         let mut uploads = stream::iter(due).map(upload).buffer_unordered(IN_FLIGHT);
+        let mut taken = Vec::new();
         while let Some((object, uploaded)) = uploads.next().await {
             match uploaded {
                 Ok(()) => {}
                 Err(Failed::Store(reason)) => return Err(reason),
-                Err(Failed::Object(reason)) => {
-                    warn!(%object, reason, "a parked object stays in the spool for now");
-                    self.skipped.insert(object, Instant::now() + SKIPPED);
-                }
+                Err(Failed::Object(reason)) => self.skip(object, &reason),
+                Err(Failed::Taken) => taken.push(object),
+            }
+        }
+        for object in taken {
+            if let Err(reason) = replace::renumber(shared, object).await {
+                self.skip(object, &format!("the store has another object under its key, and {reason}"));
             }
         }
         Ok(())
+    }
+
+    fn skip(&mut self, object: ObjectId, reason: &str) {
+        warn!(%object, reason, "a parked object stays in the spool for now");
+        self.skipped.insert(object, Instant::now() + SKIPPED);
     }
 }
 
@@ -160,14 +182,6 @@ async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u6
     if metadata.image().parked(object).is_none() {
         return Ok(());
     }
-    let parts = spool.load(object, size_bytes).await.map_err(Failed::Object)?;
-    let put = async {
-        marker::ensure_ours(shared).await.map_err(Failed::Store)?;
-        store.put_again(&object_key(object), parts).await.map_err(|error| match error.kind {
-            ErrorKind::AlreadyExists => Failed::Object(error.to_string()),
-            _ => Failed::Store(error.to_string()),
-        })
-    };
     // The PUT goes on: it is what finds out that the store is back.
     let watch = async {
         outage.noticed(store).await;
@@ -175,7 +189,7 @@ async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u6
     };
     tokio::select! {
         biased;
-        put = put => put?,
+        put = put(shared, spool, object, size_bytes) => put?,
         () = watch => {}
     }
     outage.end();
@@ -183,6 +197,21 @@ async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u6
     gauges.caught_up_bytes.fetch_add(size_bytes, Ordering::Relaxed);
     debug!(%object, size_bytes, "uploaded from the spool");
     Ok(())
+}
+
+async fn put(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), Failed> {
+    marker::ensure_ours(shared).await.map_err(Failed::Store)?;
+    let key = object_key(object);
+    if size_bytes <= SINGLE_PUT_BYTES {
+        let parts = spool.load(object, size_bytes).await.map_err(Failed::Object)?;
+        return Ok(shared.store.put_again(&key, parts).await?);
+    }
+    let mut upload = shared.store.upload(&key, size_bytes).await?;
+    let mut parts = pin!(spool.parts(object, size_bytes));
+    while let Some(part) = parts.next().await {
+        upload.write(part.map_err(Failed::Object)?).await?;
+    }
+    Ok(upload.finish_again().await?)
 }
 
 /// Tells the log how much waits, as long as anything does for more than a moment.

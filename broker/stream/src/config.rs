@@ -24,8 +24,8 @@ options! {
         /// Records are uploaded when the oldest has waited this long.
         pub upload_age: Duration =
             ours("store.offload.interval.ms", Kind::Int { min: 100, max: 3_600_000 }).default("30000"),
-        /// How long a start waits for a store that does not answer if the cluster is new, or if `wal.dir` is and the
-        /// broker has no spool; then it ends with an error. Wrong credentials, a missing bucket or another cluster's store end any start at once.
+        /// How long a start waits for a store that does not answer if `wal.dir` is new or `wal.mode=object`; then it ends
+        /// with an error. A broker with a spool starts as soon as others' records wait in theirs. Wrong credentials, a missing bucket or another cluster's store end any start at once.
         pub store_wait: Duration =
             ours("store.start.wait.ms", Kind::Int { min: 1_000, max: 86_400_000 }).default("60000"),
         /// An object that nobody needs any more is deleted after this delay, so that reads that began before can end.

@@ -1,23 +1,27 @@
 //! Gives up parked objects whose copies are all lost, as an operator asks.
 //!
-//! Offsets stay. Batches without records take the place of the lost ones, by the command of a merge, so that consumers read past the gap.
+//! Offsets stay. Batches without records take the place of the lost ones, so that consumers read past the gap.
 //! State that an excerpt still has is kept. A lost checkpoint becomes an empty one: the partition is replayed from its start.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
-use aquifer_image::{CommittedRange, Image, KeptRecords, MergeRanges, MergedRange, Parked, objects_read};
+use aquifer_image::{CommittedRange, Image, Parked, StreamKind};
+use aquifer_objects::ErrorKind;
 use aquifer_types::{NodeId, ObjectId, StreamId};
 use bytes::Bytes;
-use tracing::warn;
+use tokio::time::timeout;
+use tracing::{info, warn};
 
 use crate::cold::{Place, read_whole};
-use crate::format::{StreamKind, WrittenRange};
-use crate::outage::put_or_park;
-use crate::shared::Shared;
-use crate::upload::{Draft, STREAMS_PER_OBJECT, prepare_object};
-use crate::{Batch, Streams};
+use crate::replace::{first_runs, replace};
+use crate::shared::{Shared, object_key};
+use crate::{Batch, Streams, marker};
+
+/// How long the store may take to say whether it has an object.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// Makes batches without records that cover these offsets. The layer above supplies it, as it knows the format.
 pub type Filler = fn(Range<u64>) -> Vec<Batch>;
@@ -54,6 +58,8 @@ impl Streams {
     /// Neither the store nor the spool takes what replaces them, or the metadata fails. It can be repeated.
     pub async fn give_up(&self, whose: LostSpool, filler: Filler) -> Result<Vec<LostRecords>, String> {
         let Streams(shared) = self;
+        check_unlisted(shared).await;
+        find_stored(shared, whose).await?;
         let mut given_up = Vec::new();
         loop {
             let image = shared.metadata.image();
@@ -61,12 +67,26 @@ impl Streams {
             if runs.is_empty() {
                 return Ok(given_up);
             }
-            for lost in replace(shared, &image, &runs, filler).await? {
+            let (mut batches, mut gaps) = (Vec::new(), Vec::new());
+            for run in &runs {
+                batches.extend(substitute(shared, &image, run, filler, &mut gaps).await);
+            }
+            replace(shared, &image, &runs, batches).await?;
+            for lost in gaps {
                 let LostRecords { topic, partition, offsets } = &lost;
                 warn!(topic, partition, ?offsets, "gave up records that only a lost spool had");
                 given_up.push(lost);
             }
         }
+    }
+}
+
+/// Reads this broker's copies of objects that have no holder. Damage that an earlier process found in them is not known here yet.
+async fn check_unlisted(shared: &Shared) {
+    let (Some(spool), image) = (&shared.spool, shared.metadata.image()) else { return };
+    for (object, parked) in image.backlog().filter(|(_, parked)| parked.holders.is_empty()) {
+        // The spool remembers the result.
+        let _ = spool.load(object, parked.size_bytes).await;
     }
 }
 
@@ -83,55 +103,27 @@ fn lost(shared: &Shared, image: &Image, whose: LostSpool) -> BTreeSet<ObjectId> 
     lost.map(|(object, _)| object).collect()
 }
 
-/// Of each stream the first adjacent ranges in lost objects; of as many streams as an object takes.
-fn first_runs(image: &Image, lost: &BTreeSet<ObjectId>) -> Vec<Vec<CommittedRange>> {
-    let is_lost = |range: &CommittedRange| lost.contains(&range.object);
-    let run =
-        |stream| image.ranges(stream, 0).skip_while(|range| !is_lost(range)).take_while(is_lost).collect();
-    let streams = image.streams().filter(|_| !lost.is_empty());
-    streams
-        .map(|stream| run(stream.id))
-        .filter(|run: &Vec<_>| !run.is_empty())
-        .take(STREAMS_PER_OBJECT)
-        .collect()
-}
-
-/// Puts one object in the place of the runs.
-async fn replace(
-    shared: &Arc<Shared>,
-    image: &Image,
-    runs: &[Vec<CommittedRange>],
-    filler: Filler,
-) -> Result<Vec<LostRecords>, String> {
-    let (mut batches, mut given_up) = (Vec::new(), Vec::new());
-    for run in runs {
-        batches.extend(substitute(shared, image, run, filler, &mut given_up).await);
+/// Notes which lost objects the store has after all, if it answers: a holder died after its PUT, or the metadata are from a backup.
+async fn find_stored(shared: &Shared, whose: LostSpool) -> Result<(), String> {
+    let (Some(spool), image) = (&shared.spool, shared.metadata.image()) else { return Ok(()) };
+    for object in lost(shared, &image, whose) {
+        let size = async {
+            marker::ensure_ours(shared).await.ok()?;
+            match shared.store.head(&object_key(object)).await {
+                Ok(found) => Some(Some(found.size)),
+                Err(error) => (error.kind == ErrorKind::NotFound).then_some(None),
+            }
+        };
+        let Ok(Some(size)) = timeout(ANSWER_LIMIT, size).await else {
+            warn!("the store does not say whether it has lost objects after all: they are given up");
+            break;
+        };
+        if size == image.parked(object).map(|parked| parked.size_bytes) {
+            info!(%object, "the store has an object that no spool has");
+            spool.mark_stored(object).await.map_err(|rejection| rejection.to_string())?;
+        }
     }
-    batches.sort_by_key(|(kind, stream, _)| (*kind, *stream));
-    let object = prepare_object(shared).await.map_err(|error| error.to_string())?;
-    let draft = Draft::new(shared, object, batches);
-    let written = match put_or_park(shared, &draft).await {
-        Ok(written) => written,
-        Err(error) => draft.park().await.map_err(|refusal| format!("{error}; {refusal}"))?,
-    };
-    let merged = |range: &WrittenRange| {
-        let &WrittenRange { stream, first, end, records, bytes, max_timestamp_ms, .. } = range;
-        let run = &runs[runs.partition_point(|run| run[0].stream.get() < stream)];
-        let read = objects_read(run.iter().map(|range| range.object));
-        let kept = Some(KeptRecords { records, bytes, max_timestamp_ms });
-        MergedRange { stream: StreamId(stream), first, end, read, kept }
-    };
-    let merge = MergeRanges {
-        node: shared.node,
-        broker_epoch: shared.broker_epoch,
-        object,
-        size_bytes: written.object_bytes,
-        now_ms: shared.clock.wall_ms(),
-        ranges: written.ranges.iter().map(merged).collect(),
-    };
-    let what = "the replacement of lost objects";
-    shared.metadata.propose_until_known(merge, what).await.map_err(|rejection| rejection.to_string())?;
-    Ok(given_up)
+    Ok(())
 }
 
 /// The batches that take the place of a run. Adds the records that they lack to `given_up`.
@@ -141,10 +133,10 @@ async fn substitute(
     run: &[CommittedRange],
     filler: Filler,
     given_up: &mut Vec<LostRecords>,
-) -> Vec<(StreamKind, u64, Batch)> {
+) -> Vec<(StreamId, Batch)> {
     let stream = image.stream(run[0].stream).expect("an image has the streams of its ranges");
     let topic = image.topic(stream.topic).expect("an image has the topics of its streams").name.to_string();
-    let is_meta = stream.kind == aquifer_image::StreamKind::Meta;
+    let is_meta = stream.kind == StreamKind::Meta;
     let (mut batches, earlier) = (Vec::new(), given_up.len());
     for range in run {
         let place = Place::of(image, *range).expect("an image has the objects of its ranges");
@@ -174,6 +166,5 @@ async fn substitute(
             }
         }
     }
-    let kind = if is_meta { StreamKind::Meta } else { StreamKind::Data };
-    batches.into_iter().map(|batch| (kind, stream.id.get(), batch)).collect()
+    batches.into_iter().map(|batch| (stream.id, batch)).collect()
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
-use aquifer_image::{AdoptStore, Image, Level, ObjectState, Outcome};
+use aquifer_image::{AdoptStore, Image, ObjectState, Outcome};
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, StoreId};
 use bytes::Bytes;
@@ -99,10 +99,23 @@ pub async fn until_answered(store: &Store, limit: Duration) -> Result<(), OpenEr
     }
 }
 
-/// Whether a broker with a spool may start with a blank WAL while the store is away: the cluster has a store already, and knows of spools.
-/// The first start of a cluster waits for the store, as that is when a wrong `store.url` is most likely.
-pub fn starts_without_store(image: &Image, node: NodeId) -> bool {
-    image.level() >= Level::SPOOL && image.is_store_settled(node)
+/// The same for a broker with a spool: it stops waiting when other brokers miss the store too. Until then a wrong `store.url` is more
+/// likely than an outage. Gives whether the store answered.
+///
+/// # Errors
+/// [`OpenError::SilentStore`] after `limit`.
+pub async fn until_answered_or_missed(
+    store: &Store,
+    metadata: &MetadataClient,
+    limit: Duration,
+) -> Result<bool, OpenError> {
+    let mut changes = metadata.changes();
+    let missed = async { changes.wait_for(|image| image.backlog().next().is_some()).await.is_ok() };
+    tokio::select! {
+        biased;
+        true = missed => Ok(false),
+        answered = until_answered(store, limit) => answered.map(|()| true),
+    }
 }
 
 /// What was found in a store whose marker names this cluster.

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use crate::cold::ColdReader;
 use crate::lock::lock;
-use crate::marker::{Ownership, StoreCheck, starts_without_store};
+use crate::marker::{Ownership, StoreCheck, until_answered_or_missed};
 use crate::mirroring::{self, Mirroring, Roller};
 use crate::outage::Outage;
 use crate::recovery::{self, Gaps, Tails};
@@ -82,14 +82,15 @@ impl Streams {
         let cluster = image.cluster_id().ok_or(OpenError::NotBootstrapped)?;
         let check = StoreCheck { store: &store, metadata: &metadata, node, broker_epoch };
         let can_park = spool.as_ref().is_some_and(Spool::is_on);
-        let needs_store = wal.blank && !(can_park && starts_without_store(&image, node));
+        let needs_store = wal.blank
+            && (!can_park || until_answered_or_missed(&store, &metadata, config.store_wait).await?);
         let ownership = check.check(needs_store, config.store_wait).await?;
         if let Err(missing) = check_wal_is_there(&image, node, wal.blank) {
             if !config.accept_blank_wal {
                 return Err(missing);
             }
             warn!(%missing, "records that were not offloaded are given up, as wal.accept.blank=true says: remove the option now");
-        } else if config.accept_blank_wal {
+        } else if config.accept_blank_wal && image.backlog().next().is_none() {
             warn!(
                 "wal.accept.blank=true is not needed: remove it, or a start without the disk mounted will give up its records"
             );

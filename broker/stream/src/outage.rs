@@ -12,6 +12,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use aquifer_objects::{ErrorKind, Operation, Store};
+use futures::TryFutureExt as _;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -88,7 +89,11 @@ impl Outage {
         let (mut since, mut failed) = (Instant::now(), failed_writes(store));
         loop {
             sleep(LOOK).await;
-            let answer = answers(store).await;
+            // A single refusal says little.
+            let silent = |_| Err(format!("{} said nothing within {ANSWER_LIMIT:?}", store.url()));
+            let answer = timeout(ANSWER_LIMIT, answers(store).or_else(|_| answers(store)))
+                .await
+                .unwrap_or_else(silent);
             let last_upload = *lock(&self.last_upload);
             if last_upload > since {
                 (since, failed) = (last_upload, failed_writes(store));
@@ -103,12 +108,13 @@ impl Outage {
     }
 }
 
-/// Whether the store says anything in time.
+/// Whether the store says anything, within its own time limit.
 pub(crate) async fn answers(store: &Store) -> Result<(), String> {
-    match timeout(ANSWER_LIMIT, store.head_once(MARKER)).await {
-        Ok(Err(error)) if error.kind.is_transient() => Err(error.to_string()),
-        Ok(_) => Ok(()),
-        Err(_) => Err(format!("{} said nothing within {ANSWER_LIMIT:?}", store.url())),
+    match store.head_once(MARKER).await {
+        Err(error) if matches!(error.kind, ErrorKind::Timeout | ErrorKind::Unavailable) => {
+            Err(error.to_string())
+        }
+        _ => Ok(()),
     }
 }
 

@@ -446,20 +446,30 @@ impl Stream {
         lock(&self.0.log).cache.offloaded()
     }
 
-    /// Offset before which the store has all batches. Later ones may be parked in the spool.
-    pub fn stored_end(&self) -> u64 {
+    /// Offset before which all batches outlive any one disk: they are in the store, or parked on several brokers.
+    pub fn redundant_end(&self) -> u64 {
         // Before the image, which has the ranges of all that is offloaded.
         let offloaded = self.offloaded_end();
         let image = self.0.shared.metadata.image();
-        let parked = image.ranges(self.0.data, 0).find(|range| image.parked(range.object).is_some());
-        parked.map_or(offloaded, |range| range.first.min(offloaded))
+        let is_single = |object| image.parked(object).is_some_and(|parked| parked.holders.len() < 2);
+        let single = image.ranges(self.0.data, 0).find(|range| is_single(range.object));
+        single.map_or(offloaded, |range| range.first.min(offloaded))
+    }
+
+    /// Whether the store is away, and only it has the object with this offset.
+    pub fn waits_for_store(&self, offset: u64) -> bool {
+        let shared = &self.0.shared;
+        shared.outage.is_on() && {
+            let image = shared.metadata.image();
+            image.range_at(self.0.data, offset).is_some_and(|range| image.parked(range.object).is_none())
+        }
     }
 
     /// Has a checkpoint written soon, also without new batches. Then the next leader need not read batches from the store to open the
     /// partition.
     pub fn renew_checkpoint(&self) {
         let Stream(inner) = self;
-        if inner.shared.can_park() {
+        if inner.shared.spool.is_some() {
             lock(&inner.shared.renewing).insert(inner.data, Arc::clone(inner));
             inner.shared.signals.renewal.notify_one();
         }

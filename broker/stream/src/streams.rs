@@ -188,11 +188,12 @@ impl Streams {
         self.0.spool.as_ref().map(aquifer_spool::Spool::status)
     }
 
-    /// Whether the spool has room for all that the WAL may hold, so that this broker can stop without the store.
-    pub fn can_stop_without_store(&self) -> bool {
+    /// Whether enough spools have room for what this broker's WAL holds, so that a broker can stop without the store.
+    pub async fn can_stop_without_store(&self) -> bool {
         let Streams(shared) = self;
         let needed = shared.gauges.unoffloaded_bytes.load(Ordering::Relaxed) + 2 * shared.config.upload_bytes;
-        shared.can_park() && self.spool_status().is_some_and(|status| status.room_bytes >= needed)
+        let Some(spool) = &shared.spool else { return false };
+        spool.could_park(needed).await
     }
 
     /// Reserves space in the WAL for appends of this many batches and bytes. `None` if it is full. Cheap.
@@ -246,10 +247,6 @@ impl Streams {
         };
         if let Some(spool) = &shared.spool {
             let _ = timeout(CATCH_UP_LIMIT, catch_up::until_idle(shared, spool)).await;
-            let objects = spool.held(&shared.metadata.image()).count();
-            if objects > 0 {
-                warn!(objects, "the spool has objects that the store has not yet: keep wal.dir as it is");
-            }
         }
         let nothing_left = flushed.is_ok() && lock(&shared.dirty).is_empty();
         if nothing_left {
@@ -276,7 +273,14 @@ impl Streams {
             return Err(self.left_over("streams without an owner cannot be offloaded".to_owned()));
         }
         let segments = shared.segments.all(shared.wal.usage().appended.0);
+        let objects = shared.spool.as_ref().map_or(0, |spool| spool.held(&shared.metadata.image()).count());
         match segment::release(shared, &segments).await {
+            Ok(()) if objects > 0 => {
+                warn!(
+                    objects,
+                    "the WAL is empty, but the spool has objects that the store has not yet: keep wal.dir"
+                );
+            }
             Ok(()) => info!(?segments, "everything is offloaded, the WAL segments are released"),
             // The next start releases them.
             Err(error) => warn!(%error, ?segments, "the empty WAL segments stay listed"),

@@ -8,6 +8,7 @@ mod history;
 mod kills;
 mod merging;
 mod mirrored;
+mod outages;
 mod pressure;
 mod replay;
 mod rewriting;

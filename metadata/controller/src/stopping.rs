@@ -229,7 +229,8 @@ fn of_segment(image: &Image, segment: &Segment, node: NodeId) -> Option<Hazard> 
 #[cfg(test)]
 mod tests {
     use aquifer_image::{
-        CreateTopic, DrainBroker, FenceBroker, OpenSegment, RegisterBroker, SegmentMember, StopBroker,
+        CommitObject, CreateTopic, DrainBroker, FenceBroker, OpenSegment, ParkObject, PrepareObjects,
+        RegisterBroker, SegmentMember, StopBroker, StreamRange,
     };
     use aquifer_types::{DiskId, TopicId};
     use uuid::Uuid;
@@ -339,6 +340,41 @@ mod tests {
         let hazards = stop_hazards(&image, TWO, &all_three(), 1);
         assert!(hazards.contains(&Hazard::TakeOver { broker: ONE, segments: vec![segment] }), "{hazards:?}");
         assert!(hazards.contains(&Hazard::LastCopy { segment, owner: ONE }), "{hazards:?}");
+    }
+
+    #[test]
+    fn the_last_live_holder_of_a_parked_object_stays() {
+        let mut image = cluster_of(4);
+        let (node, broker_epoch, now_ms) = (ONE, image.broker_epoch(ONE).expect("registered"), 0);
+        let (object, size_bytes, seen) = (image.next_object(), 100, image.applied());
+        let (name, id) = ("t".to_owned(), TopicId(Uuid::from_u128(3)));
+        apply(
+            &mut image,
+            CreateTopic { name, id, replication_factor: 1, configs: Vec::new(), leaders: vec![ONE] },
+        );
+        let stream = image.partition(id, 0).expect("created").data;
+        let range = StreamRange {
+            stream,
+            first: 0,
+            end: 1,
+            records: 1,
+            bytes: 9,
+            max_timestamp_ms: 0,
+            replaces_older: false,
+        };
+        apply(&mut image, PrepareObjects { node, broker_epoch, count: 1, now_ms, time_limit_ms: 1 });
+        apply(
+            &mut image,
+            ParkObject { node, broker_epoch, object, size_bytes, holders: vec![ONE, TWO], seen },
+        );
+        apply(
+            &mut image,
+            CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges: vec![range] },
+        );
+        assert_eq!(stop_hazards(&image, ONE, &all_three(), 1), []);
+        fence(&mut image, TWO);
+        assert_eq!(stop_hazards(&image, ONE, &all_three(), 1), [Hazard::LastHolder { objects: 1 }]);
+        assert_eq!(stop_hazards(&image, THREE, &all_three(), 1), []);
     }
 
     #[test]

@@ -124,6 +124,18 @@ impl Upload {
         self.store.noted(finished)
     }
 
+    /// As [`finish`](Self::finish), of an object that somebody may have written already: one with the same bytes is success.
+    ///
+    /// # Errors
+    /// As [`Store::put_again`].
+    pub async fn finish_again(self) -> Result<(), StoreError> {
+        let (store, written) = (self.store.clone(), self.written);
+        match self.finish().await {
+            Err(error) if error.kind == ErrorKind::AlreadyExists => store.resolve(error, written).await,
+            finished => finished,
+        }
+    }
+
     /// Removes what was uploaded.
     ///
     /// # Errors

@@ -19,6 +19,10 @@ impl Host for Fake {
         Ok(())
     }
 
+    fn concerns(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     async fn describe(&self, _: u32) -> Result<NodeReport, String> {
         Ok(NodeReport::default())
     }

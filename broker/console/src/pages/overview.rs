@@ -29,6 +29,7 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
     if let Err(reason) = ask.host.ready() {
         concerns.push(format!("node {} is not ready: {reason}", ask.host.node()));
     }
+    concerns.extend(ask.host.concerns());
     let notes = overview.notes();
     let serving = overview.nodes.iter().filter(|node| node.serves).count();
     let body = html! {

@@ -47,8 +47,12 @@ impl OpenStore {
 
     /// A node that stops writes what its WAL holds to the store or to the spool. If neither takes it, its partitions stay closed.
     async fn verdict(&self, verdict: Verdict) -> Verdict {
-        let store = self.store.get().filter(|_| !self.streams().is_some_and(Streams::can_stop_without_store));
-        let Some(store) = store else { return verdict };
+        if let Some(streams) = self.streams()
+            && streams.can_stop_without_store().await
+        {
+            return verdict;
+        }
+        let Some(store) = self.store.get() else { return verdict };
         let Some(reason) = trouble(store).await else { return verdict };
         let reasons = verdict.reasons.into_iter().chain([reason]).collect();
         Verdict { node: verdict.node, safe: false, reasons }
@@ -91,7 +95,8 @@ async fn trouble(store: &Store) -> Option<String> {
     }
 }
 
-const NO_SPOOL: &str = "and this node's spool has no room for what its WAL holds (wal.spool.size), so its partitions would stay closed";
+const NO_SPOOL: &str =
+    "and too few spools have room for what a WAL holds (wal.spool.size), so partitions would stay closed";
 
 fn away(reason: String) -> String {
     format!("the object store is away, {NO_SPOOL}: {reason}")

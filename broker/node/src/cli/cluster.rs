@@ -204,5 +204,9 @@ fn concerns(page: &NodePage) -> Vec<String> {
             BinaryBytes(limit)
         ));
     }
+    let [away_s, room_bytes, unreadable] =
+        [page.store_away_s, page.spool_room_bytes, page.unreadable_objects].map(Option::unwrap_or_default);
+    let of_spool = crate::health::spool_concerns(away_s > 0, room_bytes, unreadable);
+    found.extend(of_spool.iter().map(|concern| format!("{}: {concern}", page.address)));
     found
 }

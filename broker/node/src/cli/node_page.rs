@@ -38,6 +38,12 @@ pub(crate) struct NodePage {
     pub(crate) waiting_limit_bytes: Option<u64>,
     /// Synced copies of its log.
     pub(crate) log_copies: Option<u64>,
+    /// For how long it has found the object store away; 0 if it is there.
+    pub(crate) store_away_s: Option<u64>,
+    /// How much more its spool can take.
+    pub(crate) spool_room_bytes: Option<u64>,
+    /// Objects that neither the store nor a live broker has.
+    pub(crate) unreadable_objects: Option<u64>,
 }
 
 /// Who asks nodes, with what they may ask for.
@@ -87,6 +93,9 @@ impl Visitor {
             waiting_bytes: metric(&metrics, "aquifer_wal_unoffloaded_bytes"),
             waiting_limit_bytes: metric(&metrics, "aquifer_wal_unoffloaded_limit_bytes"),
             log_copies: metric(&metrics, "aquifer_wal_copies"),
+            store_away_s: metric(&metrics, "aquifer_store_away_seconds"),
+            spool_room_bytes: metric(&metrics, "aquifer_spool_room_bytes"),
+            unreadable_objects: metric(&metrics, "aquifer_spool_unreadable_objects"),
         }
     }
 

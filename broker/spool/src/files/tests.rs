@@ -15,7 +15,7 @@ fn disk(seed: u64) -> SimulatedDisk {
 }
 
 async fn open(disk: &SimulatedDisk, size_bytes: u64) -> SpoolFiles {
-    let config = SpoolConfig { size_bytes: Some(size_bytes), free_bytes: 16 * MIB };
+    let config = SpoolConfig { size_bytes: Some(size_bytes), free_bytes: 16 * MIB, ..SpoolConfig::default() };
     SpoolFiles::open(&config, disk.attach().unwrap(), ClusterId(Uuid::from_u128(1))).await.unwrap()
 }
 

@@ -115,7 +115,7 @@ impl ColdReader {
             return Err(place.damaged(None, format!("{object_bytes} bytes cannot be an object")));
         }
         // An excerpt may have nothing in front of the index.
-        let from = object_bytes.saturating_sub(match place.is_state && self.spool.is_some() {
+        let from = object_bytes.saturating_sub(match self.has_excerpt(place) {
             true => FOOTER_BYTES as u64,
             false => TAIL_BYTES,
         });

@@ -32,6 +32,11 @@ impl ColdReader {
         Ok(bytes)
     }
 
+    /// Whether brokers should have the range at `place` in an excerpt.
+    pub(super) fn has_excerpt(&self, place: &Place) -> bool {
+        place.is_state && self.spool.as_ref().is_some_and(|spool| spool.keeps_excerpt(place.object))
+    }
+
     async fn get_stored(&self, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {
         self.store.get_range(&object_key(place.object), range).await.map_err(|error| place.store_error(error))
     }
@@ -53,7 +58,7 @@ impl ColdReader {
                 Err(_) => {}
             }
         }
-        if !place.is_state || !spool.is_known() {
+        if !self.has_excerpt(place) {
             return self.get_stored(place, range).await;
         }
         if let Ok(Ok(bytes)) = timeout(HEAD_START, read()).await {

@@ -39,6 +39,9 @@ use crate::{Describe, excerpts};
 /// `StreamsConfig::prepared_limit`, after which the sweep takes an upload for a left-over.
 const PREPARED_LIMIT_MS: i64 = 3_600_000;
 
+/// The same for one that is parked. If another broker was faster, it keeps its room in the spools for so long.
+const PARKED_LIMIT_MS: i64 = 300_000;
+
 /// Access to the copies of segments: those on mirrors, and the owner's own if this broker is the owner.
 pub trait Copies: Send + Sync {
     /// Asks a member to seal its copy for a recovery of this epoch.
@@ -208,7 +211,7 @@ impl<C: Copies> Recoverer<C> {
         if spool.is_none() {
             check.check_once().await?;
         }
-        let object = self.prepare().await?;
+        let object = self.prepare(if spool.is_some() { PARKED_LIMIT_MS } else { PREPARED_LIMIT_MS }).await?;
         let origin = Origin {
             object: object.get(),
             cluster: *cluster.get().as_bytes(),
@@ -243,13 +246,13 @@ impl<C: Copies> Recoverer<C> {
         }))
     }
 
-    async fn prepare(&self) -> Result<ObjectId, TakeOverError> {
+    async fn prepare(&self, time_limit_ms: i64) -> Result<ObjectId, TakeOverError> {
         let command = PrepareObjects {
             node: self.node,
             broker_epoch: self.broker_epoch,
             count: 1,
             now_ms: self.clock.wall_ms(),
-            time_limit_ms: PREPARED_LIMIT_MS,
+            time_limit_ms,
         };
         match self.metadata.propose(command).await? {
             Outcome::ObjectsPrepared { first, .. } => Ok(first),

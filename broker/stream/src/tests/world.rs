@@ -11,6 +11,7 @@ use aquifer_image::{
 use aquifer_objects::{Store, StoreOptions};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Random, SimulatedClock, TaskGroup};
+use aquifer_spool::{Spool, SpoolConfig, SpoolFiles, SpoolParts};
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, TopicId};
 use aquifer_wal::{Identity, WalConfig};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -40,6 +41,9 @@ pub(super) struct World {
     pub(super) config: StreamsConfig,
     pub(super) wal: WalConfig,
     pub(super) mirroring: Option<Mirroring>,
+    /// `None`: the node has no spool.
+    pub(super) spool: Option<SpoolConfig>,
+    pub(super) spool_disk: SimulatedDisk,
     disk_id: DiskId,
 }
 
@@ -78,6 +82,8 @@ impl World {
             },
             wal: WalConfig { capacity_bytes: 32 << 20, ..WalConfig::default() },
             mirroring: None,
+            spool: None,
+            spool_disk: SimulatedDisk::new(seed, SimulatedFaults::default()),
             disk_id: DiskId(random.uuid()),
             random,
         }
@@ -112,7 +118,7 @@ impl World {
         let wal = WalConfig { needed: crate::not_offloaded(&metadata.image()), ..self.wal.clone() };
         let wal = aquifer_wal::open(wal, disk, identity).await?;
         let parts = StreamsParts {
-            spool: None,
+            spool: self.start_spool(&metadata, epoch, &tasks).await,
             wal,
             store: self.store.clone(),
             metadata: metadata.clone(),
@@ -137,6 +143,32 @@ impl World {
                 Err(error)
             }
         }
+    }
+
+    async fn start_spool(
+        &self,
+        metadata: &MetadataClient,
+        broker_epoch: BrokerEpoch,
+        tasks: &TaskGroup,
+    ) -> Option<Spool> {
+        let (config, cluster) = (self.spool.as_ref()?, metadata.image().cluster_id()?);
+        self.spool_disk.kill();
+        let files = SpoolFiles::open(config, self.spool_disk.attach().expect("free"), cluster).await;
+        let parts = SpoolParts {
+            files: Some(files.expect("the disk works")),
+            peers: None,
+            metadata: metadata.clone(),
+            node: NODE,
+            broker_epoch,
+            min_copies: 1,
+            accept_missing: self.config.accept_blank_wal,
+            tasks: tasks.clone(),
+        };
+        Some(Spool::start(parts).await.expect("nothing is missing"))
+    }
+
+    pub(super) fn replace_spool_disk(&mut self) {
+        self.spool_disk = SimulatedDisk::new(self.random.next_u64(), SimulatedFaults::default());
     }
 
     pub(super) async fn register(&self, metadata: &MetadataClient, node: NodeId) -> BrokerEpoch {
@@ -173,6 +205,7 @@ impl World {
     /// Cuts the power: what the disk had not synced is torn.
     pub(super) async fn cut_power(&self, node: Node) {
         self.disk.crash();
+        self.spool_disk.crash();
         self.end(node).await;
     }
 

@@ -138,6 +138,16 @@ fn one_of_each_of_compaction() -> Vec<Command> {
     ]
 }
 
+/// The same for what the release with the spool added.
+fn one_of_each_of_spools() -> Vec<Command> {
+    let (node, broker_epoch, object, seen) = (NODE, BrokerEpoch(2), ObjectId(5), LogIndex(40));
+    vec![
+        ParkObject { node, broker_epoch, object, size_bytes: 8_192, holders: vec![NODE, OTHER], seen }.into(),
+        DropCopies { node, broker_epoch, objects: vec![object], seen }.into(),
+        MarkStored { node, broker_epoch, object }.into(),
+    ]
+}
+
 fn alter(resource: ConfigResource) -> Command {
     let changes = vec![("retention.ms".to_owned(), Some("1".to_owned())), ("segment.ms".to_owned(), None)];
     AlterConfigs { resource, changes, expected: Vec::new() }.into()
@@ -259,6 +269,7 @@ const GOLDEN_STORES: &str = include_str!("../golden/commands-v1-stores.txt");
 const GOLDEN_FEATURES: &str = include_str!("../golden/commands-v1-features.txt");
 const GOLDEN_SECURITY: &str = include_str!("../golden/commands-v1-security.txt");
 const GOLDEN_COMPACTION: &str = include_str!("../golden/commands-v1-compaction.txt");
+const GOLDEN_SPOOL: &str = include_str!("../golden/commands-v1-spool.txt");
 const GOLDEN_SNAPSHOT: &str = include_str!("../golden/snapshot-v1.txt");
 const GOLDEN_REASSIGNMENTS: &str = include_str!("../golden/snapshot-v1-reassignments.txt");
 
@@ -288,6 +299,7 @@ fn commands_of_later_releases_stay_as_they_are() {
         (one_of_each_with_features(), GOLDEN_FEATURES),
         (one_of_each_of_security(), GOLDEN_SECURITY),
         (one_of_each_of_compaction(), GOLDEN_COMPACTION),
+        (one_of_each_of_spools(), GOLDEN_SPOOL),
     ];
     for (added, golden) in releases {
         let written: String =

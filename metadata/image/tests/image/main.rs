@@ -13,5 +13,6 @@ mod retention;
 mod scale;
 mod security;
 mod segments;
+mod spool;
 mod takeover;
 mod topics;

@@ -95,6 +95,7 @@ impl Pass {
             nothing_cached: true,
             outcomes: Vec::with_capacity(wanted.len()),
             cold: Vec::new(),
+            stalled: Vec::new(),
             out_of_range: Vec::new(),
         };
         // The store may keep what is set aside for it to itself.
@@ -104,6 +105,9 @@ impl Pass {
             let found = find(call, wanted);
             partitions.push(found.as_ref().ok().cloned());
             reading.warm(wanted, found);
+        }
+        for stalled in std::mem::take(&mut reading.stalled) {
+            reading.set_aside(stalled);
         }
         let cached_bytes = bytes_of(reading.outcomes.iter());
         // Before anything waits for the store.
@@ -178,6 +182,8 @@ struct Reading {
     outcomes: Vec<Outcome>,
     /// What memory does not hold.
     cold: Vec<ToRead>,
+    /// What only a store has that is away. It comes last, so that it takes neither room nor turns from what the spool has.
+    stalled: Vec<ToRead>,
     /// What is out of range: nothing is read, but the metadata quorum is asked whether this node leads.
     out_of_range: Vec<ToRead>,
 }
@@ -219,15 +225,22 @@ impl Reading {
             }
             return self.outcomes.push(result.map_err(|error| refused(&partition, &error)));
         }
-        // It has records: what they may take is set aside, for all cold reads go on at once.
-        let max_bytes = max_bytes.min(self.cold_left);
+        let position = self.outcomes.len();
+        self.outcomes.push(Ok(nothing(&partition, self.read_committed)));
+        match partition.waits_for_store(&request) {
+            true => self.stalled.push((position, partition, request)),
+            false => self.set_aside((position, partition, request)),
+        }
+    }
+
+    /// A partition has records that memory does not hold: what they may take is set aside, for all cold reads go on at once.
+    fn set_aside(&mut self, (position, partition, request): ToRead) {
+        let max_bytes = request.max_bytes.min(self.left).min(self.cold_left);
         let request = ReadRequest { max_bytes, min_one_batch: self.nothing_yet, ..request };
         self.cold_left -= max_bytes;
         self.left -= max_bytes;
         self.nothing_yet = false;
-        let late = nothing(&partition, self.read_committed);
-        self.cold.push((self.outcomes.len(), partition, request));
-        self.outcomes.push(Ok(late));
+        self.cold.push((position, partition, request));
     }
 
     /// What the cold reads may take.

@@ -1,0 +1,301 @@
+//! One broker with a spool, and a store that is away. Several of them are in the simulation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
+use aquifer_runtime::Random;
+use aquifer_spool::SpoolConfig;
+use bytes::Bytes;
+use tokio::time::{sleep, timeout};
+
+use super::world::{NOON_MS, Node, Owner, World, batch};
+use crate::shared::object_key;
+use crate::{AppendError, Batch, LostRecords, LostSpool, ReadError, ReadRequest};
+
+const MIB: u64 = 1 << 20;
+const SOON: Duration = Duration::from_secs(3);
+const SILENT: fn() -> StoreFaults = || StoreFaults { down: true, ..StoreFaults::default() };
+const REFUSING: fn() -> StoreFaults = || StoreFaults { refused_per_mille: 1_000, ..StoreFaults::default() };
+
+/// The WAL bridges 1 MiB.
+async fn world(seed: u64, spool_bytes: u64) -> (World, SimulatedStore) {
+    let mut world = World::new(seed).await;
+    let store = SimulatedStore::new(seed, StoreFaults::default(), world.clock.clone());
+    (world.store, _) = store.attach(&StoreOptions::default(), world.clock.clone(), Random::seeded(seed));
+    world.spool = Some(SpoolConfig { size_bytes: Some(spool_bytes), ..SpoolConfig::default() });
+    (world.config.unoffloaded_max_bytes, world.config.tail_cache_bytes) = (MIB, 64 << 10);
+    (world, store)
+}
+
+/// Writes 200 kB a second, as long as nothing holds it up.
+async fn produce(node: &Node, owner: &Owner, seconds: u64) {
+    for _ in 0..seconds * 10 {
+        assert!(node.streams.stats().unoffloaded_bytes < MIB * 7 / 10, "producers would be slowed down");
+        owner.write(10, 20_000).await;
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn parked(node: &Node) -> usize {
+    node.metadata.image().backlog().count()
+}
+
+fn whole_copies(world: &World) -> Vec<String> {
+    world
+        .spool_disk
+        .files()
+        .into_iter()
+        .map(|file| file.name)
+        .filter(|name| name.ends_with(".object"))
+        .collect()
+}
+
+async fn until_stored(world: &World, node: &Node) {
+    node.streams.flush().await.expect("flushed");
+    let stored = async {
+        while parked(node) > 0 || !whole_copies(world).is_empty() {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(Duration::from_secs(120), stored).await.expect("the store catches up");
+}
+
+/// A node with one partition, of which the store has 100 records.
+async fn begun(world: &World) -> (Node, aquifer_types::TopicId, Arc<Owner>) {
+    let node = world.start().await;
+    let topic = node.create_topic("a", 1).await;
+    let owner = node.open(topic, 0).await;
+    owner.write(100, 20_000).await;
+    node.streams.flush().await.expect("flushed");
+    (node, topic, owner)
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_times_what_the_wal_holds_waits_in_the_spool_and_goes_to_the_store_oldest_first() {
+    for faults in [SILENT, REFUSING] {
+        let (world, store) = world(90, 64 * MIB).await;
+        let (node, _, owner) = begun(&world).await;
+        store.set_faults(faults());
+        produce(&node, &owner, 30).await;
+        assert!(node.streams.outage().is_some() && node.streams.stats().tail_cache_bytes < MIB / 4);
+        assert_eq!(owner.stream.redundant_end(), 100);
+        let read = owner.read_from(100, 100_000).await.expect("the spool has it");
+        assert_eq!(read.len(), 300);
+
+        store.set_faults(StoreFaults { latency_ms: 200, ..StoreFaults::default() });
+        let mut waiting: Vec<_> = node.metadata.image().backlog().map(|(object, _)| object).collect();
+        while !waiting.is_empty() {
+            sleep(Duration::from_millis(100)).await;
+            let image = node.metadata.image();
+            let overtaken = waiting.iter().rposition(|object| image.parked(*object).is_none()).unwrap_or(0);
+            let left = waiting[..overtaken].iter().filter(|object| image.parked(**object).is_some());
+            assert!(left.count() <= 1, "only the other one that is in flight is overtaken");
+            waiting.retain(|object| image.parked(*object).is_some());
+        }
+        until_stored(&world, &node).await;
+        assert_eq!((node.streams.outage(), owner.stream.redundant_end()), (None, 3_100));
+        node.empty_caches();
+        owner.check_all(100_000).await;
+        world.stop(node).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_is_only_slow_is_not_taken_for_away() {
+    let (world, store) = world(91, 64 * MIB).await;
+    let (node, _, owner) = begun(&world).await;
+    store.set_faults(StoreFaults { latency_ms: 900, ..StoreFaults::default() });
+    produce(&node, &owner, 20).await;
+    assert_eq!((node.streams.stats().caught_up_bytes, parked(&node)), (0, 0));
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_opens_without_the_store_wherever_its_checkpoint_lies() {
+    // In the store since before the outage, in the spool, and in the spool behind a graceful stop.
+    for (seconds, is_killed) in [(0, true), (10, true), (10, false)] {
+        let (world, store) = world(92, 64 * MIB).await;
+        let (node, topic, owner) = begun(&world).await;
+        store.set_faults(SILENT());
+        produce(&node, &owner, seconds).await;
+        let (sum, end) = (owner.sum(), owner.stream.end());
+        if is_killed {
+            world.cut_power(node).await;
+        } else {
+            world.stop(node).await;
+        }
+
+        let node = world.start().await;
+        let owner = timeout(SOON, node.open(topic, 0)).await.expect("it does not wait for the store");
+        assert_eq!((owner.sum(), owner.stream.committed_end()), (sum, end));
+        let old = timeout(SOON, owner.stream.read(&ReadRequest::new(0, 100_000))).await;
+        assert!(old.is_err(), "only the store has these records: {old:?}");
+        produce(&node, &owner, 10).await;
+        store.set_faults(StoreFaults::default());
+        until_stored(&world, &node).await;
+        owner.check_all(100_000).await;
+        world.stop(node).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_excerpt_that_is_missing_is_fetched_and_one_that_is_not_needed_goes() {
+    let (mut world, store) = world(93, 64 * MIB).await;
+    let (node, topic, owner) = begun(&world).await;
+    let sum = owner.sum();
+    world.stop(node).await;
+    world.replace_spool_disk();
+    let node = world.start().await;
+    sleep(SOON).await;
+    world.kill(node).await;
+
+    store.set_faults(SILENT());
+    let node = world.start().await;
+    let owner = timeout(SOON, node.open(topic, 0)).await.expect("it does not wait for the store");
+    assert_eq!(owner.sum(), sum);
+    store.set_faults(StoreFaults::default());
+    produce(&node, &owner, 5).await;
+    until_stored(&world, &node).await;
+    sleep(2 * world.config.sweep_interval).await;
+    assert_eq!(world.spool_disk.files().len(), 1, "that of the newest checkpoint");
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_full_spool_appends_are_refused_until_the_store_is_back() {
+    let (world, store) = world(94, 2 * MIB).await;
+    let (node, _, owner) = begun(&world).await;
+    store.set_faults(SILENT());
+    let refused = loop {
+        match owner.append(10, 20_000) {
+            Ok(_) => sleep(Duration::from_millis(100)).await,
+            Err(error) => break error,
+        }
+    };
+    assert!(matches!(refused, AppendError::Full { .. }), "{refused}");
+    assert!((130..170).contains(&(owner.stream.end() / 10)), "the spool's 2 MiB and the WAL's one");
+    assert!(!node.streams.can_stop_without_store().await);
+    sleep(Duration::from_secs(600)).await;
+    store.set_faults(StoreFaults::default());
+    until_stored(&world, &node).await;
+    produce(&node, &owner, 1).await;
+    node.empty_caches();
+    owner.check_all(100_000).await;
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_put_whose_answer_was_lost_is_not_in_the_way_of_its_parked_object() {
+    let (world, store) = world(95, 64 * MIB).await;
+    let (node, _, owner) = begun(&world).await;
+    store.set_faults(StoreFaults { unanswered_per_mille: 1_000, ..StoreFaults::default() });
+    owner.write(10, 20_000).await;
+    node.streams.flush().await.expect("parked");
+    assert_eq!((parked(&node), stored_objects(&store)), (1, 2));
+    store.set_faults(StoreFaults::default());
+    until_stored(&world, &node).await;
+    assert_eq!(stored_objects(&store), 2);
+    node.empty_caches();
+    owner.check_all(100_000).await;
+    world.stop(node).await;
+}
+
+fn stored_objects(store: &SimulatedStore) -> usize {
+    store.objects().keys().filter(|key| key.starts_with("data/")).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_copy_is_never_uploaded_and_is_given_up_only_when_asked() {
+    let (world, store) = world(96, 64 * MIB).await;
+    let (node, _, owner) = begun(&world).await;
+    store.set_faults(SILENT());
+    for _ in 0..3 {
+        owner.write(10, 20_000).await;
+        node.streams.flush().await.expect("parked");
+    }
+    world.spool_disk.rot(&whole_copies(&world)[1], 10_000, 1);
+    store.set_faults(StoreFaults::default());
+    sleep(Duration::from_secs(60)).await;
+    let status = node.streams.spool_status().expect("there is a spool");
+    assert_eq!((status.waiting_objects, status.unreadable_objects, stored_objects(&store)), (1, 1, 3));
+    node.empty_caches();
+    let error = owner.read_from(0, 100_000).await.expect_err("no offset is skipped");
+    assert!(matches!(error, ReadError::Store { .. }), "{error}");
+
+    let filler = |offsets: std::ops::Range<u64>| {
+        let records = u32::try_from(offsets.end - offsets.start).expect("a few");
+        vec![Batch { records: 0, ..batch(0, offsets.start, records, 12, NOON_MS) }]
+    };
+    let lost = node.streams.give_up(LostSpool::Own, filler).await.expect("given up");
+    assert_eq!(lost, [LostRecords { topic: "a".to_owned(), partition: 0, offsets: 110..120 }]);
+    let read = owner.read_from(0, 100_000).await.expect("consumers go on");
+    let read: Vec<_> = read.iter().map(|batch| (batch.first, batch.records)).collect();
+    assert_eq!(read, [(0, 100), (100, 10), (110, 0), (120, 10)]);
+    until_stored(&world, &node).await;
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_spool_counts_as_full_when_its_objects_have_too_many_ranges() {
+    let (mut world, store) = world(97, 64 * MIB).await;
+    world.spool.as_mut().expect("there is one").max_ranges = 10;
+    let (node, _, owner) = begun(&world).await;
+    store.set_faults(SILENT());
+    let mut flushes = 0;
+    loop {
+        owner.write(10, 20_000).await;
+        if timeout(2 * SOON, node.streams.flush()).await.is_err() {
+            break;
+        }
+        flushes += 1;
+        sleep(Duration::from_secs(1)).await;
+    }
+    // A range of records each, and one checkpoint.
+    assert_eq!((flushes, node.streams.spool_status().map(|status| status.room_bytes)), (9, Some(0)));
+    store.set_faults(StoreFaults::default());
+    until_stored(&world, &node).await;
+    world.stop(node).await;
+}
+
+/// As after the metadata were restored from a backup.
+#[tokio::test(start_paused = true)]
+async fn a_parked_object_whose_key_is_taken_goes_to_the_store_under_another_one() {
+    let (world, store) = world(98, 64 * MIB).await;
+    let (node, topic, owner) = begun(&world).await;
+    let key = object_key(node.metadata.image().next_object());
+    world.store.put_new(&key, vec![Bytes::from_static(b"of another time")]).await.expect("written");
+    store.set_faults(SILENT());
+    produce(&node, &owner, 3).await;
+    store.set_faults(StoreFaults::default());
+    until_stored(&world, &node).await;
+    let sum = owner.sum();
+    world.stop(node).await;
+
+    let node = world.start().await;
+    let owner = node.open(topic, 0).await;
+    assert_eq!((owner.sum(), owner.stream.end()), (sum, 400));
+    owner.check_all(100_000).await;
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_the_store_has_after_all_is_not_given_up() {
+    let (mut world, store) = world(99, 64 * MIB).await;
+    let (node, topic, owner) = begun(&world).await;
+    store.set_faults(StoreFaults { unanswered_per_mille: 1_000, ..StoreFaults::default() });
+    owner.write(10, 20_000).await;
+    world.stop(node).await;
+    world.replace_spool_disk();
+    world.config.accept_blank_wal = true;
+    store.set_faults(StoreFaults::default());
+
+    let node = world.start().await;
+    assert_eq!(node.streams.lost_objects(LostSpool::Own), 1);
+    let lost = node.streams.give_up(LostSpool::Own, |_| unreachable!("nothing is lost")).await;
+    assert_eq!((lost, parked(&node)), (Ok(Vec::new()), 0));
+    let owner = node.open(topic, 0).await;
+    assert_eq!(owner.stream.end(), 110);
+    owner.check_all(100_000).await;
+    world.stop(node).await;
+}

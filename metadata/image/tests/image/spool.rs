@@ -1,0 +1,120 @@
+use aquifer_image::*;
+use aquifer_types::{NodeId, ObjectId};
+
+use crate::fixture::{Cluster, NODE, OTHER, range, register};
+
+const THIRD: NodeId = NodeId(3);
+
+fn park(cluster: &Cluster, node: NodeId, object: ObjectId, holders: &[NodeId]) -> ParkObject {
+    let (broker_epoch, seen) = (cluster.epoch(node), cluster.image.applied());
+    ParkObject { node, broker_epoch, object, size_bytes: 10_000, holders: holders.to_vec(), seen }
+}
+
+fn drop_copy(cluster: &Cluster, node: NodeId, object: ObjectId) -> DropCopies {
+    DropCopies {
+        node,
+        broker_epoch: cluster.epoch(node),
+        objects: vec![object],
+        seen: cluster.image.applied(),
+    }
+}
+
+fn stored(cluster: &Cluster, object: ObjectId) -> MarkStored {
+    MarkStored { node: OTHER, broker_epoch: cluster.epoch(OTHER), object }
+}
+
+fn holders(cluster: &Cluster, object: ObjectId) -> Option<Vec<NodeId>> {
+    cluster.image.parked(object).map(|parked| parked.holders.clone())
+}
+
+/// Three brokers, and a committed object that these hold.
+fn parked_on(holders: &[NodeId]) -> (Cluster, ObjectId) {
+    let mut cluster = Cluster::new();
+    cluster.ok(register(THIRD, 1));
+    let object = cluster.prepare();
+    cluster.ok(park(&cluster, NODE, object, holders));
+    cluster.ok(stored(&cluster, object));
+    assert_eq!(cluster.image.backlog().count(), 0, "nothing waits that is only prepared");
+    cluster.ok(cluster.commit_of(object, vec![range(cluster.data(0), 0, 10)]));
+    assert_eq!(cluster.image.backlog().count(), 1, "nor is it stored before its commit");
+    (cluster, object)
+}
+
+#[test]
+fn an_object_is_parked_until_it_is_stored_and_never_again() {
+    let (mut cluster, object) = parked_on(&[NODE, OTHER]);
+    assert_eq!(decode_snapshot(&encode_snapshot(&cluster.image)).unwrap(), cluster.image);
+    cluster.ok(park(&cluster, OTHER, object, &[THIRD, NODE]));
+    assert_eq!(holders(&cluster, object), Some(vec![NODE, OTHER, THIRD]));
+    cluster.ok(stored(&cluster, object));
+    cluster.ok(park(&cluster, NODE, object, &[NODE]));
+    assert_eq!(holders(&cluster, object), None);
+}
+
+#[test]
+fn only_its_writer_parks_an_object_and_only_on_known_brokers() {
+    let mut cluster = Cluster::new();
+    let object = cluster.prepare();
+    let foreign = cluster.refused(park(&cluster, OTHER, object, &[OTHER]));
+    assert!(matches!(foreign, Rejection::ForeignObject { .. }), "{foreign}");
+    let unknown = cluster.refused(park(&cluster, NODE, object, &[NODE, THIRD]));
+    assert_eq!(unknown, Rejection::UnknownBroker { node: THIRD });
+    assert!(matches!(cluster.refused(park(&cluster, NODE, object, &[])), Rejection::OutOfLimits { .. }));
+
+    let mut old = Cluster::of_first_release();
+    let object = old.prepare();
+    assert!(matches!(old.refused(park(&old, NODE, object, &[NODE])), Rejection::LevelTooLow { .. }));
+}
+
+#[test]
+fn an_object_that_nobody_needs_is_not_parked_any_more() {
+    let (mut cluster, object) = parked_on(&[NODE]);
+    cluster.ok(cluster.trim(cluster.data(0), 10));
+    assert_eq!(holders(&cluster, object), None);
+    let expired = cluster.prepare();
+    cluster.ok(park(&cluster, NODE, expired, &[NODE]));
+    cluster.ok(ExpirePrepared { now_ms: 100 });
+    assert_eq!(holders(&cluster, expired), None);
+}
+
+#[test]
+fn what_comes_late_neither_drops_a_new_copy_nor_lists_a_lost_one() {
+    let (mut cluster, object) = parked_on(&[NODE, OTHER]);
+    let dropping = drop_copy(&cluster, OTHER, object);
+    cluster.ok(dropping.clone());
+    let repair = park(&cluster, NODE, object, &[OTHER]);
+    cluster.ok(repair.clone());
+    cluster.ok(dropping);
+    assert_eq!(holders(&cluster, object), Some(vec![NODE, OTHER]));
+    cluster.ok(drop_copy(&cluster, OTHER, object));
+    cluster.ok(repair);
+    assert_eq!(holders(&cluster, object), Some(vec![NODE]));
+    cluster.ok(drop_copy(&cluster, NODE, object));
+    assert_eq!(holders(&cluster, object), Some(Vec::new()), "it is lost, and not taken for stored");
+}
+
+#[test]
+fn a_holder_is_forgotten_only_once_others_have_its_objects() {
+    let leaving = |holders: &[NodeId]| {
+        let (mut cluster, object) = parked_on(holders);
+        cluster.ok(DrainBroker { node: THIRD, for_good: true });
+        (cluster, object)
+    };
+    let fence =
+        |cluster: &mut Cluster| cluster.ok(FenceBroker { node: THIRD, broker_epoch: cluster.epoch(THIRD) });
+    let forget = UnregisterBroker { node: THIRD };
+
+    let (mut cluster, object) = leaving(&[THIRD, NODE]);
+    assert!(cluster.refused(forget.clone()).to_string().contains("its spool has 1 object"));
+    cluster.ok(park(&cluster, THIRD, object, &[OTHER]));
+    cluster.ok(forget.clone());
+    assert_eq!(holders(&cluster, object), Some(vec![NODE, OTHER]));
+
+    // A dead one adds nothing to a copy that lives, but may come back with the last one.
+    let (mut cluster, _) = leaving(&[THIRD, NODE]);
+    fence(&mut cluster);
+    cluster.ok(forget.clone());
+    let (mut cluster, _) = leaving(&[THIRD]);
+    fence(&mut cluster);
+    assert!(matches!(cluster.refused(forget), Rejection::BrokerInUse { .. }));
+}
