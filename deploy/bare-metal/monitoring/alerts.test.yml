@@ -13,6 +13,10 @@ tests:
       - {series: 'aquifer_store_failures_total{job="aquifer", instance="n1", kind="timeout"}', values: 3x120}
       - {series: 'aquifer_objects_damaged_total{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_wal_copies{job="aquifer", instance="n1"}', values: 2x120}
+      - {series: 'aquifer_store_away_seconds{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_spool_room_bytes{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_spool_full_in_seconds{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_spool_unreadable_objects{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_transactions_hanging{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_quorum_leader{job="aquifer", instance="n1"}', values: 1x120}
       - {series: 'aquifer_quorum_leader{job="aquifer", instance="n2"}', values: 0x120}
@@ -39,6 +43,10 @@ tests:
       - {series: 'aquifer_store_failures_total{job="aquifer", instance="n1", kind="timeout"}', values: 0+60x120}
       - {series: 'aquifer_objects_damaged_total{job="aquifer", instance="n1"}', values: 0+1x120}
       - {series: 'aquifer_wal_copies{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_store_away_seconds{job="aquifer", instance="n1"}', values: 0+60x120}
+      - {series: 'aquifer_spool_room_bytes{job="aquifer", instance="n1"}', values: 5e10x120}
+      - {series: 'aquifer_spool_full_in_seconds{job="aquifer", instance="n1"}', values: 500x120}
+      - {series: 'aquifer_spool_unreadable_objects{job="aquifer", instance="n1"}', values: 2x120}
       - {series: 'aquifer_transactions_hanging{job="aquifer", instance="n1"}', values: 1x120}
       - {series: 'aquifer_quorum_leader{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_metadata_free_bytes{job="aquifer", instance="n1"}', values: 5e8x120}
@@ -57,6 +65,9 @@ tests:
           - {labels: '{alertname="AquiferPartitionsWithoutLeader"}', value: 1}
           - {labels: '{alertname="AquiferTakeoverBlocked"}', value: 1}
           - {labels: '{alertname="AquiferUploadsBehind"}', value: 1}
+          - {labels: '{alertname="AquiferStoreAway"}', value: 1}
+          - {labels: '{alertname="AquiferSpoolRunsFull"}', value: 1}
+          - {labels: '{alertname="AquiferParkedObjectsUnreadable"}', value: 1}
           - {labels: '{alertname="AquiferStoreFails"}', value: 1}
           - {labels: '{alertname="AquiferObjectDamaged"}', value: 1}
           - {labels: '{alertname="AquiferCopiesMissing"}', value: 1}

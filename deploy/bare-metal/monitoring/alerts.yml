@@ -32,7 +32,30 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} holds {{ $value | humanizePercentage }} of what may wait for the store. At 100 % producers wait."
-          action: "The store is slow or away: `aquifer store probe`."
+          action: "The store is slow, or it is away and the spool is full: `aquifer store probe`."
+
+      - alert: AquiferStoreAway
+        expr: aquifer_store_away_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has been without the object store for {{ $value | humanizeDuration }}. Records wait in the spool."
+          action: "Bring the store back: `aquifer store probe`. `aquifer node status ID` on that node says how long the spool lasts."
+
+      - alert: AquiferSpoolRunsFull
+        expr: aquifer_store_away_seconds > 0 and (aquifer_spool_room_bytes < 1e9 or (aquifer_spool_full_in_seconds > 0 and aquifer_spool_full_in_seconds < 900))
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The spool of {{ $labels.instance }} is full, or will be within 15 minutes. Then producers wait."
+          action: "Bring the store back, or give the node room: free its disk, raise wal.spool.size and restart it."
+
+      - alert: AquiferParkedObjectsUnreadable
+        expr: max by (job) (aquifer_spool_unreadable_objects) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Neither the store nor a live node has {{ $value }} objects: consumers wait for their records."
+          action: "Start the nodes that are down. If their disks are lost for good: `aquifer recover ID`."
 
       - alert: AquiferStoreFails
         expr: sum by (job, instance) (rate(aquifer_store_failures_total[5m])) > 0.1
