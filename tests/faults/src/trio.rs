@@ -86,7 +86,7 @@ impl Trio {
     }
 
     /// Waits until the WAL of each has a copy on all that run.
-    pub async fn until_mirrored(&self) {
+    async fn until_mirrored(&self) {
         let all = self.running().count() as u64;
         for node in self.running() {
             until_metric(node, "aquifer_wal_copies", LIMIT, |copies| copies == all).await;

@@ -228,7 +228,6 @@ impl Site {
     /// Lets it happen, and tells the longest gap.
     async fn meets(&mut self, (event, id): (Event, usize)) -> String {
         // The contract is for one disk at a time: what the last event left with one copy gets its second one first.
-        self.trio.until_mirrored().await;
         self.trio.until_safe(id, self.plan.limit()).await;
         let led = self.steady.leaders().await.into_iter().filter(|leader| usize::from(*leader) == id).count();
         self.steady.mark().await;
