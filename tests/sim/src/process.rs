@@ -21,7 +21,10 @@ use aquifer_quorum::{
 use aquifer_rebalancing::{depart, until_others_have_stopped};
 use aquifer_runtime::{CancellationToken, OnEnd, Random, TaskGroup};
 use aquifer_spool::{Spool, SpoolConfig, SpoolFiles, SpoolParts};
-use aquifer_stream::{Durability, Mirroring, Recoverer, Streams, StreamsConfig, StreamsParts};
+use aquifer_stream::{
+    Durability, Mirroring, Recoverer, Streams, StreamsConfig, StreamsParts, until_answered,
+    until_answered_or_missed,
+};
 use aquifer_transactions::{TransactionConfig, Transactions};
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
 use aquifer_wal::{Identity, MirrorStore, MirrorStoreConfig, OpenError, WalConfig};
@@ -35,6 +38,8 @@ use crate::scenario::WalMode;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// `broker.session.timeout.ms`
 const SESSION: Duration = Duration::from_millis(2_000);
+/// `store.start.wait.ms`
+const STORE_WAIT: Duration = Duration::from_secs(20);
 /// As of a node that is no controller.
 const PROPOSE_LIMIT: Duration = Duration::from_secs(10);
 /// As of a node's stop.
@@ -154,6 +159,12 @@ pub(crate) async fn start(
         true => Some(open_spool(machine, cluster, &port.listener).await?),
         false => None,
     };
+    if wal.blank || disposable {
+        match files {
+            Some(_) => _ = until_answered_or_missed(&body.store, &metadata, STORE_WAIT).await?,
+            None => until_answered(&body.store, STORE_WAIT).await?,
+        }
+    }
     let kafka = Endpoint {
         listener: "PLAINTEXT".to_owned(),
         host: format!("host-{node}"),
@@ -193,7 +204,7 @@ pub(crate) async fn start(
         copies: PeerCopies::new(peers.clone(), Some(left.clone())),
         metadata: metadata.clone(),
         store: body.store.clone(),
-        spool: spool.clone(),
+        spool: spool.clone().filter(|_| machine.wal_mode != WalMode::Local),
         clock: machine.clock.clone(),
         node,
         broker_epoch: epoch,
@@ -444,7 +455,7 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         retain_after_offload: Duration::from_millis(500),
         tail_cache_bytes: 64 << 10,
         block_cache_bytes: 256 << 10,
-        store_wait: Duration::from_secs(20),
+        store_wait: STORE_WAIT,
         removal_delay_ms: 2_000,
         merge_from: 3,
         sweep_interval: if idle_sweeper { Duration::from_secs(3_600) } else { Duration::from_secs(1) },

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-use crate::checkers::{Observation, check_orphans, check_spools_are_empty};
+use crate::checkers::{Observation, check_excerpts, check_orphans, check_spools_are_empty};
 use crate::clients::{
     Auditor, Consumer, Member, Producer, TOPIC, TRANSFERS_PARTITIONS, TransactionalProducer, Upserter, audit,
     offsets_topic, prices_topic, read_all, read_offsets, read_prices, topic_id, transaction_topics,
@@ -292,7 +292,7 @@ async fn caught_up(world: &World) {
     }
 }
 
-/// Waits until nothing is in the store that nobody needs.
+/// Waits until no object in the store, and no excerpt, is left that nobody needs.
 async fn collected(world: &Arc<World>) {
     let mut last = Ok(());
     // What was given up in the last moments is due by then. Idle time is not free: some runs wait for it.
@@ -302,7 +302,8 @@ async fn collected(world: &Arc<World>) {
     let collected = until(SWEEPING_LIMIT, || {
         let now_ms = NOON_MS + i64::try_from(world.trace.elapsed().as_millis()).expect("minutes");
         last = match world.newest_image() {
-            Some(image) => check_orphans(&image, &world.store.objects(), now_ms),
+            Some(image) => check_orphans(&image, &world.store.objects(), now_ms)
+                .and_then(|()| check_excerpts(&image, &world.spools())),
             None => Err("no node serves".to_owned()),
         };
         last.is_ok()

@@ -29,7 +29,7 @@ use crate::trace::Trace;
 
 pub(crate) use atomicity::Fate;
 pub(crate) use objects::check_orphans;
-pub(crate) use parked::check_spools_are_empty;
+pub(crate) use parked::{check_excerpts, check_spools_are_empty};
 
 /// Something that was seen.
 pub(crate) enum Observation<'a> {

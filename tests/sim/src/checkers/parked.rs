@@ -38,17 +38,25 @@ impl Checker for ParkedObjectsAreHeld {
     }
 }
 
-/// Nothing is parked, and no spool has a file that nobody needs.
+/// Nothing is parked, and no spool has a whole object that nobody needs.
 pub(crate) fn check_spools_are_empty(image: &Image, spools: &Spools) -> Result<(), String> {
     if let Some((object, parked)) = image.backlog().next() {
         return Err(format!("object {object} is still parked on {:?}", parked.holders));
     }
-    let is_committed = |object: ObjectId| matches!(image.object(object), Some(ObjectState::Committed { .. }));
     for (node, copies) in spools {
         if let Some(object) = copies.whole.iter().find(|object| !may_be_committed(image, **object)) {
             return Err(format!("node {node} keeps a copy of object {object} that nobody needs"));
         }
-        let is_needed = |object: ObjectId| is_committed(object) || may_be_committed(image, object);
+    }
+    Ok(())
+}
+
+/// No spool has an excerpt of an object that is gone.
+pub(crate) fn check_excerpts(image: &Image, spools: &Spools) -> Result<(), String> {
+    let is_needed = |object: ObjectId| {
+        matches!(image.object(object), Some(ObjectState::Committed { .. })) || may_be_committed(image, object)
+    };
+    for (node, copies) in spools {
         if let Some(object) = copies.excerpts.iter().find(|object| !is_needed(**object)) {
             return Err(format!("node {node} keeps an excerpt of object {object}, which is gone"));
         }
