@@ -221,7 +221,7 @@ pub(crate) async fn started(
     tokio::select! {
         node = Node::start(settings) => {
             let node = node?;
-            pages.until_busy(&node.serving);
+            pages.until_busy(node.broker.as_ref().map(|broker| broker.streams.clone()), &node.serving);
             Ok((node, stop))
         }
         (name, _) = stop.received() => {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_stream::Streams;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 use tokio::time::sleep;
 
@@ -32,19 +33,33 @@ impl SmallPages {
         Self { for_now: self.for_now && !scarce }
     }
 
-    /// Until the process holds [`BUSY_BYTES`].
-    pub(crate) fn until_busy(self, tasks: &TaskGroup) {
+    /// Until the process holds [`BUSY_BYTES`], and again while anything waits for the store in a spool. Buffers of all sizes come and go
+    /// then, and in huge pages they would take twice their memory.
+    pub(crate) fn until_busy(self, streams: Option<Streams>, tasks: &TaskGroup) {
         if !self.for_now {
             return;
         }
         let stopping = tasks.stopping().clone();
         tasks.spawn("huge pages", OnEnd::Continue, async move {
-            while resident_bytes().is_some_and(|bytes| bytes < BUSY_BYTES) {
-                if stopping.run_until_cancelled(sleep(LOOK_EVERY)).await.is_none() {
-                    return Ok(());
-                }
-            }
-            disable_transparent_huge_pages(false)
+            stopping.run_until_cancelled(follow(streams)).await.unwrap_or(Ok(()))
         });
+    }
+}
+
+async fn follow(streams: Option<Streams>) -> rustix::io::Result<()> {
+    let is_spooling = || {
+        let waits =
+            |streams: &Streams| streams.spool_status().is_some_and(|status| status.waiting_objects > 0);
+        streams.as_ref().is_some_and(|streams| streams.outage().is_some() || waits(streams))
+    };
+    loop {
+        while is_spooling() || resident_bytes().is_some_and(|bytes| bytes < BUSY_BYTES) {
+            sleep(LOOK_EVERY).await;
+        }
+        disable_transparent_huge_pages(false)?;
+        while !is_spooling() {
+            sleep(LOOK_EVERY).await;
+        }
+        disable_transparent_huge_pages(true)?;
     }
 }

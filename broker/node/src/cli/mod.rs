@@ -269,7 +269,7 @@ pub(crate) struct Recover {
     #[command(flatten)]
     pub(crate) target: NodeTarget,
     /// Take the broker over with the copies that answer, however few. Acknowledged records may be lost: what is given up is
-    /// printed. Only when its disk and those of its mirrors will not come back.
+    /// printed. Also what only its spool and those of other dead brokers had. Only when those disks will not come back.
     #[arg(long)]
     pub(crate) accept_loss: bool,
 }
