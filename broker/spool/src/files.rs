@@ -47,8 +47,6 @@ pub(crate) enum FileError {
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     file_bytes: u64,
-    /// When it was written, or found by this process.
-    pub(crate) since: Instant,
     /// When a read last found damage. Its other pages can still be read.
     pub(crate) damaged: Option<Instant>,
     /// Known from the first read on.
@@ -57,7 +55,7 @@ pub(crate) struct Entry {
 
 impl Entry {
     fn new(file_bytes: u64) -> Self {
-        Self { file_bytes, since: Instant::now(), damaged: None, extents: None }
+        Self { file_bytes, damaged: None, extents: None }
     }
 }
 

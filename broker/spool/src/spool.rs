@@ -30,6 +30,8 @@ use crate::{Excerpt, SpoolFiles, SpoolStatus, upkeep};
 const LATE_COPIES: Duration = Duration::from_millis(500);
 /// How long an upload waits for the copies of its excerpt. A broker that has missed one fetches it later.
 const EXCERPT_LIMIT: Duration = Duration::from_millis(500);
+/// A large excerpt gets more, for so many bytes a second.
+const EXCERPT_BYTES_PER_SECOND: f64 = 50e6;
 
 /// What a spool is made from.
 #[derive(Debug)]
@@ -308,10 +310,9 @@ impl Spool {
         })
     }
 
-    /// For how long this broker has had an intact copy of a parked object; `None` if it has none.
-    pub fn held_for(&self, object: ObjectId) -> Option<Duration> {
-        let entry = self.parts.files.as_ref()?.entry(Key::Whole(object))?;
-        entry.damaged.is_none().then(|| entry.since.elapsed())
+    /// Whether this broker has a whole copy of an object, in which no damage was found.
+    pub fn holds(&self, object: ObjectId) -> bool {
+        self.parts.files.as_ref().is_some_and(|files| files.has(Key::Whole(object)))
     }
 
     /// The committed objects that this broker holds, oldest first: each with its size, and the holder that is to upload it.
@@ -344,7 +345,8 @@ impl Spool {
                 debug!(%object, %to, reason, "a broker did not take an excerpt");
             }
         });
-        let _ = timeout(EXCERPT_LIMIT, join_all(sends)).await;
+        let limit = EXCERPT_LIMIT + Duration::from_secs_f64(content.length as f64 / EXCERPT_BYTES_PER_SECOND);
+        let _ = timeout(limit, join_all(sends)).await;
     }
 
     /// Whether any broker should have an object's excerpt.

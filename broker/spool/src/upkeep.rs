@@ -90,7 +90,7 @@ async fn look_after(spool: Spool, tell: watch::Sender<SpoolStatus>) -> DeviceFai
 async fn drop_missing(spool: &Spool, image: &Image) {
     let SpoolParts { node, broker_epoch, ref metadata, .. } = *spool.parts;
     let listed = spool.held(image).map(|(object, ..)| object);
-    let missing = listed.filter(|object| spool.held_for(*object).is_none());
+    let missing = listed.filter(|object| !spool.holds(*object));
     let objects: Vec<_> = missing.take(MAX_OBJECTS_PER_COMMAND).collect();
     if objects.is_empty() {
         return;

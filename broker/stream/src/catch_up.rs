@@ -3,13 +3,15 @@
 //! Each object is uploaded by the first of its holders that lives, with the bytes and under the key that it would have had anyway. New
 //! objects go straight to the store meanwhile, and go first.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aquifer_image::Image;
 use aquifer_objects::{ErrorKind, StoreError};
 use aquifer_spool::{Spool, SpoolStatus};
 use aquifer_types::{NodeId, ObjectId};
@@ -24,9 +26,8 @@ use crate::{marker, outage, replace};
 const LOOK: Duration = Duration::from_millis(500);
 /// The longest pause after uploads that a store refused although it answers. It doubles from [`LOOK`] on.
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
-/// An object stays in the spool at least this long. That of a takeover has no checkpoints: the next leaders read it to open their
-/// partitions, which must not depend on the store.
-const REST: Duration = Duration::from_secs(2);
+/// An outage ends no sooner without an upload from here: the object that found it out may not be parked yet.
+const SHORTEST_OUTAGE: Duration = Duration::from_secs(2);
 /// Number of objects that are uploaded at a time, and are in memory for it.
 const IN_FLIGHT: usize = 2;
 /// Larger objects, as of a takeover, go from their file to the store in parts.
@@ -110,7 +111,7 @@ impl CatchUp<'_> {
             if due.is_empty() {
                 // There is nothing here to try the store with. It takes objects if others get on, or nothing waits anywhere.
                 let is_taking = oldest.is_none() || (before.is_some() && before < oldest);
-                if is_taking && outage.lasts().is_some_and(|lasts| lasts >= REST) {
+                if is_taking && outage.lasts().is_some_and(|lasts| lasts >= SHORTEST_OUTAGE) {
                     outage.end();
                 }
                 sleep(LOOK).await;
@@ -136,11 +137,13 @@ impl CatchUp<'_> {
             }
             (Some((object, ..)), _) => self.oldest = Some((object, now)),
         }
-        let is_closed = self.shared.closed.load(Ordering::Acquire);
-        let has_rested = |object| self.spool.held_for(object).is_some_and(|held| held >= REST || is_closed);
         let ours =
             self.spool.held(&image).filter(|(.., first)| *first == node || Some(*first) == self.helped);
-        let due = ours.filter(|(object, ..)| !self.skipped.contains_key(object) && has_rested(*object));
+        let replayed = LazyCell::new(|| replayed_objects(&image));
+        let is_due = |object| {
+            self.spool.holds(object) && !self.skipped.contains_key(&object) && !replayed.contains(&object)
+        };
+        let due = ours.filter(|(object, ..)| is_due(*object));
         due.map(|(object, size_bytes, _)| (object, size_bytes)).take(ROUND).collect()
     }
 
@@ -171,6 +174,12 @@ impl CatchUp<'_> {
         warn!(%object, reason, "a parked object stays in the spool for now");
         self.skipped.insert(object, Instant::now() + SKIPPED);
     }
+}
+
+/// The objects with records behind their partition's newest checkpoint, as that of a takeover. They stay in the spool until a leader has
+/// read them and written a checkpoint: opening a partition must not depend on the store.
+fn replayed_objects(image: &Image) -> BTreeSet<ObjectId> {
+    image.streams().flat_map(|stream| image.replayed_ranges(stream)).map(|range| range.object).collect()
 }
 
 async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), Failed> {

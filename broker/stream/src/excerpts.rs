@@ -1,6 +1,7 @@
 //! Keeps on brokers' disks what it takes to open partitions, so that they open while the store is away.
 //!
-//! That is the *state* in objects: the newest checkpoint of each partition, and the records of internal topics, which coordinators load.
+//! That is the *state* in objects: the newest checkpoint of each partition with the records behind it, and the records of internal topics,
+//! which coordinators load.
 //! An object's excerpt has those blocks, its index and its footer. The writer of the object hands it out before the commit. This task
 //! fetches the excerpts that a broker has missed, from other brokers or from the store, and removes those that nobody needs.
 
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use aquifer_image::{CommittedRange, INTERNAL_TOPICS, Image, StreamKind};
 use aquifer_spool::Spool;
-use aquifer_types::{ObjectId, StreamId};
+use aquifer_types::ObjectId;
 use futures::{StreamExt as _, stream};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -26,12 +27,14 @@ const FETCH_LIMIT: Duration = Duration::from_secs(10);
 /// How long checkpoints that are to be written again wait for others, so that they share an object.
 const RENEWAL_DELAY: Duration = Duration::from_millis(500);
 
-/// Whether a partition's leader needs this stream to open it.
-pub(crate) fn is_state(image: &Image, stream: StreamId) -> bool {
-    image.stream(stream).is_some_and(|stream| {
+/// Whether a partition's leader needs this range to open it.
+pub(crate) fn is_state(image: &Image, range: &CommittedRange) -> bool {
+    image.stream(range.stream).is_some_and(|stream| {
         let is_internal =
             || image.topic(stream.topic).is_some_and(|topic| INTERNAL_TOPICS.contains(&&*topic.name));
-        stream.kind == StreamKind::Meta || is_internal()
+        stream.kind == StreamKind::Meta
+            || stream.replay_from.is_some_and(|from| from < range.end)
+            || is_internal()
     })
 }
 
@@ -76,7 +79,7 @@ async fn round(shared: &Arc<Shared>, spool: &Spool) {
         let image = shared.metadata.image();
         let is_live = image.range_at(range.stream, range.first).is_some_and(|now| now.object == range.object);
         let Some(place) = Place::of(&image, range).filter(|_| is_live) else { return };
-        let kept = match timeout(FETCH_LIMIT, read_excerpt(shared, &place, &internal_streams(&image))).await {
+        let kept = match timeout(FETCH_LIMIT, read_excerpt(shared, &image, &place)).await {
             Ok(Ok(excerpt)) => spool.keep_here(range.object, excerpt).await,
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("no answer within {FETCH_LIMIT:?}")),
@@ -96,6 +99,7 @@ async fn objects_with_state(image: &Image) -> BTreeMap<ObjectId, CommittedRange>
         if stream.kind == StreamKind::Meta || internal.contains(&stream.id.get()) {
             objects.extend(image.ranges(stream.id, 0).map(|range| (range.object, range)));
         }
+        objects.extend(image.replayed_ranges(stream).map(|range| (range.object, range)));
         if at % 1024 == 1023 {
             tokio::task::yield_now().await;
         }

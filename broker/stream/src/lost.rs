@@ -91,7 +91,7 @@ async fn check_unlisted(shared: &Shared) {
 }
 
 fn lost(shared: &Shared, image: &Image, whose: LostSpool) -> BTreeSet<ObjectId> {
-    let is_here = |object| shared.spool.as_ref().is_some_and(|spool| spool.held_for(object).is_some());
+    let is_here = |object| shared.spool.as_ref().is_some_and(|spool| spool.holds(object));
     let is_lost = |parked: &Parked| match whose {
         _ if parked.holders.is_empty() => true,
         LostSpool::Own => parked.holders == [shared.node],

@@ -90,7 +90,7 @@ impl Scan {
         marker::ensure_ours(shared).await.map_err(RewriteError::Marker)?;
         let object = prepare_object(shared).await?;
         let bytes = ranges.iter().map(|range| range.bytes).sum();
-        let new = Target::new(shared, object).begin(bytes, SINGLE_PUT_BYTES).await?;
+        let new = Target::new(shared, object).begin(bytes, SINGLE_PUT_BYTES, &[]).await?;
         let read = objects_read(ranges.iter().map(|range| range.object));
         Ok(Rewrite { shared: Arc::clone(shared), stream: ranges[0].stream, object, read, new })
     }

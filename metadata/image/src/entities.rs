@@ -198,6 +198,10 @@ pub struct Stream {
     /// Everything before this offset is compacted: it has at most one record of each key.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compacted: u64,
+    /// From this offset on, records were committed behind the partition's newest checkpoint, as by a takeover. Its next leader reads them to
+    /// open it. Known from [`Level::SPOOL`](crate::Level::SPOOL) on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_from: Option<u64>,
 }
 
 /// A live range of a stream. Ranges of a stream touch each other and end at its committed end.

@@ -291,6 +291,12 @@ impl Image {
         self.objects.iter().map(|(id, state)| (*id, state))
     }
 
+    /// The live ranges that the stream's next leader replays: see [`Stream::replay_from`].
+    pub fn replayed_ranges(&self, stream: &Stream) -> impl Iterator<Item = CommittedRange> + use<'_> {
+        let id = stream.id;
+        stream.replay_from.into_iter().flat_map(move |from| self.ranges(id, from))
+    }
+
     /// Where an object lies that is not in the store yet.
     pub fn parked(&self, id: ObjectId) -> Option<&Parked> {
         self.parked.get(&id).map(Arc::as_ref)

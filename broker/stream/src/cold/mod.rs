@@ -93,7 +93,7 @@ impl Place {
             object_bytes: commit.size_bytes,
             first: range.first,
             end: range.end,
-            is_state: crate::excerpts::is_state(image, range.stream),
+            is_state: crate::excerpts::is_state(image, &range),
         })
     }
 

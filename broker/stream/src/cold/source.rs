@@ -1,20 +1,21 @@
 //! Where the bytes of an object come from: the store, the spool while the object is parked, or an excerpt.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_image::Image;
 use aquifer_spool::{Excerpt, Spool};
+use aquifer_types::StreamId;
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
 use super::blocks::decode;
 use super::indexes::index;
 use super::{ColdReader, Place};
-use crate::ReadError;
-use crate::format::{Footer, ObjectIndex, StreamKind};
+use crate::format::{Footer, IndexEntry, ObjectIndex, StreamKind};
 use crate::shared::{Shared, object_key};
+use crate::{ReadError, excerpts};
 
 /// How long brokers may take to send a part of an excerpt before the store is asked too.
 const HEAD_START: Duration = Duration::from_millis(200);
@@ -85,20 +86,21 @@ impl ColdReader {
     }
 }
 
-/// Reads the excerpt of an object, as its writer makes it, with the blocks of the data `streams`. All of it is checked: an excerpt is
+/// Reads the excerpt of an object: its state, its index and its footer. All of it is checked: an excerpt is
 /// preferred to the store, and must not keep what was damaged on the way.
 pub(crate) async fn read_excerpt(
     shared: &Arc<Shared>,
+    image: &Image,
     place: &Place,
-    streams: &BTreeSet<u64>,
 ) -> Result<Excerpt, ReadError> {
     let (cold, index) = (&shared.cold, index(shared, place).await?);
     let mut excerpt = Excerpt::default();
-    let kept = index
-        .entries
-        .iter()
-        .filter(|entry| entry.kind == StreamKind::Meta || streams.contains(&entry.stream));
-    let kept: Vec<_> = kept.collect();
+    // All checkpoints, also outdated ones: adjacent ones are read together.
+    let is_kept = |entry: &&IndexEntry| {
+        let range = || image.range_at(StreamId(entry.stream), entry.end - 1);
+        entry.kind == StreamKind::Meta || range().is_some_and(|range| excerpts::is_state(image, &range))
+    };
+    let kept: Vec<_> = index.entries.iter().filter(is_kept).collect();
     for run in kept.chunk_by(|before, next| before.position + before.size == next.position) {
         let (first, last) = (run[0].position, run[run.len() - 1]);
         let bytes = cold.get(place, first..last.position + last.size).await?;

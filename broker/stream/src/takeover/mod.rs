@@ -219,11 +219,16 @@ impl<C: Copies> Recoverer<C> {
             broker_epoch: self.broker_epoch.get(),
             created_ms: self.clock.wall_ms(),
         };
+        let replayed = tails.keys().map(|stream| stream.get()).collect();
         let batches = tails.into_iter().flat_map(|(stream, tail)| {
             tail.into_iter().map(move |(_, batch)| (StreamKind::Data, stream.get(), batch))
         });
         let excerpted = spool.map(|_| excerpts::internal_streams(image));
-        let draft = Draft { target: Target { store, spool, origin, excerpted }, batches: batches.collect() };
+        let draft = Draft {
+            target: Target { store, spool, origin, excerpted },
+            batches: batches.collect(),
+            replayed,
+        };
         let written = match draft.park().await {
             Ok(written) => written,
             Err(_) if spool.is_none() => draft.put().await?,

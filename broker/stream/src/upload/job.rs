@@ -60,6 +60,12 @@ impl Job {
         self.cuts.push(cut);
     }
 
+    fn draft<'a>(&self, shared: &'a Shared, object: ObjectId) -> Draft<'a> {
+        let replayed =
+            self.cuts.iter().filter(|cut| cut.checkpoint.is_none()).map(|cut| cut.stream.data.get());
+        Draft { replayed: replayed.collect(), ..Draft::new(shared, object, self.batches()) }
+    }
+
     /// The batches in the order of the format: data streams, then meta streams, each by id.
     fn batches(&self) -> Vec<(StreamKind, u64, Batch)> {
         let mut cuts: Vec<_> = self.cuts.iter().collect();
@@ -192,7 +198,7 @@ async fn store_object(
         // The same draft for the same id: copies of an earlier attempt may lie in the spool.
         let draft = match prepared.take() {
             Some(draft) => draft,
-            None => Draft::new(shared, prepare(shared, pause).await?, job.batches()),
+            None => job.draft(shared, prepare(shared, pause).await?),
         };
         let object = draft.target.object();
         fault!(shared, Prepared);

@@ -77,20 +77,31 @@ impl<'a> Target<'a> {
         ObjectId(self.origin.object)
     }
 
-    /// Begins an object of about `bytes` bytes in the store. It is uploaded in parts if these are more than `limit`.
-    pub(crate) async fn begin(&self, bytes: u64, limit: u64) -> Result<NewObject, StoreError> {
+    /// Begins an object of about `bytes` bytes in the store. It is uploaded in parts if these are more than `limit`. The streams that are
+    /// `replayed` belong into its excerpt too.
+    pub(crate) async fn begin(
+        &self,
+        bytes: u64,
+        limit: u64,
+        replayed: &[u64],
+    ) -> Result<NewObject, StoreError> {
         let key = object_key(self.object());
         let sink = match bytes <= limit {
             true => Sink::Single { store: self.store.clone(), key, parts: Vec::new() },
             false => Sink::Streamed(Box::new(self.store.upload(&key, bytes).await?)),
         };
-        Ok(NewObject { writer: self.writer(), sink, object: self.object(), spool: self.spool.cloned() })
+        Ok(NewObject {
+            writer: self.writer(replayed),
+            sink,
+            object: self.object(),
+            spool: self.spool.cloned(),
+        })
     }
 
-    fn writer(&self) -> ObjectWriter {
+    fn writer(&self, replayed: &[u64]) -> ObjectWriter {
         let writer = ObjectWriter::new(self.origin);
         match &self.excerpted {
-            Some(streams) => writer.with_excerpt(streams.clone()),
+            Some(streams) => writer.with_excerpt(streams.iter().chain(replayed).copied().collect()),
             None => writer,
         }
     }
@@ -101,12 +112,14 @@ pub(crate) struct Draft<'a> {
     pub(crate) target: Target<'a>,
     /// In the order of the format.
     pub(crate) batches: Vec<(StreamKind, u64, Batch)>,
+    /// The data streams whose new batches no checkpoint covers.
+    pub(crate) replayed: Vec<u64>,
 }
 
 impl<'a> Draft<'a> {
     /// An object that this process writes now.
     pub(crate) fn new(shared: &'a Shared, object: ObjectId, batches: Vec<(StreamKind, u64, Batch)>) -> Self {
-        Self { target: Target::new(shared, object), batches }
+        Self { target: Target::new(shared, object), batches, replayed: Vec::new() }
     }
 
     /// Writes it to the store.
@@ -114,17 +127,17 @@ impl<'a> Draft<'a> {
         let bytes: u64 = self.batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
         let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
         let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
-        let mut object = self.target.begin(bytes, limit).await?;
+        let mut object = self.target.begin(bytes, limit, &self.replayed).await?;
         for (kind, stream, batch) in &self.batches {
             object.add(*kind, *stream, batch.clone()).await?;
         }
         object.finish().await
     }
 
-    /// Parks it in the spool.
+    /// Parks it in the spool. It stays there as long as batches of it are replayed, so that its excerpt need not have those.
     pub(crate) async fn park(&self) -> Result<Written, ParkError> {
         let spool = self.target.spool.filter(|spool| spool.is_on()).ok_or(ParkError::Off)?;
-        let (object, mut writer, mut parts) = (self.target.object(), self.target.writer(), Vec::new());
+        let (object, mut writer, mut parts) = (self.target.object(), self.target.writer(&[]), Vec::new());
         for (kind, stream, batch) in &self.batches {
             writer.add(*kind, *stream, batch.clone());
             parts.extend(next_portion(&mut writer).await.into_iter().flatten());

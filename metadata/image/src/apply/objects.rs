@@ -10,6 +10,7 @@ use crate::command::{
     TrimStreams,
 };
 use crate::entities::{Commit, ObjectState, RangeMeta, Stream};
+use crate::features::Level;
 use crate::image::Image;
 use crate::limits::{
     MAX_OBJECT_BYTES, MAX_OBJECTS_PER_COMMAND, MAX_OFFSET, MAX_RANGES_PER_OBJECT, MAX_TRIMS_PER_COMMAND,
@@ -117,7 +118,30 @@ pub(super) fn carry_out(image: &mut Image, command: &CommitObject, deadline_ms: 
     for range in &command.ranges {
         add_range(image, object, range, now_ms);
     }
+    if image.level() >= Level::SPOOL {
+        note_replay(image, &command.ranges);
+    }
     mark_if_unneeded(image, object, now_ms);
+}
+
+/// Notes which records lie behind their partition's newest checkpoint. A checkpoint covers all records up to those of its own commit.
+fn note_replay(image: &mut Image, ranges: &[StreamRange]) {
+    let (checkpoints, records): (Vec<&StreamRange>, _) =
+        ranges.iter().partition(|range| range.replaces_older);
+    for range in records {
+        if let Some(stream) = image.streams.get_mut(&range.stream) {
+            stream.replay_from.get_or_insert(range.first);
+        }
+    }
+    for range in checkpoints {
+        let partition =
+            image.stream(range.stream).and_then(|meta| image.partition(meta.topic, meta.partition));
+        if let Some(stream) =
+            partition.map(|partition| partition.data).and_then(|data| image.streams.get_mut(&data))
+        {
+            stream.replay_from = None;
+        }
+    }
 }
 
 /// A prepared object is committed; its ranges come next.

@@ -144,6 +144,18 @@ pub(super) fn delete(image: &mut Image, command: &DeleteTopic) -> Result<Outcome
 
 impl Stream {
     fn new(id: StreamId, kind: StreamKind, topic: TopicId, partition: i32) -> Self {
-        Self { id, kind, topic, partition, start: 0, end: 0, bytes: 0, records: 0, ranges: 0, compacted: 0 }
+        Self {
+            id,
+            kind,
+            topic,
+            partition,
+            start: 0,
+            end: 0,
+            bytes: 0,
+            records: 0,
+            ranges: 0,
+            compacted: 0,
+            replay_from: None,
+        }
     }
 }

@@ -118,3 +118,24 @@ fn a_holder_is_forgotten_only_once_others_have_its_objects() {
     fence(&mut cluster);
     assert!(matches!(cluster.refused(forget), Rejection::BrokerInUse { .. }));
 }
+
+#[test]
+fn records_are_to_be_replayed_until_a_checkpoint_covers_them() {
+    let mut cluster = Cluster::new();
+    let Partition { data, meta, .. } = cluster.partition("t", 0);
+    let checkpoint = |first| StreamRange { replaces_older: true, ..range(meta, first, first + 1) };
+    let replayed = |cluster: &Cluster| -> Vec<_> {
+        cluster.image.replayed_ranges(&cluster.stream(data)).map(|range| range.first).collect()
+    };
+    cluster.commit(vec![checkpoint(0), range(data, 0, 10)]);
+    assert_eq!(cluster.stream(data).replay_from, None);
+    cluster.commit(vec![range(data, 10, 20)]);
+    cluster.commit(vec![range(data, 20, 30)]);
+    assert_eq!(replayed(&cluster), [10, 20]);
+    cluster.commit(vec![checkpoint(1)]);
+    assert_eq!(cluster.stream(data).replay_from, None);
+
+    let mut old = Cluster::of_first_release();
+    old.commit(vec![range(old.data(0), 0, 10)]);
+    assert_eq!(old.stream(old.data(0)).replay_from, None, "older nodes would not keep it");
+}
