@@ -208,8 +208,16 @@ pub(crate) fn known(config: Option<&Path>, sets: &Sets) -> Result<Given, Problem
     if given.problems().is_empty() { Ok(given) } else { Err(given.problems().clone()) }
 }
 
+/// Threads for blocking work take turns, also at running tasks, and the allocator keeps freed memory for each. Those that a burst has
+/// left, as the opening of a log is one, must end before their next turn, or they stay for good.
+const IDLE_THREADS_END_AFTER: Duration = Duration::from_millis(100);
+
 pub(crate) fn runtime() -> std::io::Result<Runtime> {
-    tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("aquifer").build()
+    tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_name("aquifer")
+        .thread_keep_alive(IDLE_THREADS_END_AFTER)
+        .build()
 }
 
 /// Starts a node. Who asks it to stop before it serves need not wait: the process ends at once, which loses nothing.
