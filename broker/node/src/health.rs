@@ -101,7 +101,13 @@ impl BrokerHealth {
         if self.streams.backpressure() != Backpressure::Refuse {
             return Ok(());
         }
-        let why = self.streams.store_refusal().map_or_else(String::new, |refusal| format!(": {refusal}"));
+        let why = match (self.streams.store_refusal(), self.streams.outage()) {
+            (Some(refusal), _) => format!(": {refusal}"),
+            (None, Some(_)) => {
+                ": the store is away, and too few spools have room (wal.spool.size)".to_owned()
+            }
+            (None, None) => String::new(),
+        };
         Err(format!(
             "producers wait until more of what the WAL holds is in the object store (wal.unoffloaded.max.bytes, wal.size){why}"
         ))
@@ -128,11 +134,12 @@ impl Health for NodeHealth {
 
 /// What needs attention by the numbers of a broker's spool, a sentence each.
 pub(crate) fn spool_concerns(is_store_away: bool, room_bytes: u64, unreadable_objects: u64) -> Vec<String> {
-    let away = is_store_away.then(|| {
-        format!(
+    let away = is_store_away.then(|| match room_bytes {
+        0 => "the object store is away, and the spool is full".to_owned(),
+        room => format!(
             "the object store is away: records wait in the spool, which has room for {} more",
-            BinaryBytes(room_bytes)
-        )
+            BinaryBytes(room)
+        ),
     });
     let unreadable = (unreadable_objects > 0).then(|| {
         let objects = Counted(unreadable_objects as usize, "object");

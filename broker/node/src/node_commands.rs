@@ -213,9 +213,13 @@ fn waits_for_store(backlog: Backlog) -> String {
 }
 
 fn filling(spool: SpoolReport) -> String {
-    let SpoolReport { used_bytes, room_bytes, store_away_s, full_in_s } = spool;
-    let mut text =
-        format!("its spool: {} used, room for {}", BinaryBytes(used_bytes), BinaryBytes(room_bytes));
+    let SpoolReport { used_bytes, room_bytes, bound_by_ranges, store_away_s, full_in_s } = spool;
+    let room =
+        if room_bytes == 0 { "full".to_owned() } else { format!("room for {}", BinaryBytes(room_bytes)) };
+    let mut text = format!("its spool: {} used, {room}", BinaryBytes(used_bytes));
+    if bound_by_ranges {
+        text += " (wal.spool.max.ranges)";
+    }
     if let Some(seconds) = full_in_s {
         text += &format!(", full in about {}", HumanDuration(Duration::from_secs(seconds)));
     }
@@ -304,8 +308,13 @@ mod tests {
     #[test]
     fn the_status_tells_of_the_spool_only_while_something_waits_for_the_store() {
         let mut report = report(State::InService, 1, true, &[]);
-        let spool =
-            SpoolReport { used_bytes: 3 << 30, room_bytes: 1 << 30, store_away_s: None, full_in_s: None };
+        let spool = SpoolReport {
+            used_bytes: 3 << 30,
+            room_bytes: 1 << 30,
+            bound_by_ranges: false,
+            store_away_s: None,
+            full_in_s: None,
+        };
         report.spool = Some(spool);
         assert_eq!(described(&report), "node 2: in service, alive, leads 1 partition");
         report.spool = Some(SpoolReport { store_away_s: Some(600), full_in_s: Some(200), ..spool });
@@ -318,6 +327,8 @@ mod tests {
                 "its spool: 3.00 GiB used, room for 1.00 GiB, full in about 3 minutes; the store has been away for 10 minutes"
             ]
         );
+        let full = SpoolReport { room_bytes: 0, bound_by_ranges: true, ..spool };
+        assert_eq!(filling(full), "its spool: 3.00 GiB used, full (wal.spool.max.ranges)");
     }
 
     #[test]

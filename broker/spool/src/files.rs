@@ -81,6 +81,8 @@ struct State {
     used_bytes: u64,
     /// The one that was used last is at the back.
     open: VecDeque<(Key, Arc<dyn BlockFile>)>,
+    /// Size of the object that it was last asked for, if there was no room for that.
+    refused_bytes: u64,
     /// Number of temporary names so far.
     parts: u64,
 }
@@ -146,10 +148,12 @@ impl SpoolFiles {
         self.state().used_bytes
     }
 
-    /// Bytes of objects that it could take now.
+    /// Bytes of objects that it could take now. What is too little for the object that waits counts as none.
     pub(crate) async fn room_bytes(&self) -> Result<u64, DiskError> {
         let on_disk = self.0.disk.available().await?.saturating_sub(self.0.config.free_bytes);
-        Ok(on_disk.min(self.0.limit_bytes.saturating_sub(self.used_bytes())))
+        let state = self.state();
+        let room = on_disk.min(self.0.limit_bytes.saturating_sub(state.used_bytes));
+        Ok(if room < state.refused_bytes { 0 } else { room })
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -176,13 +180,18 @@ impl SpoolFiles {
         let is_whole = matches!(key, Key::Whole(_));
         let kept = if is_whole { config.free_bytes } else { config.free_bytes / EXCERPTS_LEAVE_ONE_IN };
         let available = disk.available().await?;
-        if available.saturating_sub(kept) < length {
-            return Err(FileError::DiskFull { available, kept });
-        }
         let (mut state, file_bytes) = (self.state(), page::file_bytes(length));
-        if is_whole && state.used_bytes + file_bytes > *limit {
-            return Err(FileError::Full { used: state.used_bytes, limit: *limit });
+        let room = if available.saturating_sub(kept) < length {
+            Err(FileError::DiskFull { available, kept })
+        } else if is_whole && state.used_bytes + file_bytes > *limit {
+            Err(FileError::Full { used: state.used_bytes, limit: *limit })
+        } else {
+            Ok(())
+        };
+        if is_whole {
+            state.refused_bytes = if room.is_ok() { 0 } else { file_bytes };
         }
+        room?;
         state.used_bytes += file_bytes;
         state.parts += 1;
         Ok(NewFile { files: self.clone(), key, length, name: format!("{}{PART}", state.parts) })

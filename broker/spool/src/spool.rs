@@ -76,7 +76,7 @@ pub enum ParkError {
     #[error("the parked objects have as many ranges of partitions as they may (wal.spool.max.ranges)")]
     TooManyRanges,
     /// Too few brokers took a copy.
-    #[error("fewer than {need} brokers take a copy (wal.min.copies): {reasons}")]
+    #[error("{reasons}; copies needed: {need} (wal.min.copies)")]
     TooFew {
         /// `wal.min.copies`.
         need: usize,
@@ -177,7 +177,7 @@ impl Spool {
     ) -> Result<(), ParkError> {
         let (need, most) = wanted.into_inner();
         if candidates.len() < need {
-            return Err(ParkError::TooFew { need, reasons: "too few are in service".to_owned() });
+            return Err(ParkError::TooFew { need, reasons: "too few brokers are in service".to_owned() });
         }
         let (seen, whole) = (self.image().applied(), Excerpt::whole(parts));
         let (size_bytes, content) = (whole.bytes(), &whole.into_content());

@@ -16,6 +16,8 @@ pub struct SpoolStatus {
     pub used_bytes: u64,
     /// How much more it can take: within `wal.spool.size` and `wal.spool.max.ranges`, and on its file system.
     pub room_bytes: u64,
+    /// Whether `wal.spool.max.ranges` leaves less room than the others, if objects stay as they are.
+    pub is_bound_by_ranges: bool,
     /// Whether `wal.spool.max.ranges` is reached.
     pub is_out_of_ranges: bool,
     /// When that room will be used up, if it shrinks as it did lately.
@@ -62,6 +64,7 @@ impl Observer {
         }
         if let Some(range_bytes) = status.waiting_bytes.checked_div(ranges) {
             status.room_bytes = room_bytes.min(max_ranges.saturating_sub(ranges).saturating_mul(range_bytes));
+            status.is_bound_by_ranges = status.room_bytes < room_bytes;
             status.is_out_of_ranges = ranges >= max_ranges;
         }
         let (growth, backlog) =

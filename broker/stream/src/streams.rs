@@ -185,7 +185,9 @@ impl Streams {
 
     /// The numbers of the spool, if there is one.
     pub fn spool_status(&self) -> Option<SpoolStatus> {
-        self.0.spool.as_ref().map(aquifer_spool::Spool::status)
+        let status = self.0.spool.as_ref()?.status();
+        // Retention makes the backlog shrink too.
+        Some(SpoolStatus { stored_in: status.stored_in.filter(|_| self.outage().is_none()), ..status })
     }
 
     /// Whether enough spools have room for what this broker's WAL holds, so that a broker can stop without the store.

@@ -42,12 +42,12 @@ groups:
           action: "Bring the store back: `aquifer store probe`. `aquifer node status ID` on that node says how long the spool lasts."
 
       - alert: AquiferSpoolRunsFull
-        expr: aquifer_store_away_seconds > 0 and (aquifer_spool_room_bytes < 1e9 or (aquifer_spool_full_in_seconds > 0 and aquifer_spool_full_in_seconds < 900))
+        expr: aquifer_store_away_seconds > 0 and (aquifer_spool_room_bytes == 0 or (aquifer_spool_full_in_seconds > 0 and aquifer_spool_full_in_seconds < 900))
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The spool of {{ $labels.instance }} is full, or will be within 15 minutes. Then producers wait."
-          action: "Bring the store back, or give the node room: free its disk, raise wal.spool.size and restart it."
+          action: "Bring the store back, or give the node room. `aquifer node status ID` on it says what is short; docs/outages.md says how."
 
       - alert: AquiferParkedObjectsUnreadable
         expr: max by (job) (aquifer_spool_unreadable_objects) > 0

@@ -83,6 +83,8 @@ pub(crate) struct Backlog {
 pub(crate) struct SpoolReport {
     pub(crate) used_bytes: u64,
     pub(crate) room_bytes: u64,
+    /// Whether it is `wal.spool.max.ranges` that leaves no more.
+    pub(crate) bound_by_ranges: bool,
     /// For how long the broker has parked its objects.
     pub(crate) store_away_s: Option<u64>,
     /// An estimate, while it grows.

@@ -74,6 +74,7 @@ impl OpenStore {
         let spool = (streams.registration().0 == report.node).then(|| SpoolReport {
             used_bytes: status.used_bytes,
             room_bytes: status.room_bytes,
+            bound_by_ranges: status.is_bound_by_ranges,
             store_away_s: seconds(streams.outage()),
             full_in_s: seconds(status.full_in),
         });

@@ -17,7 +17,11 @@ pub(super) fn write(text: &mut String, streams: &Streams) -> Result {
             seconds(streams.outage()),
         ),
         ("aquifer_spool_used_bytes", "Size of the files in this broker's spool.", status.used_bytes),
-        ("aquifer_spool_room_bytes", "How much more this broker's spool can take.", status.room_bytes),
+        (
+            "aquifer_spool_room_bytes",
+            "How much more this broker's spool can take; 0 once it is full.",
+            status.room_bytes,
+        ),
         (
             "aquifer_spool_full_in_seconds",
             "Estimate of when this broker's spool is full; 0 while it does not grow.",

@@ -67,6 +67,9 @@ async fn a_part_of_the_file_system_stays_free() {
     let files = open(&disk, 64 * MIB).await;
     assert_eq!(files.room_bytes().await.unwrap(), MIB);
     assert!(matches!(put(&files, FIRST, object(2 * MIB)).await, Err(FileError::DiskFull { .. })));
+    assert_eq!(files.room_bytes().await.unwrap(), 0, "too little for what waits");
+    disk.set_capacity(20 * MIB);
+    assert_eq!(files.room_bytes().await.unwrap(), 4 * MIB);
 }
 
 #[tokio::test(start_paused = true)]
