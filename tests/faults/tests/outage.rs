@@ -16,6 +16,8 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const MB: u64 = 1_000_000;
+/// What a node may hold in memory.
+const MEMORY_BYTES: u64 = 500 * MB;
 const PARTITIONS: u64 = 6;
 /// The largest record, in bytes; they are of all sizes below.
 const SIZE: u64 = 60_000;
@@ -112,31 +114,16 @@ struct Plan {
     lasts: Duration,
     mb_per_s: u64,
     sizes: &'static [(&'static str, &'static str)],
-    /// What a node may hold in memory with these sizes.
-    memory_bytes: u64,
     /// Whether the events come once before, with the store there.
     compares: bool,
 }
 
 impl Plan {
-    const SHORT: Self = Self {
-        lasts: Duration::from_secs(15),
-        mb_per_s: 4,
-        sizes: &SMALL,
-        memory_bytes: 500 * MB,
-        compares: false,
-    };
+    const SHORT: Self = Self { lasts: Duration::from_secs(15), mb_per_s: 4, sizes: &SMALL, compares: false };
 
     /// The one that the environment asks for.
     fn asked() -> Self {
-        // The memory is that of all budgets together.
-        let full = Self {
-            lasts: Duration::from_secs(1_800),
-            mb_per_s: 50,
-            sizes: &DEFAULTS,
-            memory_bytes: 1 << 30,
-            compares: true,
-        };
+        let full = Self { lasts: Duration::from_secs(1_800), mb_per_s: 50, sizes: &DEFAULTS, compares: true };
         let plan = Scale::chosen().of(Self { compares: true, ..Self::SHORT }, full);
         let minutes = asked("AQUIFER_OUTAGE_MINUTES").map(|minutes| Duration::from_secs(minutes * 60));
         let mb_per_s = asked("AQUIFER_OUTAGE_MB_PER_S").unwrap_or(plan.mb_per_s);
@@ -416,7 +403,7 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
          the store had (error, ms): {:?}",
         refused.expect("the clients are there")
     ));
-    assert!(peaks.iter().all(|mib| mib << 20 <= plan.memory_bytes), "the nodes took {peaks:?} MiB");
+    assert!(peaks.iter().all(|mib| mib << 20 <= MEMORY_BYTES), "the nodes took {peaks:?} MiB");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
