@@ -9,9 +9,6 @@ use crate::{Expected, History, Kept};
 /// How long a script may need for what it is told, faults included.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// For reading all that a long run wrote. The script itself gives up once nothing comes any more.
-const READ_LIMIT: Duration = Duration::from_secs(3_600);
-
 /// A producer under fire, and the history that it keeps.
 #[derive(Debug)]
 pub struct Load {
@@ -134,8 +131,7 @@ pub async fn read(
 ) -> u64 {
     let (partitions, size, out) = (partitions.to_string(), size.to_string(), out.display().to_string());
     let arguments = [&[bootstrap, topic, &partitions, &size, &out], settings].concat();
-    let said =
-        run_script("read.py", &arguments, "read", READ_LIMIT).await.expect("the clients are installed");
+    let said = run_script("read.py", &arguments, "read", LIMIT).await.expect("the clients are installed");
     let count = said[0].strip_prefix("read ").and_then(|count| count.parse().ok());
     count.unwrap_or_else(|| panic!("read.py said {said:?}"))
 }
