@@ -22,6 +22,9 @@ pub(crate) const KEY: i16 = 18;
 const THROTTLE_TIME_FROM: i16 = 1;
 /// From here on the response has room for features.
 const FEATURES_FROM: i16 = 3;
+/// The first version that may list a supported feature whose minimum level is 0. Java clients 3.3 to 3.7, which send
+/// version 3, reject the whole response if it has one (KAFKA-17011, KAFKA-17492).
+const LEVEL_ZERO_FROM: i16 = 4;
 const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_REQUEST: i16 = 42;
 /// Who asks in an unknown version is answered at once.
@@ -40,14 +43,19 @@ pub(super) fn handle(call: Call) -> Answer {
             } else {
                 throttle_ms(call.pause())
             });
-        if call.version < FEATURES_FROM { response } else { with_features(response, &call.context.image()) }
+        if call.version < FEATURES_FROM {
+            return response;
+        }
+        with_features(response, call.version, &call.context.image())
     })
 }
 
-/// Features that operators upgrade one by one (KIP-584): what this broker supports, and the levels in force. Those that are not built
-/// (`transaction.version`, `group.version`, …) are not listed, which is level 0.
-fn with_features(response: ApiVersionsResponse, image: &Image) -> ApiVersionsResponse {
-    let supported = FEATURES.iter().map(|feature| {
+/// Adds the features that this broker supports and their finalized levels (KIP-584). A feature that is not implemented,
+/// such as `group.version`, is not listed, which means level 0.
+fn with_features(response: ApiVersionsResponse, version: i16, image: &Image) -> ApiVersionsResponse {
+    let supported =
+        FEATURES.iter().filter(|feature| version >= LEVEL_ZERO_FROM || *feature.supported.start() > 0);
+    let supported = supported.map(|feature| {
         SupportedFeatureKey::default()
             .with_name(StrBytes::from_static_str(feature.name))
             .with_min_version(*feature.supported.start())

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::client::{Client, text};
 use crate::node::{Node, Setup};
-use crate::versions::api_versions;
+use crate::versions::{api_versions, api_versions_in};
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -44,6 +44,17 @@ async fn only_features_that_are_built_are_finalized() {
     assert_eq!(supported, levels);
     let changed = node.metadata.image().changed().features;
     assert_eq!(versions.finalized_features_epoch, i64::try_from(changed.0).expect("small"));
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn version_3_omits_supported_features_that_start_at_level_0() {
+    let node = Node::start().await;
+    let mut client = node.client();
+    let (old, new) = (api_versions_in(&mut client, 3).await, api_versions_in(&mut client, 4).await);
+    let supported: Vec<_> = old.supported_features.iter().map(|one| one.name.as_str()).collect();
+    assert_eq!(supported, [AQUIFER_VERSION, "metadata.version"]);
+    assert_eq!(old.finalized_features, new.finalized_features);
     node.stop().await;
 }
 

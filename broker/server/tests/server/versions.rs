@@ -19,10 +19,14 @@ use crate::client::{Client, batch, fetch, produce, text, topic};
 use crate::node::Node;
 
 pub(crate) async fn api_versions(client: &mut Client) -> ApiVersionsResponse {
+    api_versions_in(client, 4).await
+}
+
+pub(crate) async fn api_versions_in(client: &mut Client, version: i16) -> ApiVersionsResponse {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("test"))
         .with_client_software_version(text("1.0"));
-    client.call(3, &request).await
+    client.call(version, &request).await
 }
 
 #[tokio::test(start_paused = true)]
