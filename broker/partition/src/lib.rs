@@ -30,6 +30,7 @@ mod compaction;
 mod epochs;
 mod error;
 mod follow;
+mod gaps;
 mod hand_over;
 mod lead;
 mod moment;

@@ -5,12 +5,13 @@ use bytes::Bytes;
 
 use crate::aborted::AbortedTransaction;
 use crate::error::ReadError;
+use crate::gaps::{final_gap, remove_fillers};
 use crate::partition::{Partition, kafka_offset, stream_offset};
 
 /// What a fetch asks of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequest {
-    /// The first batch returned contains this offset.
+    /// The first batch returned has the first record at or after this offset.
     pub offset: i64,
     /// Bytes wanted at most.
     pub max_bytes: usize,
@@ -58,7 +59,7 @@ pub struct ReadResult {
     pub log_start_offset: i64,
     /// Set when the client's log diverged; there are no records then.
     pub diverging_epoch: Option<DivergingEpoch>,
-    /// Whole batches in order, the first one containing the offset asked for.
+    /// Whole batches in order, from the first record at or after the requested offset on. Offsets may have gaps.
     pub records: Vec<Bytes>,
     /// The aborted transactions that have records among them; `None` unless the reader asked for committed records.
     pub aborted: Option<Vec<AbortedTransaction>>,
@@ -82,7 +83,15 @@ impl Partition {
             Ok((result, None)) => return Some(Ok(result)),
             Err(error) => return Some(Err(error)),
         };
-        let answer = self.stream().read_cached(&read)?;
+        let mut answer = self.stream().read_cached(&read)?;
+        if let Ok(batches) = &mut answer
+            && !batches.is_empty()
+        {
+            remove_fillers(batches, read.offset);
+            if batches.is_empty() {
+                return None;
+            }
+        }
         Some(self.finish_read(result, &read, answer))
     }
 
@@ -99,11 +108,33 @@ impl Partition {
             (result, Some(read)) => (result, read),
             (result, None) => return Ok(result),
         };
-        let answer = match self.stream().read_cached(&read) {
-            Some(answer) => answer,
-            None => self.stream().read(&read).await,
-        };
+        let answer = self.read_records(&read).await;
         self.finish_read(result, &read, answer)
+    }
+
+    /// Reads from the first record at or after the offset, however far away that is. See [`crate::gaps`].
+    async fn read_records(&self, read: &StreamRead) -> Result<Vec<Batch>, StreamReadError> {
+        let mut offset = self.stream().skip_empty_ranges(read.offset);
+        while offset < read.limit {
+            let mut batches = self.stream().read(&StreamRead { offset, ..*read }).await?;
+            let Some(end) = batches.last().map(|last| last.end) else { return Ok(batches) };
+            remove_fillers(&mut batches, offset);
+            if !batches.is_empty() {
+                return Ok(batches);
+            }
+            offset = self.stream().skip_empty_ranges(end);
+        }
+        Ok(Box::pin(self.read_final_gap(read)).await)
+    }
+
+    /// The response to a read that has no record before its limit.
+    async fn read_final_gap(&self, read: &StreamRead) -> Vec<Batch> {
+        // The client needs none of these records, so an unreadable object is no reason to fail the fetch.
+        let previous = self.stream().last_batch_with_records(read.offset).await.ok().flatten();
+        let leader_epoch = self.state().epochs().at(kafka_offset(read.limit) - 1).unwrap_or(-1);
+        let batch = final_gap(previous.as_ref(), read.offset, read.limit, leader_epoch);
+        let fits = read.min_one_batch || batch.payload.len() <= read.max_bytes;
+        if fits { vec![batch] } else { Vec::new() }
     }
 
     /// Whether a read that memory cannot answer would wait for an object store that is away.

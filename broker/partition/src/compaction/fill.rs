@@ -7,8 +7,8 @@ use aquifer_stream::Batch;
 
 use crate::partition::{describe, kafka_offset};
 
-/// Covers the offsets of batches that are left out: by the batch before them, or by one without records, as Kafka's log cleaner leaves.
-/// So a consumer that fetches from such an offset goes on behind it.
+/// Covers the offsets of batches that are left out: by the batch before them, or by a filler without records. A fetch skips
+/// both: see [`crate::gaps`].
 #[derive(Clone, Debug)]
 pub(super) struct Fill {
     /// The last batch that stays. It may become longer.

@@ -42,6 +42,9 @@ pub(super) struct Filter {
     pub(super) keys: Arc<Keys>,
     /// Records from here on stay as they are.
     pub(super) end: u64,
+    /// The last stable offset. The record before it stays, as it does in Kafka's active segment: clients that advance only by records
+    /// could not reach the end of the log without it.
+    pub(super) stable: u64,
     pub(super) now_ms: i64,
     /// When tombstones may go that are seen for the first time.
     pub(super) horizon_ms: i64,
@@ -97,11 +100,11 @@ impl Filter {
             return Ok(Retained::Whole);
         }
         if self.aborts.have(header) {
-            return Ok(Retained::Nothing);
+            return Ok(if batch.end == self.stable { Retained::Whole } else { Retained::Nothing });
         }
         let open = OpenBatch::new(&batch.payload, MAX_DECOMPRESSED_BYTES)?;
         let has_expired = self.has_expired(header);
-        let end = kafka_offset(self.end);
+        let end = kafka_offset(self.end).min(kafka_offset(self.stable) - 1);
         let retained = open.retain(self.horizon_ms, false, |KeyedRecord { offset, key, is_tombstone }| {
             if offset >= end {
                 return true;
@@ -125,7 +128,7 @@ impl Filter {
         if batch.first >= self.end || had_records || !is_end || self.aborts.have(header) {
             return Ok(Retained::Whole);
         }
-        if self.has_expired(header) {
+        if self.has_expired(header) && batch.end != self.stable {
             return Ok(Retained::Nothing);
         }
         OpenBatch::new(&batch.payload, MAX_DECOMPRESSED_BYTES)?.retain(self.horizon_ms, true, |_| true)

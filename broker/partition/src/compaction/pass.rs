@@ -79,6 +79,7 @@ pub(super) async fn compact(
         let mut filter = Filter {
             keys: Arc::new(keys),
             end,
+            stable: stream_offset(partition.last_stable_offset()),
             now_ms,
             horizon_ms: now_ms.saturating_add(partition.config().compaction.delete_retention_ms),
             aborts: Aborts::default(),

@@ -55,6 +55,7 @@ fn pass(log: Vec<Batch>, end: u64, now_ms: i64, portion: usize) -> (Vec<Batch>, 
     let mut filter = Filter {
         keys: Arc::new(keys),
         end,
+        stable: log.last().map_or(0, |batch| batch.end) + 1,
         now_ms,
         horizon_ms: now_ms + 100,
         aborts: Aborts::default(),

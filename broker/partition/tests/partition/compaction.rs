@@ -10,7 +10,7 @@ use crate::batches::{append_admitted, produce};
 use crate::machine::{Machine, Node, START_MS};
 
 /// Compacts whatever is in objects and older than a moment.
-const COMPACT: [(&str, &str); 4] = [
+pub(crate) const COMPACT: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("segment.ms", "1"),
     ("min.cleanable.dirty.ratio", "0"),
@@ -29,7 +29,7 @@ fn keyed(records: &[(&str, Option<&str>)]) -> BytesMut {
     builder.build()
 }
 
-async fn write(partition: &Partition, records: &[(&str, Option<&str>)]) {
+pub(crate) async fn write(partition: &Partition, records: &[(&str, Option<&str>)]) {
     produce(partition, keyed(records)).await.unwrap();
 }
 
@@ -56,7 +56,7 @@ fn found(offset: i64, key: &str, value: Option<&str>) -> Found {
 }
 
 /// Uploads everything and forgets what is in memory, then compacts.
-async fn compact(machine: &Machine, node: Node) -> (Node, usize) {
+pub(crate) async fn compact(machine: &Machine, node: Node) -> (Node, usize) {
     node.streams.flush().await.unwrap();
     machine.kill(node).await;
     machine.hand.advance(10);

@@ -8,6 +8,7 @@ mod batches;
 mod compaction;
 mod deaths;
 mod durable_in_store;
+mod gaps;
 mod histories;
 mod idle;
 mod long_polls;

@@ -10,6 +10,7 @@
 //! These caches have memory of their own, so that a consumer that reads the whole history does not evict recent batches.
 
 mod blocks;
+mod gaps;
 mod indexes;
 mod lru;
 mod read;
