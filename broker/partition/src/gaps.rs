@@ -9,6 +9,7 @@ use aquifer_record::{
 };
 use aquifer_stream::Batch;
 
+use crate::aborted::AbortedTransaction;
 use crate::partition::kafka_offset;
 
 /// Removes the batches that have no record at or after `offset`.
@@ -51,4 +52,39 @@ pub(crate) fn final_gap(previous: Option<&Batch>, offset: u64, end: u64, leader_
     // A consumer validates its position against the epoch of the last batch that it fetched.
     patch_offset_and_epoch(&mut payload, kafka_offset(first), leader_epoch);
     Batch { first, end, records: 0, max_timestamp_ms: -1, payload: payload.freeze().into() }
+}
+
+/// Adjusts a response to aborted transactions whose marker is in a gap.
+///
+/// A consumer skips a producer's records from the start of a listed transaction to its marker. Without the marker it would also skip the
+/// producer's committed records. So such a transaction is not listed. If the response has some of its records, it ends before the gap instead.
+pub(crate) fn reconcile_aborted(batches: &mut Vec<Batch>, aborted: &mut Vec<AbortedTransaction>) {
+    let must_end_at = |transaction: &&AbortedTransaction| {
+        lacks_marker(batches, transaction) && has_records(batches, transaction)
+    };
+    if let Some(first) = aborted.iter().find(must_end_at) {
+        batches.truncate(position(batches, first.last_offset));
+    }
+    let end = batches.last().map_or(0, |last| kafka_offset(last.end));
+    aborted.retain(|transaction| transaction.first_offset < end && !lacks_marker(batches, transaction));
+}
+
+/// Whether the batches pass the offset of the transaction's marker, but the marker is not among them.
+fn lacks_marker(batches: &[Batch], transaction: &AbortedTransaction) -> bool {
+    let offset = transaction.last_offset;
+    match batches.get(position(batches, offset)) {
+        Some(batch) => kafka_offset(batch.first) != offset,
+        None => batches.last().is_some_and(|last| kafka_offset(last.end) > offset),
+    }
+}
+
+fn has_records(batches: &[Batch], transaction: &AbortedTransaction) -> bool {
+    let span = position(batches, transaction.first_offset)..position(batches, transaction.last_offset);
+    let mut headers = batches[span].iter().filter_map(|batch| BatchHeader::parse(&batch.payload).ok());
+    headers.any(|header| header.is_transactional() && header.producer_id == transaction.producer_id)
+}
+
+/// The number of batches that begin before `offset`.
+fn position(batches: &[Batch], offset: i64) -> usize {
+    batches.partition_point(|batch| kafka_offset(batch.first) < offset)
 }

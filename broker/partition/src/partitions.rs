@@ -54,6 +54,9 @@ options! {
         /// every consumer of its partition for good.
         pub check_compressed: bool = ours("produce.check.compressed", Kind::Bool).default("true"),
     } and {
+        /// How long an aborted transaction is remembered after compaction removed its records. A slow fetch may still hold some of them, and
+        /// must report the transaction to its consumer.
+        pub forget_aborted_after: Duration = Duration::from_secs(600),
         /// This node.
         pub node: NodeId = NodeId(0),
         /// What the operator set among the broker options that give topics their defaults.

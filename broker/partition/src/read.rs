@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::aborted::AbortedTransaction;
 use crate::error::ReadError;
-use crate::gaps::{final_gap, remove_fillers};
+use crate::gaps::{final_gap, reconcile_aborted, remove_fillers};
 use crate::partition::{Partition, kafka_offset, stream_offset};
 
 /// What a fetch asks of one partition.
@@ -202,17 +202,17 @@ impl Partition {
         read: &StreamRead,
         answer: Result<Vec<Batch>, StreamReadError>,
     ) -> Result<ReadResult, ReadError> {
-        let batches = answer.map_err(|error| self.read_error(error, kafka_offset(read.offset)))?;
-        let end = batches.last().map_or(read.offset, |last| last.end);
-        result.more = end < read.limit;
-        if let Some(aborted) = result.aborted.as_mut().filter(|_| end > read.offset) {
+        let mut batches = answer.map_err(|error| self.read_error(error, kafka_offset(read.offset)))?;
+        if let (Some(aborted), Some(last)) = (&mut result.aborted, batches.last()) {
             let offset = kafka_offset(read.offset);
-            *aborted = self.aborted(offset, kafka_offset(end));
+            *aborted = self.aborted(offset, kafka_offset(last.end));
+            reconcile_aborted(&mut batches, aborted);
             // What was aborted before the start of the log is forgotten, and the log may have been trimmed since the read.
             if offset < self.log_start_offset() {
                 return Err(self.out_of_range(offset));
             }
         }
+        result.more = batches.last().map_or(read.offset, |last| last.end) < read.limit;
         result.record_count = batches.iter().map(|batch| u64::from(batch.records)).sum();
         result.bytes = batches.iter().map(|batch| batch.payload.len()).sum();
         result.records = batches.into_iter().map(|batch| batch.payload.into()).collect();

@@ -15,13 +15,13 @@ use crate::partition::kafka_offset;
 
 /// Which producers' transactions were aborted where.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Aborts(Vec<AbortedTransaction>);
+pub(super) struct Aborts(Arc<[AbortedTransaction]>);
 
 impl Aborts {
     /// Transactions that have a part in what is read.
     pub(super) fn new(mut transactions: Vec<AbortedTransaction>) -> Self {
         transactions.sort_by_key(|transaction| (transaction.producer_id, transaction.last_offset));
-        Self(transactions)
+        Self(transactions.into())
     }
 
     /// Whether a batch belongs to one, or ends it.
@@ -49,6 +49,8 @@ pub(super) struct Filter {
     /// When tombstones may go that are seen for the first time.
     pub(super) horizon_ms: i64,
     pub(super) aborts: Aborts,
+    /// The aborted transactions in the stored checkpoint. The next leader reports them to consumers, even if this one has forgotten them.
+    pub(super) stored_aborts: Aborts,
     /// Producers with records of a transaction whose marker was not passed yet.
     pub(super) undecided: HashSet<i64>,
 }
@@ -121,11 +123,13 @@ impl Filter {
 
     /// A marker stays as long as there are records of its transaction, and then as long as a tombstone.
     ///
-    /// That of an aborted one also stays while readers are told of the transaction: they skip the producer's records up to the marker.
+    /// That of an aborted one also stays while this leader or the next one may report the transaction: consumers skip the producer's
+    /// records up to the marker.
     fn retained_marker(&mut self, batch: &Batch, header: &BatchHeader) -> Result<Retained, BatchError> {
         let had_records = self.undecided.remove(&header.producer_id);
         let is_end = EndMarker::parse(header, &batch.payload)?.is_some();
-        if batch.first >= self.end || had_records || !is_end || self.aborts.have(header) {
+        let is_reported = self.aborts.have(header) || self.stored_aborts.have(header);
+        if batch.first >= self.end || had_records || !is_end || is_reported {
             return Ok(Retained::Whole);
         }
         if self.has_expired(header) && batch.end != self.stable {

@@ -49,9 +49,6 @@ use crate::partitions::Inner;
 
 /// A partition that could not be compacted is left alone for this long.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(300);
-/// Aborted transactions without records are forgotten after this time. Until then a slow fetch may still have some of the records, and
-/// has to tell its consumer to skip them.
-const FORGET_AFTER: Duration = Duration::from_secs(600);
 /// Between two looks for partitions to compact, whatever the option says.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 /// Memory for keys of one partition, at least: an option of less would make a pass for every few records.
@@ -116,7 +113,7 @@ impl Inner {
     /// Compacts each partition that is due once; how many were.
     pub(crate) async fn apply_compaction(&self) -> usize {
         let _round = self.compaction.rounds.lock().await;
-        self.compaction.forget_aborted();
+        self.compaction.forget_aborted(self.config.forget_aborted_after);
         let config = self.compaction_config();
         if !config.enable || config.threads == 0 || self.metadata.image().level() < Level::TRANSACTIONS {
             return 0;
@@ -193,9 +190,9 @@ impl Compaction {
         self.without_aborted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forgets aborted transactions of which nothing is left. Their markers go with the next compaction.
-    fn forget_aborted(&self) {
-        let is_over = |(since, ..): &mut (Instant, _, _)| since.elapsed() >= FORGET_AFTER;
+    /// Forgets aborted transactions of which nothing is left. Their markers can be removed once a checkpoint without them is stored.
+    fn forget_aborted(&self, after: Duration) {
+        let is_over = |(since, ..): &mut (Instant, _, _)| since.elapsed() >= after;
         while let Some((_, partition, end)) = self.without_aborted().pop_front_if(is_over) {
             if let Some(partition) = partition.upgrade() {
                 partition.state().forget_aborted(end);

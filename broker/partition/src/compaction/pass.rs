@@ -69,8 +69,9 @@ pub(super) async fn compact(
     dirt: &Dirt,
     tools: &Tools<'_>,
 ) -> Result<Done, CompactionError> {
+    let (cut, stored_aborts) = stored_checkpoint(partition).await?;
     // What follows the checkpoint is replayed when the partition is opened, and has to be as it was written.
-    let to = dirt.to.min(checkpoint_end(partition).await?);
+    let to = dirt.to.min(cut);
     let (mut from, mut left_out) = (dirt.from, 0);
     // Several passes, if there are more keys than fit into memory.
     while from < to {
@@ -83,6 +84,7 @@ pub(super) async fn compact(
             now_ms,
             horizon_ms: now_ms.saturating_add(partition.config().compaction.delete_retention_ms),
             aborts: Aborts::default(),
+            stored_aborts: stored_aborts.clone(),
             undecided: HashSet::new(),
         };
         let mut next = partition.stream().start();
@@ -97,12 +99,13 @@ pub(super) async fn compact(
     Ok(Done { left_out, end: from })
 }
 
-/// Where the newest checkpoint in the store was made.
-async fn checkpoint_end(partition: &Partition) -> Result<u64, CompactionError> {
-    match partition.stream().load_checkpoint().await? {
-        Some(bytes) => Ok(stream_offset(Checkpoint::decode(&bytes)?.cut)),
-        None => Ok(0),
-    }
+/// The offset of the newest stored checkpoint, and its aborted transactions. Before that offset, later checkpoints list no others.
+async fn stored_checkpoint(partition: &Partition) -> Result<(u64, Aborts), CompactionError> {
+    let Checkpoint { cut, aborted, .. } = match partition.stream().load_checkpoint().await? {
+        Some(bytes) => Checkpoint::decode(&bytes)?,
+        None => Checkpoint::default(),
+    };
+    Ok((stream_offset(cut), Aborts::new(aborted.between(partition.log_start_offset(), cut))))
 }
 
 /// The newest offsets of the keys from `from` on, and how far they go: to `to`, or to the first key for which there is no room.

@@ -59,6 +59,7 @@ fn pass(log: Vec<Batch>, end: u64, now_ms: i64, portion: usize) -> (Vec<Batch>, 
         now_ms,
         horizon_ms: now_ms + 100,
         aborts: Aborts::default(),
+        stored_aborts: Aborts::default(),
         undecided: HashSet::new(),
     };
     let mut fill = Fill::new(log.first().map_or(0, |batch| batch.first));
