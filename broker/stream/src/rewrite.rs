@@ -110,8 +110,19 @@ impl Rewrite {
     /// # Errors
     /// Nothing was changed, unless the quorum's answer got lost.
     pub async fn commit(self) -> Result<bool, RewriteError> {
+        self.commit_if(|| true).await
+    }
+
+    /// As [`commit`](Self::commit), but checks `is_wanted` after the upload, which may take long. False if it is not wanted any more.
+    ///
+    /// # Errors
+    /// As for [`commit`](Self::commit).
+    pub async fn commit_if(self, is_wanted: impl FnOnce() -> bool) -> Result<bool, RewriteError> {
         let Self { shared, stream, object, read, new } = self;
         let Written { object_bytes, ranges } = new.finish().await?;
+        if !is_wanted() {
+            return Ok(false);
+        }
         let written = ranges.first().expect("ranges have batches, and so has what takes their place");
         let (first, end) = (written.first, written.end);
         let kept = KeptRecords {

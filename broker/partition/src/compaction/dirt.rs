@@ -18,6 +18,8 @@ pub(crate) struct Dirt {
     pub(crate) ratio: f64,
     /// Whether that is enough, or waited long enough.
     pub(crate) is_due: bool,
+    /// The `min.compaction.lag.ms` that `to` respects.
+    pub(crate) min_lag_ms: i64,
 }
 
 impl Partition {
@@ -57,7 +59,8 @@ fn dirt(
     let age_ms = now_ms.saturating_sub(oldest.max_timestamp_ms);
     let is_overdue = age_ms.saturating_add(age_ms / 2) > rules.max_lag_ms;
     let records = cleanable().map(|range| range.records).sum();
-    Some(Dirt { from: compacted, to, records, ratio, is_due: is_overdue || ratio > rules.min_dirty_ratio })
+    let is_due = is_overdue || ratio > rules.min_dirty_ratio;
+    Some(Dirt { from: compacted, to, records, ratio, is_due, min_lag_ms: rules.min_lag_ms })
 }
 
 fn bytes<'a>(ranges: impl Iterator<Item = &'a CommittedRange>) -> u64 {

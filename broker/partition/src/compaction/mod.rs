@@ -42,7 +42,7 @@ use self::gauges::Gauges;
 pub use self::gauges::{CompactionStats, Uncompacted};
 pub use self::options::CompactionConfig;
 use self::pace::Pace;
-use self::pass::{Done, Tools};
+use self::pass::{CompactionError, Done, Tools};
 use crate::config::ConfigSources;
 use crate::partition::{Partition, kafka_offset};
 use crate::partitions::Inner;
@@ -129,7 +129,7 @@ impl Inner {
             keys_bytes: (config.keys_bytes / config.threads as u64).max(LEAST_KEYS_BYTES),
             bytes_per_second: config.bytes_per_second,
         };
-        let compactions = due.into_iter().map(|(partition, dirt)| self.compact(&tools, partition, dirt));
+        let compactions = due.into_iter().map(|(partition, _)| self.compact(&tools, partition));
         let done = futures::stream::iter(compactions).buffer_unordered(config.threads);
         let done = done.fold(0, async |done, is_done| done + usize::from(is_done)).await;
         self.compaction.gauges.round_ended(self.shared.clock.wall_ms());
@@ -157,7 +157,10 @@ impl Inner {
         due
     }
 
-    async fn compact(&self, tools: &Tools<'_>, partition: Arc<Partition>, dirt: Dirt) -> bool {
+    async fn compact(&self, tools: &Tools<'_>, partition: Arc<Partition>) -> bool {
+        // The configuration may have changed while other partitions were compacted.
+        let dirt = partition.dirt(&self.metadata.image(), self.shared.clock.wall_ms());
+        let Some(dirt) = dirt.filter(|dirt| dirt.is_due) else { return false };
         let (topic, index) = (partition.id().topic.clone(), partition.id().index);
         let began = Instant::now();
         let compacted = Box::pin(pass::compact(&partition, &dirt, tools)).await;
@@ -174,6 +177,10 @@ impl Inner {
             }
             // It is another broker's now, or nobody's.
             Err(_) if partition.is_closed() => false,
+            Err(reason @ CompactionError::Reconfigured) => {
+                info!(%topic, partition = index, %reason, "compaction stopped");
+                false
+            }
             Err(error) => {
                 warn!(%topic, partition = index, %error, "this partition cannot be compacted now, and keeps all of its records");
                 self.compaction.gauges.failed();

@@ -52,6 +52,8 @@ pub(super) enum CompactionError {
     Unfinished(#[from] Unfinished),
     #[error("this broker does not lead it any more")]
     Closed,
+    #[error("the topic's configuration no longer allows this compaction")]
+    Reconfigured,
 }
 
 /// What a compaction did.
@@ -75,7 +77,7 @@ pub(super) async fn compact(
     let (mut from, mut left_out) = (dirt.from, 0);
     // Several passes, if there are more keys than fit into memory.
     while from < to {
-        let (keys, end) = Box::pin(read_keys(partition, from, to, dirt.records, tools)).await?;
+        let (keys, end) = Box::pin(read_keys(partition, dirt, from, to, tools)).await?;
         let now_ms = partition.now_ms();
         let mut filter = Filter {
             keys: Arc::new(keys),
@@ -89,7 +91,7 @@ pub(super) async fn compact(
         };
         let mut next = partition.stream().start();
         while next < end {
-            let (ranges_end, gone) = Box::pin(rewrite(partition, &mut filter, next, end, tools)).await?;
+            let (ranges_end, gone) = Box::pin(rewrite(partition, dirt, &mut filter, next, end, tools)).await?;
             (next, left_out) = (ranges_end, left_out + gone);
         }
         partition.stream().mark_compacted(end).await?;
@@ -111,18 +113,18 @@ async fn stored_checkpoint(partition: &Partition) -> Result<(u64, Aborts), Compa
 /// The newest offsets of the keys from `from` on, and how far they go: to `to`, or to the first key for which there is no room.
 async fn read_keys(
     partition: &Partition,
+    dirt: &Dirt,
     from: u64,
     to: u64,
-    records: u64,
     tools: &Tools<'_>,
 ) -> Result<(Keys, u64), CompactionError> {
-    let mut keys = Keys::new(records, tools.keys_bytes);
+    let mut keys = Keys::new(dirt.records, tools.keys_bytes);
     let (mut next, mut failed) = (from, 0);
     while next < to {
         let Some(mut scan) = partition.stream().scan(next, to) else { break };
         let aborts = aborts(partition, &scan);
         loop {
-            let batches = match portion(partition, &mut scan, tools).await {
+            let batches = match portion(partition, dirt, &mut scan, tools).await {
                 Ok(Some(batches)) => batches,
                 Ok(None) => break,
                 // What was noted of these ranges is noted once more.
@@ -184,6 +186,7 @@ fn note(
 /// Rewrites the ranges from `next` on that may become one. Gives their end, and how many records are gone.
 async fn rewrite(
     partition: &Partition,
+    dirt: &Dirt,
     filter: &mut Filter,
     next: u64,
     end: u64,
@@ -192,7 +195,7 @@ async fn rewrite(
     for _ in 0..TRIES {
         let Some(scan) = partition.stream().scan(next, end) else { return Ok((end, 0)) };
         let ranges_end = scan.end();
-        match Box::pin(try_rewrite(partition, filter.clone(), scan, tools)).await {
+        match Box::pin(try_rewrite(partition, dirt, filter.clone(), scan, tools)).await {
             Ok(Some((after, gone))) => {
                 *filter = after;
                 return Ok((ranges_end, gone));
@@ -208,6 +211,7 @@ async fn rewrite(
 /// The same once. `None` if the ranges lie in other objects by now.
 async fn try_rewrite(
     partition: &Partition,
+    dirt: &Dirt,
     mut filter: Filter,
     mut scan: Scan,
     tools: &Tools<'_>,
@@ -216,7 +220,7 @@ async fn try_rewrite(
     let mut fill = Fill::new(scan.first());
     let (mut held, mut held_bytes) = (Vec::new(), 0);
     let (mut new, mut is_changed, mut gone) = (None, false, 0);
-    while let Some(batches) = portion(partition, &mut scan, tools).await? {
+    while let Some(batches) = portion(partition, dirt, &mut scan, tools).await? {
         let began = Instant::now();
         let passed = blocking(move || {
             let output = filter.pass(batches, &mut fill);
@@ -246,7 +250,10 @@ async fn try_rewrite(
         None => scan.rewrite().await?,
     };
     write(&mut new, held, tools).await?;
-    Ok(new.commit().await?.then_some((filter, gone)))
+    if new.commit_if(|| check_allowed(partition, dirt).is_ok()).await? {
+        return Ok(Some((filter, gone)));
+    }
+    check_allowed(partition, dirt).map(|()| None)
 }
 
 async fn write(new: &mut Rewrite, batches: Vec<Batch>, tools: &Tools<'_>) -> Result<(), CompactionError> {
@@ -266,18 +273,27 @@ fn bytes(batches: &[Batch]) -> u64 {
 /// The next batches, once there is time for them.
 async fn portion(
     partition: &Partition,
+    dirt: &Dirt,
     scan: &mut Scan,
     tools: &Tools<'_>,
 ) -> Result<Option<Vec<Batch>>, CompactionError> {
     tools.pace.give_way(tools.streams).await;
-    if partition.is_closed() {
-        return Err(CompactionError::Closed);
-    }
+    check_allowed(partition, dirt)?;
     let Some(batches) = scan.next().await? else { return Ok(None) };
     let bytes = bytes(&batches);
     tools.gauges.read(bytes);
     tools.pace.take(bytes, tools.bytes_per_second).await;
     Ok(Some(batches))
+}
+
+/// Fails if the partition has moved, or if its configuration now protects records that this compaction would remove.
+fn check_allowed(partition: &Partition, dirt: &Dirt) -> Result<(), CompactionError> {
+    if partition.is_closed() {
+        return Err(CompactionError::Closed);
+    }
+    let config = partition.config();
+    let is_allowed = config.compact && config.compaction.min_lag_ms <= dirt.min_lag_ms;
+    if is_allowed { Ok(()) } else { Err(CompactionError::Reconfigured) }
 }
 
 /// The aborted transactions that have a part in what is read.

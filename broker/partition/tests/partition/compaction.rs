@@ -1,13 +1,14 @@
 //! Log compaction, from the producer to the consumer.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use aquifer_partition::{Partition, ReadRequest};
+use aquifer_partition::{Partition, PartitionsConfig, ReadRequest};
 use aquifer_record::{BatchBuilder, Batches, Compression, EndMarker, NewRecord, Records};
 use bytes::BytesMut;
 
 use crate::batches::{append_admitted, produce};
-use crate::machine::{Machine, Node, START_MS};
+use crate::machine::{Machine, NODE, Node, START_MS};
 
 /// Compacts whatever is in objects and older than a moment.
 pub(crate) const COMPACT: [(&str, &str); 4] = [
@@ -138,7 +139,7 @@ async fn no_kill_loses_the_newest_value() {
         machine.hand.advance(10);
         // The process dies after some steps of the compaction.
         let compaction = node.partitions.apply_compaction();
-        let limit = std::time::Duration::from_micros(300 * round);
+        let limit = Duration::from_micros(300 * round);
         let _ = tokio::time::timeout(limit, compaction).await;
         drop(partition);
         machine.kill(node).await;
@@ -191,4 +192,36 @@ async fn aborted_records_go_and_readers_of_committed_ones_see_the_rest() {
     let offsets: Vec<_> =
         left.iter().map(|(offset, ..)| *offset).filter(|offset| !markers.contains(offset)).collect();
     assert_eq!(offsets, [3, 8, 9, 10]);
+}
+
+#[tokio::test]
+async fn a_configuration_that_protects_records_stops_a_running_compaction() {
+    for (name, value) in [("cleanup.policy", "delete"), ("min.compaction.lag.ms", "60000")] {
+        let machine = Machine::new(91).await;
+        // Each batch takes about half a second to read, and as long to write.
+        let options = [("log.cleaner.io.max.bytes.per.second".to_owned(), "160".to_owned())].into();
+        let node = machine.start_with(PartitionsConfig { options, ..PartitionsConfig::new(NODE) }).await;
+        node.create("t", 2, &COMPACT).await;
+        let partitions = [0, 1].map(|index| node.partitions.get_by_name("t", index).unwrap());
+        for partition in &partitions {
+            write(partition, &[("a", Some("1")), ("a", Some("2"))]).await;
+        }
+        node.streams.flush().await.unwrap();
+        machine.hand.advance(10);
+        let size = partitions[0].read(&ReadRequest::new(0, 1)).await.unwrap().bytes as u64;
+        let reconfigure = async {
+            // The second read of the first partition belongs to its rewrite.
+            while node.partitions.compaction_stats().read_bytes < 2 * size {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            node.set("t", name, value).await;
+        };
+        let (compacted, ()) = tokio::join!(node.partitions.apply_compaction(), reconfigure);
+        let stats = node.partitions.compaction_stats();
+        assert_eq!((compacted, stats.failures, stats.read_bytes), (0, 0, 2 * size), "{name}");
+        for partition in &partitions {
+            let stored = node.metadata.image().stream(partition.stream_id()).unwrap().records;
+            assert_eq!(stored, 2, "{name}");
+        }
+    }
 }

@@ -27,6 +27,8 @@ async fn a_rewrite_takes_the_place_of_what_was_read_and_of_nothing_else() {
     }
     let (stream, id) = (&owner.stream, owner.stream.id());
     let (late, first) = (rewritten(stream, b"late").await, rewritten(stream, b"first").await);
+    let unwanted = rewritten(stream, b"unwanted").await;
+    assert!(!unwanted.commit_if(|| false).await.expect("uploaded"));
     assert!(first.commit().await.expect("proposed"));
     assert!(!late.commit().await.expect("proposed"), "it has read what is there no more");
     let sums = |node: &Node| {
