@@ -12,6 +12,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::compaction::ActiveSegment;
 use crate::config::TopicConfig;
 use crate::epochs::EpochStart;
 use crate::error::{AppendError, EpochError, OpenError, Unsettled};
@@ -117,6 +118,7 @@ pub struct Partition {
     state: Mutex<State>,
     watchers: Watchers,
     config: RwLock<Arc<TopicConfig>>,
+    pub(crate) active_segment: Mutex<ActiveSegment>,
     closed: AtomicBool,
     /// Whether appends wait because the partition is being handed over.
     held: watch::Sender<bool>,
@@ -151,6 +153,7 @@ impl Partition {
             id,
             shared,
             traffic,
+            active_segment: Mutex::new(ActiveSegment::new(stream.committed_end(), now_ms)),
             stream,
             state: Mutex::new(state),
             watchers,

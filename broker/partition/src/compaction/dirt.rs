@@ -2,6 +2,7 @@
 
 use aquifer_image::{CommittedRange, Image, retention};
 
+use super::ActiveSegment;
 use crate::config::CompactionRules;
 use crate::partition::{Partition, stream_offset};
 
@@ -30,7 +31,8 @@ impl Partition {
         let time = |range| CommittedRange { max_timestamp_ms: retention::time_ms(image, &range), ..range };
         let ranges: Vec<_> = image.ranges(stream.id, stream.start).map(time).collect();
         let compacted = stream.compacted.max(stream.start);
-        dirt(&ranges, compacted, stream_offset(self.last_stable_offset()), &config.compaction, now_ms)
+        let (stable, active) = (stream_offset(self.last_stable_offset()), *self.active_segment());
+        dirt(&ranges, compacted, stable, &active, &config.compaction, now_ms)
     }
 }
 
@@ -39,6 +41,7 @@ fn dirt(
     ranges: &[CommittedRange],
     compacted: u64,
     stable: u64,
+    active: &ActiveSegment,
     rules: &CompactionRules,
     now_ms: i64,
 ) -> Option<Dirt> {
@@ -48,7 +51,9 @@ fn dirt(
         rules.min_lag_ms > 0 && range.max_timestamp_ms > now_ms.saturating_sub(rules.min_lag_ms)
     };
     let old_end = dirty.iter().find(is_young).map_or(u64::MAX, |range| range.first);
-    let to = closed_end(dirty, rules, now_ms).min(old_end).min(stable);
+    let overdue = dirty.iter().take_while(|range| range.first < active.overdue_end).last();
+    let closed = closed_end(dirty, active.base, rules, now_ms).max(overdue.map_or(0, |range| range.end));
+    let to = closed.min(old_end).min(stable);
     if to <= compacted {
         return None;
     }
@@ -57,7 +62,7 @@ fn dirt(
     let ratio = dirty_bytes as f64 / (clean_bytes + dirty_bytes).max(1) as f64;
     // The time of a range is that of its newest record. Merges make ranges that span half of their age at most.
     let age_ms = now_ms.saturating_sub(oldest.max_timestamp_ms);
-    let is_overdue = age_ms.saturating_add(age_ms / 2) > rules.max_lag_ms;
+    let is_overdue = compacted < active.overdue_end || age_ms.saturating_add(age_ms / 2) > rules.max_lag_ms;
     let records = cleanable().map(|range| range.records).sum();
     let is_due = is_overdue || ratio > rules.min_dirty_ratio;
     Some(Dirt { from: compacted, to, records, ratio, is_due, min_lag_ms: rules.min_lag_ms })
@@ -68,7 +73,7 @@ fn bytes<'a>(ranges: impl Iterator<Item = &'a CommittedRange>) -> u64 {
 }
 
 /// Where the newest part begins that Kafka would still have in its active segment.
-fn closed_end(dirty: &[CommittedRange], rules: &CompactionRules, now_ms: i64) -> u64 {
+fn closed_end(dirty: &[CommittedRange], active_base: u64, rules: &CompactionRules, now_ms: i64) -> u64 {
     let segment_ms = rules.segment_ms.min(rules.max_lag_ms);
     let (mut closed, mut began, mut bytes) = (0, None, 0);
     for range in dirty {
@@ -81,9 +86,11 @@ fn closed_end(dirty: &[CommittedRange], rules: &CompactionRules, now_ms: i64) ->
             (closed, began, bytes) = (range.end, None, 0);
         }
     }
+    let has_rolled =
+        dirty.iter().find(|range| range.first >= closed).is_some_and(|open| open.first < active_base);
     match (began, dirty.last()) {
         // Kafka closes it only with the next record.
-        (Some(began), Some(last)) if now_ms.saturating_sub(began) > segment_ms => last.end,
+        (Some(began), Some(last)) if has_rolled && now_ms.saturating_sub(began) > segment_ms => last.end,
         _ => closed,
     }
 }
@@ -117,8 +124,13 @@ mod tests {
         (0..).zip(of).map(range).collect()
     }
 
+    /// An active segment that begins after all ranges.
+    fn rolled() -> ActiveSegment {
+        ActiveSegment::new(u64::MAX, 0)
+    }
+
     fn found(of: &[(u64, i64)], compacted: u64, rules: &CompactionRules, now_ms: i64) -> Option<(u64, bool)> {
-        dirt(&ranges(of), compacted, u64::MAX, rules, now_ms).map(|dirt| (dirt.to, dirt.is_due))
+        dirt(&ranges(of), compacted, u64::MAX, &rolled(), rules, now_ms).map(|dirt| (dirt.to, dirt.is_due))
     }
 
     #[test]
@@ -149,8 +161,8 @@ mod tests {
         let patient = CompactionRules { min_lag_ms: 20, ..RULES };
         assert_eq!(found(&of, 0, &patient, 119), Some((10, true)));
         assert_eq!(found(&of, 0, &patient, 120), Some((30, true)));
-        let stable = dirt(&ranges(&of), 0, 13, &RULES, 200).expect("some is stable");
+        let stable = dirt(&ranges(&of), 0, 13, &rolled(), &RULES, 200).expect("some is stable");
         assert_eq!((stable.to, stable.records), (13, 20));
-        assert_eq!(dirt(&ranges(&of), 13, 13, &RULES, 200), None);
+        assert_eq!(dirt(&ranges(&of), 13, 13, &rolled(), &RULES, 200), None);
     }
 }

@@ -11,6 +11,7 @@
 //! The difference to Kafka: there are no log segments. `segment.bytes` and `segment.ms` say how much of the end of a log is left as it is, as
 //! Kafka leaves its active segment.
 
+mod active;
 mod dirt;
 mod fill;
 mod filter;
@@ -33,9 +34,10 @@ use aquifer_options::Options as _;
 use aquifer_runtime::OnEnd;
 use aquifer_types::TopicId;
 use futures::StreamExt;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
+pub(crate) use self::active::ActiveSegment;
 use self::dirt::Dirt;
 pub use self::fill::filler;
 use self::gauges::Gauges;
@@ -49,6 +51,8 @@ use crate::partitions::Inner;
 
 /// A partition that could not be compacted is left alone for this long.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(300);
+/// How long a round waits for the upload of overdue records. If the upload takes longer, a later round compacts them.
+const UPLOAD_WAIT: Duration = Duration::from_secs(10);
 /// Between two looks for partitions to compact, whatever the option says.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 /// Memory for keys of one partition, at least: an option of less would make a pass for every few records.
@@ -121,6 +125,7 @@ impl Inner {
         if self.streams.outage().is_some() {
             return 0;
         }
+        self.upload_overdue().await;
         let due = self.due();
         let tools = Tools {
             streams: &self.streams,
@@ -134,6 +139,15 @@ impl Inner {
         let done = done.fold(0, async |done, is_done| done + usize::from(is_done)).await;
         self.compaction.gauges.round_ended(self.shared.clock.wall_ms());
         done
+    }
+
+    /// Rolls active segments, and uploads records that exceed `max.compaction.lag.ms`, because only objects are compacted.
+    async fn upload_overdue(&self) {
+        let now_ms = self.shared.clock.wall_ms();
+        let overdue = self.open().iter().filter(|partition| partition.roll(now_ms)).count();
+        if overdue > 0 && !matches!(timeout(UPLOAD_WAIT, self.streams.flush()).await, Ok(Ok(()))) {
+            debug!(partitions = overdue, "records that are overdue for compaction are not uploaded yet");
+        }
     }
 
     /// The partitions that are due, the dirtiest first.

@@ -91,7 +91,8 @@ pub(super) async fn compact(
         };
         let mut next = partition.stream().start();
         while next < end {
-            let (ranges_end, gone) = Box::pin(rewrite(partition, dirt, &mut filter, next, end, tools)).await?;
+            let (ranges_end, gone) =
+                Box::pin(rewrite(partition, dirt, &mut filter, next, end, tools)).await?;
             (next, left_out) = (ranges_end, left_out + gone);
         }
         partition.stream().mark_compacted(end).await?;

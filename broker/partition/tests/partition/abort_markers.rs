@@ -40,7 +40,8 @@ async fn a_marker_stays_while_the_stored_checkpoint_lists_its_transaction() {
     let machine = Machine::new(89).await;
     let config = PartitionsConfig { forget_aborted_after: Duration::ZERO, ..PartitionsConfig::new(NODE) };
     let node = machine.start_with(config.clone()).await;
-    let partition = aborted_then_committed(&node, &[&COMPACT[..], &[("min.compaction.lag.ms", "1")]].concat()).await;
+    let partition =
+        aborted_then_committed(&node, &[&COMPACT[..], &[("min.compaction.lag.ms", "1")]].concat()).await;
     upload_tombstone(&node, &partition, 10_000).await;
     upload_tombstone(&node, &partition, 20_000).await;
     // No upload stores a new checkpoint between these compactions.

@@ -225,3 +225,49 @@ async fn a_configuration_that_protects_records_stops_a_running_compaction() {
         }
     }
 }
+
+#[tokio::test]
+async fn records_that_exceed_the_maximum_lag_are_uploaded_and_compacted_in_one_round() {
+    let machine = Machine::new(92).await;
+    let node = machine.start().await;
+    let configs = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "100")];
+    let partition = node.create("t", 1, &configs).await;
+    write(&partition, &[("a", Some("1"))]).await;
+    machine.hand.advance(100);
+    assert_eq!(node.partitions.apply_compaction().await, 0);
+    assert!(partition.tail_bytes() > 0, "nothing is uploaded early before it is overdue");
+    // A new record in the same upload does not delay the overdue one.
+    machine.hand.advance(1);
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(NewRecord {
+        timestamp_ms: START_MS + 101,
+        key: Some(b"a"),
+        value: Some(b"2"),
+        headers: &[],
+    });
+    produce(&partition, builder.build()).await.unwrap();
+    assert_eq!(node.partitions.apply_compaction().await, 1);
+    assert_eq!(read(&partition, 0).await, [found(1, "a", Some("2"))]);
+}
+
+#[tokio::test]
+async fn records_with_old_timestamps_are_compacted_once_per_segment_not_once_per_upload() {
+    for limit in ["max.compaction.lag.ms", "segment.ms"] {
+        let machine = Machine::new(93).await;
+        machine.hand.advance(1_000_000);
+        let node = machine.start().await;
+        let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), (limit, "1000")];
+        let partition = node.create("t", 1, &configs).await;
+        let mut compacted_in = Vec::new();
+        for round in 1..=12 {
+            write(&partition, &[("a", Some("1"))]).await;
+            node.streams.flush().await.unwrap();
+            machine.hand.advance(300);
+            if node.partitions.apply_compaction().await > 0 {
+                compacted_in.push(round);
+            }
+        }
+        assert_eq!(compacted_in, [4, 8, 12], "{limit}");
+        assert_eq!(read(&partition, 0).await, [found(11, "a", Some("1"))]);
+    }
+}

@@ -61,7 +61,9 @@ async fn assert_readable(partition: &Partition, expected: &[i64]) {
     let last = *expected.last().unwrap();
     for from in partition.log_start_offset()..=last {
         let expected = &expected[expected.partition_point(|offset| *offset < from)..];
-        for (max_bytes, read_committed) in [(1, false), (1, true), (200, false), (1 << 20, false), (1 << 20, true)] {
+        for (max_bytes, read_committed) in
+            [(1, false), (1, true), (200, false), (1 << 20, false), (1 << 20, true)]
+        {
             let request = ReadRequest { read_committed, ..ReadRequest::new(from, max_bytes) };
             let batches = fetch(partition, request).await;
             assert!(batches[0].1.contains(&expected[0]), "{request:?}: {batches:?}");

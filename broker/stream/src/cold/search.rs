@@ -78,7 +78,11 @@ impl StreamInner {
         Ok(Ok(best))
     }
 
-    pub(super) fn place(&self, image: &aquifer_image::Image, range: CommittedRange) -> Result<Place, ReadError> {
+    pub(super) fn place(
+        &self,
+        image: &aquifer_image::Image,
+        range: CommittedRange,
+    ) -> Result<Place, ReadError> {
         let hole =
             ReadError::Hole { stream: self.data, offset: range.first, start: self.start(), end: range.end };
         Place::of(image, range).ok_or(hole)

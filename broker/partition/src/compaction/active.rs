@@ -1,0 +1,62 @@
+//! The time-based roll of Kafka's active segment, for a log without segments.
+//!
+//! Record timestamps do not show when records arrived. Judged by them alone, each upload of old records would close the end of the log and
+//! start another compaction. So the leader tracks since when the newest part of the log has been written. After a restart or move, all
+//! existing records count as rolled.
+
+use std::sync::{MutexGuard, PoisonError};
+
+use aquifer_stream::ReadRequest;
+
+use crate::partition::{Partition, stream_offset};
+
+/// The newest part of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ActiveSegment {
+    /// Its first offset.
+    pub(super) base: u64,
+    /// None of its records arrived before this time.
+    since_ms: i64,
+    /// Records before this offset were uploaded early because of `max.compaction.lag.ms`, and are due.
+    pub(super) overdue_end: u64,
+}
+
+impl ActiveSegment {
+    /// An empty one at the end of a log.
+    pub(crate) fn new(end: u64, now_ms: i64) -> Self {
+        Self { base: end, since_ms: now_ms, overdue_end: 0 }
+    }
+
+    /// Begins a new segment at `end` if this one is empty or older than `roll_ms`.
+    fn roll(&mut self, end: u64, roll_ms: i64, now_ms: i64) {
+        if end == self.base || now_ms.saturating_sub(self.since_ms) > roll_ms {
+            (self.base, self.since_ms) = (end, now_ms);
+        }
+    }
+}
+
+impl Partition {
+    pub(super) fn active_segment(&self) -> MutexGuard<'_, ActiveSegment> {
+        self.active_segment.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Rolls the active segment if it is time. Returns whether records that exceed `max.compaction.lag.ms` wait for an upload.
+    pub(super) fn roll(&self, now_ms: i64) -> bool {
+        let config = self.config();
+        if !config.compact {
+            return false;
+        }
+        let (rules, end) = (&config.compaction, stream_offset(self.high_watermark()));
+        let uploaded = self.stream().offloaded_end().max(self.stream().start());
+        let oldest = self.stream().read_cached(&ReadRequest::new(uploaded, 0)).and_then(Result::ok);
+        let oldest_ms = oldest.and_then(|batches| Some(batches.first()?.max_timestamp_ms));
+        let mut active = self.active_segment();
+        active.roll(end, rules.segment_ms.min(rules.max_lag_ms), now_ms);
+        let is_overdue = uploaded < active.base
+            && oldest_ms.is_some_and(|oldest_ms| now_ms.saturating_sub(oldest_ms) > rules.max_lag_ms);
+        if is_overdue {
+            active.overdue_end = active.base;
+        }
+        is_overdue
+    }
+}
