@@ -7,6 +7,7 @@
 //! Apache Kafka: what fails there is a fault of the test.
 
 mod application;
+pub mod archive;
 mod java;
 mod secured;
 

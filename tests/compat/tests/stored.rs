@@ -6,9 +6,9 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
+use aquifer_compat::archive::{pack, release_to_store, releases, unpack};
 use aquifer_compat::{Cluster, Node, Target, run_script};
 use serde_json::Value;
 
@@ -23,28 +23,10 @@ const SMALL_CLUSTER: [&str; 4] = [
     "offsets.topic.num.partitions=5",
 ];
 
-fn stored() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("stored")
-}
-
-/// The release whose data shall be made.
-fn release_to_store() -> Option<String> {
-    std::env::var("AQUIFER_STORED_BY").ok()
-}
-
-fn tar(arguments: &[&str], archive: &Path, dir: &Path) {
-    let mut command = Command::new("tar");
-    let status = command.args(arguments).arg("-f").arg(archive).arg("-C").arg(dir).arg(".").status();
-    assert!(status.is_ok_and(|status| status.success()), "{command:?}");
-}
-
 /// Keeps the files of a dead node or cluster, and what is in them.
 fn keep(release: &str, name: &str, dir: &Path, found: &Value) {
-    let place = stored().join(release);
-    fs::create_dir_all(&place).expect("a directory");
-    // That file says that all nodes are ready.
-    let all_but = ["--exclude=*.sock", "--exclude=*.log", "--exclude=quickstart.json", "--sparse", "-cz"];
-    tar(&all_but, &place.join(format!("{name}.tar.gz")), dir);
+    let place = releases().join(release);
+    pack(dir, &place.join(format!("{name}.tar.gz")));
     let text = serde_json::to_string_pretty(found).expect("it is JSON");
     fs::write(place.join(format!("{name}.json")), text + "\n").expect("written");
 }
@@ -52,7 +34,7 @@ fn keep(release: &str, name: &str, dir: &Path, found: &Value) {
 /// All releases whose data are here, with their archive of that name and what must be in it.
 fn kept(name: &str) -> Vec<(String, PathBuf, Value)> {
     let mut all = Vec::new();
-    for release in fs::read_dir(stored()).expect("the stored data are here") {
+    for release in fs::read_dir(releases()).expect("the stored data are here") {
         let release = release.expect("readable").path();
         let text = fs::read(release.join(format!("{name}.json"))).expect("each release has it");
         let expected = serde_json::from_slice(&text).expect("it is JSON");
@@ -113,7 +95,7 @@ async fn a_node_that_an_earlier_release_left_goes_on() {
     }
     for (release, archive, expected) in kept("node") {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        tar(&["-xz"], &archive, dir.path());
+        unpack(&archive, dir.path());
         let mut node = Node::start(dir.path(), &SMALL).await;
         let Some(found) = seen(&node.bootstrap()).await else { return };
         compare(&release, "at the first start", &found, &expected);
@@ -152,7 +134,7 @@ async fn a_cluster_that_an_earlier_release_left_goes_on() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let place = dir.path().join("cluster");
         fs::create_dir(&place).expect("a directory");
-        tar(&["-xz"], &archive, &place);
+        unpack(&archive, &place);
         let cluster = Cluster::start_with(dir.path(), NODES, &SMALL_CLUSTER).await;
         let Some(found) = seen(&cluster.bootstrap()).await else { return };
         compare(&release, "at the first start", &found, &expected);
