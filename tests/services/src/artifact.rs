@@ -42,6 +42,8 @@ pub enum Artifact {
     Hosts,
     /// A Python with kafka-python and aiokafka.
     Clients,
+    /// The directory of the client matrix's releases and compiled drivers.
+    Matrix,
     /// A Kerberos KDC and its tools.
     Kerberos,
     /// The directory of clients that log in by several mechanisms.
@@ -72,6 +74,7 @@ impl fmt::Display for Artifact {
             Artifact::Ansible => "Ansible",
             Artifact::Hosts => "a Debian root for systemd-nspawn",
             Artifact::Clients => "Python with kafka-python and aiokafka",
+            Artifact::Matrix => "the client matrix",
             Artifact::Kerberos => "a Kerberos KDC",
             Artifact::Logins => "franz-go, kafkajs and gssapi for Python",
             Artifact::Promtool => "Prometheus' promtool",
@@ -98,6 +101,7 @@ impl Artifact {
             Artifact::Ansible => "ansible",
             Artifact::Hosts => "hosts",
             Artifact::Clients => "clients",
+            Artifact::Matrix => "matrix",
             Artifact::Kerberos => "kerberos",
             Artifact::Logins => "logins",
             Artifact::Promtool | Artifact::Prometheus => "prometheus",
@@ -127,6 +131,7 @@ impl Artifact {
                 .and_then(|_| file(cache.join("hosts/complete")))
                 .map(|complete| complete.with_file_name("root")),
             Artifact::Clients => file(cache.join("clients/bin/python")),
+            Artifact::Matrix => file(cache.join("matrix/complete")).map(|_| cache.join("matrix")),
             Artifact::Kerberos => {
                 let administrator = |program: &str| on_path(program).or_else(|| file(sbin(program)));
                 on_path("kinit").and(administrator("kadmin.local")).and(administrator("krb5kdc"))

@@ -1,0 +1,64 @@
+// The matrix driver for franz-go.
+package main
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"matrix/driver"
+)
+
+type client struct{ ctx context.Context }
+
+func connect(options ...kgo.Opt) *kgo.Client {
+	common := []kgo.Opt{kgo.SeedBrokers(driver.Bootstrap()), kgo.FetchIsolationLevel(kgo.ReadCommitted())}
+	return driver.Must(kgo.NewClient(append(common, options...)...))
+}
+
+func (c client) CreateTopic(topic string) {
+	admin := connect()
+	defer admin.Close()
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Topics = []kmsg.CreateTopicsRequestTopic{
+		{Topic: topic, NumPartitions: driver.Partitions, ReplicationFactor: 1},
+	}
+	driver.Check(kerr.ErrorForCode(driver.Must(request.RequestWith(c.ctx, admin)).Topics[0].ErrorCode))
+}
+
+func (c client) Produce(topic string, values [][]byte) {
+	producer := connect()
+	defer producer.Close()
+	for _, value := range values {
+		driver.Check(producer.ProduceSync(c.ctx, &kgo.Record{Topic: topic, Key: value, Value: value}).FirstErr())
+	}
+}
+
+func (c client) poll(consumer *kgo.Client, visit driver.Visit) {
+	for {
+		fetches := consumer.PollFetches(c.ctx)
+		driver.Check(fetches.Err())
+		for _, record := range fetches.Records() {
+			if visit(record.Offset, record.Value) {
+				return
+			}
+		}
+	}
+}
+
+func (c client) ConsumeInGroup(topic string, visit driver.Visit) {
+	consumer := connect(kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic))
+	defer consumer.Close()
+	c.poll(consumer, visit)
+	driver.Check(consumer.CommitUncommittedOffsets(c.ctx))
+}
+
+func (c client) Read(topic string, visit driver.Visit) {
+	consumer := connect(kgo.ConsumeTopics(topic))
+	defer consumer.Close()
+	c.poll(consumer, visit)
+}
+
+func main() { driver.Run(client{context.Background()}) }

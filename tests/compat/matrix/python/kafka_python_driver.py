@@ -1,0 +1,46 @@
+"""The matrix driver for kafka-python."""
+
+from itertools import islice
+
+from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka.admin import NewTopic
+
+from driver import BOOTSTRAP, END, NAME, PARTITIONS, TOPICS, VALUES, report
+
+
+def new_consumer() -> KafkaConsumer:
+    # Release 2.0 has no isolation level.
+    isolated = "isolation_level" in KafkaConsumer.DEFAULT_CONFIG
+    return KafkaConsumer(
+        bootstrap_servers=BOOTSTRAP,
+        group_id=NAME,
+        auto_offset_reset="earliest",
+        enable_auto_commit=False,
+        **({"isolation_level": "read_committed"} if isolated else {}),
+    )
+
+
+admin = KafkaAdminClient(bootstrap_servers=BOOTSTRAP)
+admin.create_topics([NewTopic(NAME, PARTITIONS, 1)])
+admin.close()
+
+producer = KafkaProducer(bootstrap_servers=BOOTSTRAP, retries=5)
+for value in VALUES:
+    producer.send(NAME, value, value).get()
+producer.close()
+
+consumer = new_consumer()
+consumer.subscribe([NAME])
+for record in islice(consumer, len(VALUES)):
+    report(NAME, record.offset, record.value)
+consumer.commit()
+consumer.close()
+
+for topic in TOPICS:
+    consumer = new_consumer()
+    consumer.assign([TopicPartition(topic, 0)])
+    for record in consumer:
+        report(topic, record.offset, record.value)
+        if record.value == END:
+            break
+    consumer.close()

@@ -1,0 +1,114 @@
+//! The client releases in `matrix/clients.txt`, and how to run their drivers.
+//!
+//! A driver takes `BOOTSTRAP NAME TOPIC…`. It creates the topic `NAME`, produces the values 0 to 19 to it, consumes and
+//! commits them in the group `NAME`, and then reads each `TOPIC` up to the value `end`. It prints `TOPIC OFFSET VALUE` for
+//! each record that it receives, and judges nothing.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::process::Command;
+
+/// A driver needs a few seconds. A client that cannot get past an offset never exits.
+const LIMIT: Duration = Duration::from_secs(60);
+const JAVA_OPTIONS: [&str; 4] = [
+    "-Xmx128m",
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+];
+
+/// What a client returns from a transactional topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Visibility {
+    Committed,
+    Uncommitted,
+    Markers,
+}
+
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) library: &'static str,
+    pub(crate) release: &'static str,
+    pub(crate) visibility: Visibility,
+}
+
+pub(crate) fn source(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("matrix").join(path)
+}
+
+impl Client {
+    pub(crate) fn all() -> Vec<Self> {
+        let lines = include_str!("../../matrix/clients.txt").lines();
+        lines.filter(|line| !line.starts_with('#')).map(Self::parse).collect()
+    }
+
+    fn parse(line: &'static str) -> Self {
+        let (library, release, visibility) = match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [library, release, "committed"] => (library, release, Visibility::Committed),
+            [library, release, "uncommitted"] => (library, release, Visibility::Uncommitted),
+            [library, release, "markers"] => (library, release, Visibility::Markers),
+            _ => panic!("clients.txt has an invalid line: {line}"),
+        };
+        Self { library, release, visibility }
+    }
+
+    /// Also the name of the client's own topic and group.
+    pub(crate) fn name(&self) -> String {
+        format!("{}-{}", self.library, self.release)
+    }
+
+    fn command(&self, installed: &Path) -> Command {
+        let home = installed.join(self.name());
+        let python = |driver: &str| {
+            let mut command = Command::new(installed.join("venv/bin/python"));
+            command.arg("-B").arg(source("python").join(driver)).env("PYTHONPATH", &home);
+            command
+        };
+        match self.library {
+            "java" => {
+                let client = format!("kafka-clients-{}.jar", self.release);
+                let entries = [".", &client, "slf4j-api-1.7.36.jar", "slf4j-simple-1.7.36.jar"];
+                let mut command = Command::new("java");
+                command.current_dir(installed.join("java")).args(JAVA_OPTIONS);
+                command.args(["-cp", &entries.join(":"), "Driver"]);
+                command
+            }
+            "librdkafka" => python("librdkafka_driver.py"),
+            "kafka-python" => python("kafka_python_driver.py"),
+            "aiokafka" => python("aiokafka_driver.py"),
+            "kafkajs" => {
+                let mut command = Command::new("node");
+                command.arg(source("node/driver.js")).env("NODE_PATH", home.join("node_modules"));
+                command
+            }
+            _ => Command::new(home.join("driver")),
+        }
+    }
+
+    /// Returns the driver's output, or a description of its failure.
+    pub(crate) async fn run(
+        &self,
+        installed: &Path,
+        bootstrap: &str,
+        topics: &[&str],
+    ) -> Result<String, String> {
+        // Files keep the output of a driver that has to be killed.
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let paths = ["out", "err"].map(|name| dir.path().join(name));
+        let [out, err] = paths.each_ref().map(|path| File::create(path).expect("a file for the output"));
+        let mut command = self.command(installed);
+        command.arg(bootstrap).arg(self.name()).args(topics).stdout(out).stderr(err).kill_on_drop(true);
+        let status = tokio::time::timeout(LIMIT, command.status()).await;
+        let [out, err] =
+            paths.map(|path| String::from_utf8_lossy(&fs::read(path).expect("readable")).into_owned());
+        let problem = match status.map(|status| status.expect("the driver starts")) {
+            Ok(status) if status.success() => return Ok(out),
+            Ok(status) => status.to_string(),
+            Err(_) => format!("still running after {LIMIT:?}"),
+        };
+        let errors: Vec<_> = err.lines().take(20).collect();
+        Err(format!("{problem}; last record: {:?}\n{}", out.lines().last(), errors.join("\n")))
+    }
+}

@@ -1,0 +1,127 @@
+//! The client matrix: every release in `matrix/clients.txt` works against one shared node.
+//!
+//! The node starts from data that release `e404473` wrote, which include a topic that it compacted. To write these data:
+//! `AQUIFER_BIN=… AQUIFER_STORED_BY=e404473 cargo test -p aquifer-compat --test client_matrix`.
+//! `AQUIFER_MATRIX=PREFIX` runs only the clients whose `LIBRARY-RELEASE` starts with the prefix.
+
+mod client;
+mod topic;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use aquifer_compat::{Node, Target, archive};
+use aquifer_services::{Artifact, or_skip};
+use futures::{StreamExt as _, stream};
+
+use crate::client::{Client, Visibility};
+use crate::topic::{Topic, fixture, records_of};
+
+const STORED_BY: &str = "e404473";
+const STORED_TOPIC: &str = "compacted-earlier";
+/// What each driver produces and consumes in its group.
+const RECORDS: u32 = 20;
+/// Drivers spend much of their time waiting.
+const CONCURRENT_CLIENTS: usize = 4;
+const SETTINGS: [(&str, &str); 5] = [
+    ("wal.size", "64MiB"),
+    ("wal.unoffloaded.max.bytes", "16MiB"),
+    ("store.offload.interval.ms", "100"),
+    ("log.cleaner.backoff.ms", "200"),
+    // A topic exists only if a client's admin call has created it.
+    ("auto.create.topics.enable", "false"),
+];
+
+fn stored(release: &str, file: &str) -> PathBuf {
+    archive::releases().join(release).join(file)
+}
+
+async fn store_compacted_topic(release: &str, dir: &Path) {
+    let mut node = Node::start(dir, &SETTINGS).await;
+    let topic =
+        Topic::write("compacted", STORED_TOPIC, &node.bootstrap()).await.expect("a client is installed");
+    node.stop().await;
+    archive::pack(dir, &stored(release, "compacted.tar.gz"));
+    fs::write(stored(release, "compacted.txt"), topic.entries).expect("written");
+}
+
+/// Starts the shared node and writes the topics that all clients read.
+async fn prepare(dir: &Path) -> Option<(Node, Vec<Topic>)> {
+    let mut topics = Vec::new();
+    if !Target::chosen().is_kafka() {
+        archive::unpack(&stored(STORED_BY, "compacted.tar.gz"), dir);
+        let entries = fs::read_to_string(stored(STORED_BY, "compacted.txt")).expect("readable");
+        topics.push(Topic { name: STORED_TOPIC.to_owned(), entries });
+    }
+    let node = Node::start(dir, &SETTINGS).await;
+    for kind in ["compacted", "transactional", "trimmed"] {
+        topics.push(Topic::write(kind, kind, &node.bootstrap()).await?);
+    }
+    Some((node, topics))
+}
+
+async fn check(client: &Client, installed: &Path, bootstrap: &str, topics: &[Topic]) -> Result<(), String> {
+    let names: Vec<_> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let output = client.run(installed, bootstrap, &names).await?;
+    let own = records_of(&client.name(), &output);
+    let mut values: Vec<_> = own.iter().map(|record| record.split_once(' ')?.1.parse().ok()).collect();
+    values.sort_unstable();
+    if !values.into_iter().eq((0..RECORDS).map(Some)) {
+        return Err(format!("its group did not return each produced record once: {own:?}"));
+    }
+    topics.iter().try_for_each(|topic| topic.check(&output, client.visibility))
+}
+
+#[tokio::test]
+async fn every_client_release_produces_consumes_administers_and_reads_to_the_end() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    if let Some(release) = archive::release_to_store() {
+        return store_compacted_topic(&release, dir.path()).await;
+    }
+    let Some(installed) = or_skip(Artifact::Matrix.find()) else { return };
+    let prefix = std::env::var("AQUIFER_MATRIX").unwrap_or_default();
+    let mut clients = Client::all();
+    clients.retain(|client| client.name().starts_with(&prefix));
+    assert!(!clients.is_empty(), "no client's name starts with {prefix}");
+    let Some((mut node, topics)) = prepare(dir.path()).await else { return };
+    let bootstrap = node.bootstrap();
+
+    let runs = stream::iter(&clients)
+        .map(async |client| (client.name(), check(client, &installed, &bootstrap, &topics).await));
+    let (mut passed, mut failures) = (Vec::new(), Vec::new());
+    for (name, result) in runs.buffer_unordered(CONCURRENT_CLIENTS).collect::<Vec<_>>().await {
+        match result {
+            Ok(()) => passed.push(name),
+            Err(problem) => failures.push(format!("{name}: {problem}")),
+        }
+    }
+    let commits = fixture("committed", &bootstrap, &passed).await.expect("it ran before");
+    for (name, sum) in commits.lines().filter_map(|line| line.split_once(' ')) {
+        if sum.parse() != Ok(RECORDS) {
+            failures.push(format!("{name}: its group committed {sum} of {RECORDS} records"));
+        }
+    }
+    assert!(
+        failures.is_empty(),
+        "{} of {} clients fail:\n{}",
+        failures.len(),
+        clients.len(),
+        failures.join("\n")
+    );
+    node.stop().await;
+}
+
+#[test]
+fn the_manual_lists_the_matrix() {
+    let manual = include_str!("../../../../docs/kafka.md");
+    for row in Client::all().chunk_by(|a, b| (a.library, a.visibility) == (b.library, b.visibility)) {
+        let releases: Vec<_> = row.iter().map(|client| client.release).collect();
+        let returns = match row[0].visibility {
+            Visibility::Committed => "committed records",
+            Visibility::Uncommitted => "committed and aborted records",
+            Visibility::Markers => "committed and aborted records, and markers",
+        };
+        let line = format!("| {} | {} | {returns} |", row[0].library, releases.join(", "));
+        assert!(manual.lines().any(|found| found.eq_ignore_ascii_case(&line)), "docs/kafka.md lacks: {line}");
+    }
+}
