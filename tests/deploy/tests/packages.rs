@@ -54,7 +54,13 @@ async fn a_debian_host_installs_upgrades_and_removes_the_package() {
     assert!(serves(host), "systemd calls it started when it serves");
 
     let began = shell("systemctl show --property=MainPID --value aquifer");
+    shell("chmod 0440 /etc/aquifer/aquifer.properties");
     let said = shell("dpkg -i /srv/store/packages/aquifer_0.1.1_*.deb");
+    assert_eq!(
+        shell("stat -c '%a %G' /etc/aquifer/aquifer.properties"),
+        "440 aquifer",
+        "the operator's mode stays"
+    );
     assert!(said.contains("safe-to-stop"), "{said}");
     assert_eq!(
         shell("systemctl show --property=MainPID --value aquifer"),
@@ -64,6 +70,9 @@ async fn a_debian_host_installs_upgrades_and_removes_the_package() {
     assert!(shell("grep store.url /etc/aquifer/aquifer.properties").contains("/var/lib/aquifer/store"));
     shell("systemctl restart aquifer");
     assert!(serves(host));
+
+    shell("rm /etc/aquifer/aquifer.properties && dpkg -i /srv/store/packages/aquifer_0.1.1_*.deb");
+    assert_eq!(shell("dpkg-query --show --showformat '${db:Status-Abbrev}' aquifer"), "ii");
 
     let said = shell("dpkg -r aquifer");
     assert!(said.contains("stay in /var/lib/aquifer"), "{said}");

@@ -7,10 +7,20 @@ if ! getent passwd aquifer >/dev/null; then
   getent group aquifer >/dev/null || groupadd --system aquifer
   useradd --system --gid aquifer --home-dir /var/lib/aquifer --no-create-home --shell /usr/sbin/nologin aquifer
 fi
-# It may hold names and addresses that are not for everybody.
-chown root:aquifer /etc/aquifer /etc/aquifer/aquifer.properties
-chmod 0750 /etc/aquifer
-chmod 0640 /etc/aquifer/aquifer.properties
+# The configuration may hold secrets. Only a first installation sets its owner and mode: after that they are the
+# operator's, who may also have removed the file. dpkg passes the previous version, and rpm the number of installed versions.
+case "${1:-}:${2:-}" in
+  configure: | 1:)
+    if [ -d /etc/aquifer ]; then
+      chown root:aquifer /etc/aquifer
+      chmod 0750 /etc/aquifer
+    fi
+    if [ -e /etc/aquifer/aquifer.properties ]; then
+      chown root:aquifer /etc/aquifer/aquifer.properties
+      chmod 0640 /etc/aquifer/aquifer.properties
+    fi
+    ;;
+esac
 
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
