@@ -38,8 +38,18 @@ pub(crate) fn max_fds(process: &str) -> Option<u64> {
 /// `None` where the kernel does not tell.
 pub(crate) fn memory_limit() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| kib(&text, "MemTotal:"));
+    let machine = machine.or_else(|| memory_of_numa_nodes(Path::new("/sys/devices/system/node")));
     let group = fs::read_to_string("/proc/self/cgroup").ok().and_then(|text| group_limit(&text));
     machine.into_iter().chain(group).min()
+}
+
+/// The machine's memory according to sysfs, which stays visible when a unit's `ProcSubset=pid` hides `/proc/meminfo`.
+fn memory_of_numa_nodes(nodes: &Path) -> Option<u64> {
+    let sizes = fs::read_dir(nodes).ok()?.flatten().filter_map(|node| {
+        let text = fs::read_to_string(node.path().join("meminfo")).ok()?;
+        kib(&text[text.find("MemTotal:")?..], "MemTotal:")
+    });
+    Some(sizes.sum()).filter(|bytes| *bytes > 0)
 }
 
 /// The least limit of the groups that `/proc/self/cgroup` names, of either version of cgroups.
@@ -109,5 +119,19 @@ mod tests {
             "{used:?}"
         );
         assert!(used.resident_bytes > Some(1 << 20), "{used:?}");
+    }
+
+    #[test]
+    fn the_memory_of_all_numa_nodes_is_added_up() {
+        let nodes = tempfile::tempdir().expect("a directory");
+        assert_eq!(memory_of_numa_nodes(nodes.path()), None);
+        fs::write(nodes.path().join("online"), "0-1\n").expect("written");
+        for node in 0..2 {
+            let directory = nodes.path().join(format!("node{node}"));
+            fs::create_dir(&directory).expect("created");
+            let text = format!("Node {node} MemTotal:       262144 kB\nNode {node} MemFree:   9 kB\n");
+            fs::write(directory.join("meminfo"), text).expect("written");
+        }
+        assert_eq!(memory_of_numa_nodes(nodes.path()), Some(512 << 20));
     }
 }
