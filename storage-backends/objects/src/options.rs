@@ -88,7 +88,8 @@ options! {
     /// An HDFS cluster.
     #[derive(Clone, Debug)]
     pub struct HdfsOptions {
-        /// Directory with `core-site.xml` and `hdfs-site.xml`. Default: the environment variable `HADOOP_CONF_DIR`.
+        /// Directory with `core-site.xml` and `hdfs-site.xml`. Default: the environment variable `HADOOP_CONF_DIR`, else
+        /// `etc/hadoop` below `HADOOP_HOME`.
         pub config_dir: Option<PathBuf> = ours("store.hdfs.config.dir", Kind::Text),
         /// `host:port` of each NameNode of an HA name service that no configuration file describes.
         pub namenodes: Vec<String> = ours("store.hdfs.namenodes", Kind::List),

@@ -1,5 +1,6 @@
 mod client;
 mod failure;
+mod site;
 mod ticket;
 
 use std::ops::Range;

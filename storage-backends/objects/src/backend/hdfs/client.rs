@@ -10,6 +10,7 @@ use aquifer_runtime::Pool;
 use hdfs_native::{Client, ClientBuilder, HdfsError};
 use tracing::warn;
 
+use super::site;
 use crate::options::HdfsOptions;
 
 /// A NameNode that is silent for this part of an attempt's time limit is given up, so that the attempt says so itself.
@@ -105,15 +106,16 @@ fn connect(
     time_limit: Duration,
     order: Order,
 ) -> Result<Connected, HdfsError> {
+    let mut config = site::load(options.config_dir.as_deref()).map_err(HdfsError::InvalidArgument)?;
+    config.extend(settings(authority, options, time_limit, order));
+    site::check_namenodes(&config, authority).map_err(HdfsError::InvalidArgument)?;
     let threads = Pool::start("aquifer-hdfs-io")?;
     let mut builder = ClientBuilder::new()
         .with_url(format!("hdfs://{authority}"))
-        .with_config(settings(authority, options, time_limit, order));
+        .with_config_dir(site::NO_DIRECTORY)
+        .with_config(config);
     if let Some(handle) = threads.handle() {
         builder = builder.with_io_runtime(handle);
-    }
-    if let Some(directory) = &options.config_dir {
-        builder = builder.with_config_dir(directory.to_string_lossy());
     }
     if let Some(user) = &options.user {
         builder = builder.with_user(user);
