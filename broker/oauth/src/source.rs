@@ -28,7 +28,7 @@ pub(crate) enum ReadError {
     #[error("{0}; check that it exists and that the node's user may read it")]
     File(#[from] std::io::Error),
     #[error("{}; check the address, the network, and whether the certificate is trusted", causes(.0))]
-    Http(#[from] reqwest::Error),
+    Http(#[source] reqwest::Error),
     #[error("it answered {0}; check the address")]
     Status(reqwest::StatusCode),
     #[error("it is larger than {MAX_BYTES} bytes; check the address")]
@@ -37,6 +37,13 @@ pub(crate) enum ReadError {
     Content(#[from] KeySetError),
     #[error(transparent)]
     Unfinished(#[from] aquifer_runtime::Unfinished),
+}
+
+impl From<reqwest::Error> for ReadError {
+    /// The URL may hold credentials.
+    fn from(error: reqwest::Error) -> Self {
+        Self::Http(error.without_url())
+    }
 }
 
 /// An error with what caused it: the reason why a connection failed stands last.
@@ -97,7 +104,7 @@ impl KeySource {
     pub(crate) fn place(&self) -> String {
         match self {
             Self::File(path) => path.display().to_string(),
-            Self::Http { url, .. } => url.to_string(),
+            Self::Http { url, .. } => aquifer_options::redact_url(url.as_str()),
         }
     }
 

@@ -10,6 +10,7 @@
 
 mod client;
 mod error;
+mod java;
 mod jks;
 mod names;
 mod options;
@@ -19,6 +20,7 @@ mod tls;
 
 pub use client::ClientTls;
 pub use error::{Concern, Place, TlsError};
+pub use java::JAVA_TLS_OPTIONS;
 pub use options::TlsOptions;
 pub use remedy::remedy;
 pub use store::StoreError;

@@ -1,6 +1,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use aquifer_options::redact_url;
 use aquifer_runtime::{Clock, Pool, Random};
 use url::Url;
 
@@ -95,7 +96,7 @@ fn shown(url: &Url) -> Arc<str> {
 }
 
 fn url_error(url: &str, reason: String) -> OpenError {
-    OpenError::Url { url: url.to_owned(), reason }
+    OpenError::Url { url: redact_url(url), reason }
 }
 
 async fn open_file(url: &Url, random: Random) -> Result<FileBackend, OpenError> {

@@ -13,13 +13,15 @@
 
 mod kind;
 mod read;
+mod redact;
 mod scope;
 mod secret;
 mod spec;
 
 pub use kind::{BYTES, KafkaType, Kind, MILLIS, NATURAL, POSITIVE, Value, entries, int, long};
-pub use read::{FromValue, Invalid, Nothing, Options, Texts, value_of};
-pub use scope::{Scoped, find};
+pub use read::{FromValue, Invalid, NEVER, Nothing, Options, Texts, value_of};
+pub use redact::redact_url;
+pub use scope::{Scope, Scoped, find};
 pub use secret::Secret;
 pub use spec::{Effect, Owner, Reach, Spec, Update, kafka, ours};
 

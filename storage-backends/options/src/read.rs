@@ -97,10 +97,13 @@ macro_rules! from_int {
 
 from_int!(i16, i32, i64, u16, u32, u64, usize);
 
+/// The time limit that Kafka writes as -1. It can still be added to an instant.
+pub const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
 impl FromValue for Duration {
-    /// Options that are times are in milliseconds.
+    /// Options that are times are in milliseconds. A negative time, where the option's bounds allow one, is [`NEVER`].
     fn from_value(value: Option<Value>) -> Result<Self, String> {
-        u64::from_value(value).map(Duration::from_millis)
+        i64::from_value(value).map(|millis| u64::try_from(millis).map_or(NEVER, Duration::from_millis))
     }
 }
 

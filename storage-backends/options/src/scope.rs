@@ -12,16 +12,31 @@ pub fn find(specs: impl Iterator<Item = Spec> + Clone, name: &str) -> Option<Spe
 }
 
 fn is_scoped(spec: &Spec, name: &str) -> bool {
-    let most = match spec.reach {
-        Reach::Node => return false,
-        Reach::Listener => 1,
-        Reach::Mechanism => 2,
-    };
-    let scope = name.strip_prefix(LISTENER).and_then(|rest| rest.strip_suffix(spec.name));
-    scope.and_then(|scope| scope.strip_suffix('.')).is_some_and(|scope| {
-        let parts = scope.split('.');
-        parts.clone().count() <= most && parts.clone().all(|part| !part.is_empty())
+    Scope::of(name, spec.name).is_some_and(|scope| match spec.reach {
+        Reach::Node => false,
+        Reach::Listener => scope.mechanism.is_none(),
+        Reach::Mechanism => true,
     })
+}
+
+/// The prefix of an option that is set for one listener, or for one of its SASL mechanisms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scope<'a> {
+    /// The listener's name as the option spells it.
+    pub listener: &'a str,
+    /// The mechanism's name as the option spells it.
+    pub mechanism: Option<&'a str>,
+}
+
+impl<'a> Scope<'a> {
+    /// The scope of `name`, if it is the option `base` with a prefix.
+    pub fn of(name: &'a str, base: &str) -> Option<Self> {
+        let scope = name.strip_prefix(LISTENER)?.strip_suffix(base)?.strip_suffix('.')?;
+        let mut parts = scope.split('.');
+        let (listener, mechanism) = (parts.next()?, parts.next());
+        let is_whole = parts.next().is_none() && !listener.is_empty() && mechanism != Some("");
+        is_whole.then_some(Self { listener, mechanism })
+    }
 }
 
 /// Options as one listener has them, or one of its SASL mechanisms: its own texts go before the node's.
@@ -42,6 +57,12 @@ impl<'a> Scoped<'a> {
         let mut prefixes = self.prefixes.clone();
         prefixes.insert(0, format!("{}{}.", self.prefixes[self.prefixes.len() - 1], name.to_lowercase()));
         Self { texts: self.texts, prefixes }
+    }
+
+    /// The full name under which the option `name` was given for this scope, for error messages.
+    pub fn source(&self, name: &str) -> String {
+        let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{name}"));
+        names.find(|name| self.texts.text(name).is_some()).unwrap_or_else(|| name.to_owned())
     }
 }
 

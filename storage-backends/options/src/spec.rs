@@ -1,4 +1,5 @@
 use crate::kind::Kind;
+use crate::redact::redact_url;
 
 /// Whose option it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +41,7 @@ pub enum Effect {
     Nothing(&'static str),
     /// Nothing: the option with this name has taken its place, and gives the value that is shown.
     Instead(&'static str),
-    /// A start with it is refused, as it could not be obeyed.
+    /// It cannot be obeyed, so it is refused unless its value is empty or one of [`Spec::harmless`].
     Refused(&'static str),
 }
 
@@ -61,6 +62,8 @@ pub struct Spec {
     pub update: Update,
     /// What it does here.
     pub effect: Effect,
+    /// Values of a refused option that describe what Aquifer does anyway.
+    pub harmless: &'static [&'static str],
     /// The topic config of which it gives the default.
     pub default_of: Option<&'static str>,
     /// Lines of its doc comment.
@@ -77,6 +80,7 @@ pub const fn kafka(name: &'static str, kind: Kind) -> Spec {
         reach: Reach::Node,
         update: Update::ReadOnly,
         effect: Effect::Full,
+        harmless: &[],
         default_of: None,
         doc: "",
     }
@@ -116,6 +120,31 @@ impl Spec {
     /// Says why it does nothing here.
     pub const fn idle(self, reason: &'static str) -> Self {
         self.effect(Effect::Nothing(reason))
+    }
+
+    /// Refuses every value but the `harmless` ones. `reason` names the consequence and the remedy.
+    pub const fn refused_unless(self, harmless: &'static [&'static str], reason: &'static str) -> Self {
+        Self { effect: Effect::Refused(reason), harmless, ..self }
+    }
+
+    /// Why `value` cannot be accepted although it is well formed.
+    pub fn refusal(&self, value: &str) -> Option<&'static str> {
+        let Effect::Refused(reason) = self.effect else { return None };
+        let value = value.trim();
+        let is_harmless =
+            value.is_empty() || self.harmless.iter().any(|known| known.eq_ignore_ascii_case(value));
+        (!is_harmless).then_some(reason)
+    }
+
+    /// `value` as logs, errors and DescribeConfigs may show it.
+    pub fn redacted(&self, value: &str) -> String {
+        if self.is_secret() {
+            "(hidden)".to_owned()
+        } else if self.name.ends_with(".url") || self.name.ends_with(".endpoint") {
+            redact_url(value)
+        } else {
+            value.to_owned()
+        }
     }
 
     /// Documents it. The `options!` macro does that with the field's doc comment.

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use aquifer_options::redact_url;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use url::Url;
 
@@ -152,7 +153,13 @@ fn missing(option: &'static str, variable: &str) -> Problem {
 }
 
 fn check_endpoint(endpoint: &str) -> Result<Url, String> {
-    match Url::parse(endpoint) {
+    let parsed = Url::parse(endpoint);
+    let endpoint = redact_url(endpoint);
+    match parsed {
+        // The S3 client quotes the endpoint in its errors.
+        Ok(url) if !url.username().is_empty() || url.password().is_some() => Err(format!(
+            "'{endpoint}' has credentials; set store.s3.access.key and store.s3.secret.key instead"
+        )),
         Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() && url.path() == "/" => Ok(url),
         Ok(_) => Err(format!("'{endpoint}' is not http://host:port or https://host:port")),
         Err(error) => Err(format!("'{endpoint}': {error}; give http://host:port or https://host:port")),
