@@ -26,6 +26,9 @@ pub enum JaasError {
     /// There is no login module.
     #[error("no login module is named")]
     Empty,
+    /// The text is a section of a JAAS file.
+    #[error("it is a section of a JAAS file; give only the login module between the section's braces")]
+    Section,
     /// A quoted text does not end.
     #[error("a quoted text does not end")]
     OpenQuote,
@@ -75,6 +78,9 @@ pub fn parse_jaas(text: &str) -> Result<Vec<LoginModule>, JaasError> {
         };
         match tokens.next() {
             Some(Token::Text(flag)) if is_flag(&flag) => {}
+            Some(Token::Text(word)) if word.starts_with('{') || class.contains('{') => {
+                return Err(JaasError::Section);
+            }
             _ => return Err(JaasError::Flag { module }),
         }
         let mut options = BTreeMap::new();

@@ -50,6 +50,11 @@ impl Client {
         })
     }
 
+    /// Whether its configuration has `isolation.level=read_committed`.
+    pub fn reads_committed(&self) -> bool {
+        self.options.isolation_level == "read_committed"
+    }
+
     /// The brokers, and the topics with these names; all topics for `None`.
     ///
     /// # Errors

@@ -1,6 +1,4 @@
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use aquifer_access::{JaasError, LoginModule, ScramMechanism, parse_jaas};
@@ -26,6 +24,9 @@ options! {
         /// Empty: a broker's certificate may be for another name than the one connected to.
         pub verify_name: Option<String> =
             kafka("ssl.endpoint.identification.algorithm", Kind::Text).default("https"),
+        /// Whether consumers skip the records of open and aborted transactions.
+        pub isolation_level: String =
+            kafka("isolation.level", Kind::Choice(&["read_uncommitted", "read_committed"])).default("read_uncommitted"),
         /// How long one answer may take.
         pub request_timeout: Duration = kafka("request.timeout.ms", MILLIS).default("30000"),
         /// How long a call may take with all that is tried again.
@@ -51,7 +52,7 @@ pub struct ClientConfig {
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file cannot be read.
+    /// The file cannot be read or used.
     #[error("{path}: {reason}")]
     File {
         /// Which.
@@ -103,20 +104,6 @@ impl Mechanism {
 }
 
 impl ClientConfig {
-    /// Reads a properties file as Kafka's tools take it with `--command-config`. What only Java can use is passed over.
-    ///
-    /// # Errors
-    /// The file cannot be read, or a value does not fit.
-    pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
-        let failed = |reason: String| ConfigError::File { path: path.display().to_string(), reason };
-        let bytes = fs::read(path).map_err(|error| failed(error.to_string()))?;
-        let texts = java_properties::read(&*bytes).map_err(|error| {
-            let line = error.line_number().map_or(String::new(), |line| format!("line {line}: "));
-            failed(format!("{line}{error}"))
-        })?;
-        Ok(Self::from_texts(&texts.into_iter().collect())?)
-    }
-
     /// Reads options by their names.
     ///
     /// # Errors
@@ -163,20 +150,6 @@ mod tests {
     fn config(lines: &[(&str, &str)]) -> ClientConfig {
         let texts = lines.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         ClientConfig::from_texts(&texts).expect("valid")
-    }
-
-    #[test]
-    fn a_file_for_kafkas_tools_is_understood() {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        let text = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nkey.serializer=some.java.Class\n\
-                    sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \\\n  \
-                    username=\"ann\" password=\"ann-secret\";\n";
-        fs::write(file.path(), text).expect("written");
-        let config = ClientConfig::from_file(file.path()).expect("valid");
-        let login = config.login().expect("sound").expect("it logs in");
-        assert_eq!((login.mechanism.name(), login.user.as_str()), ("SCRAM-SHA-512", "ann"));
-        assert_eq!(login.password.reveal(), "ann-secret");
-        assert!(!format!("{config:?}").contains("ann-secret"));
     }
 
     #[test]

@@ -1,8 +1,9 @@
-use std::collections::BTreeMap;
 use std::env;
+use std::ffi::OsString;
+use std::io::Write as _;
 use std::path::PathBuf;
 
-use aquifer_kafka_client::{Client, ClientConfig, ClientError, ConfigError};
+use aquifer_kafka_client::{Client, ClientConfig, ClientError, ClientFile, ConfigError};
 use clap::Args;
 use serde::Serialize;
 
@@ -21,7 +22,7 @@ pub(crate) struct Connect {
     /// Brokers to begin with. Default: $AQUIFER_BOOTSTRAP_SERVER, those of the --command-config file, or 127.0.0.1:9092.
     #[arg(long, short = 'b', value_name = "HOST:PORT,…", value_delimiter = ',', global = true, help_heading = WHICH)]
     pub(crate) bootstrap_server: Vec<String>,
-    /// A properties file for Kafka's clients: security.protocol, sasl.*, ssl.*. Default: $AQUIFER_COMMAND_CONFIG.
+    /// A properties file for Kafka's clients or for kcat: security.protocol, sasl.*, ssl.*. Default: $AQUIFER_COMMAND_CONFIG.
     #[arg(long, value_name = "FILE", global = true, help_heading = WHICH)]
     pub(crate) command_config: Option<PathBuf>,
     /// How to answer.
@@ -32,16 +33,26 @@ pub(crate) struct Connect {
 impl Connect {
     /// What the --command-config file says.
     pub(super) fn config(&self) -> Result<ClientConfig, ConfigError> {
+        Ok(self.file()?.config)
+    }
+
+    fn file(&self) -> Result<ClientFile, ConfigError> {
+        let text =
+            |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
         let usual = || env::var_os(CONFIG).filter(|path| !path.is_empty()).map(PathBuf::from);
         match self.command_config.clone().or_else(usual) {
-            Some(path) => ClientConfig::from_file(&path),
-            None => Ok(ClientConfig::from_texts(&BTreeMap::new()).expect("defaults are valid")),
+            Some(path) => ClientFile::read(&path, &env::vars_os().filter_map(text).collect()),
+            None => Ok(ClientFile::default()),
         }
     }
 
     /// A client of that cluster.
     pub(crate) fn client(&self) -> Result<Client, ClientError> {
-        let mut config = self.config()?;
+        let ClientFile { mut config, warnings } = self.file()?;
+        for warning in warnings {
+            // A closed standard error is no reason to fail the command.
+            let _ = writeln!(std::io::stderr(), "aquifer: warning: {warning}");
+        }
         let usual = env::var(SERVERS).unwrap_or_default();
         let usual = usual.split(',').map(str::trim).filter(|server| !server.is_empty()).map(str::to_owned);
         let servers = match self.bootstrap_server.is_empty() {

@@ -35,9 +35,10 @@ pub(crate) struct Consume {
     /// End behind the records that are there now. Without it, new ones are waited for.
     #[arg(long)]
     until_end: bool,
-    /// Whether records of transactions that are open or were aborted are read too.
-    #[arg(long, value_enum, value_name = "LEVEL", default_value = "read_uncommitted")]
-    isolation_level: Isolation,
+    /// Whether records of transactions that are open or were aborted are read too. Default: isolation.level of the
+    /// --command-config file, or read_uncommitted.
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    isolation_level: Option<Isolation>,
     /// What to print before each value, separated by tabs.
     #[arg(long, value_enum, value_name = "PART,…", value_delimiter = ',')]
     show: Vec<Part>,
@@ -82,7 +83,8 @@ enum Part {
 pub(crate) async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
     let client = consume.connect.client()?;
     let places = consume.places(&client).await?;
-    let committed_only = consume.isolation_level == Isolation::ReadCommitted;
+    let committed_only =
+        consume.isolation_level.map_or(client.reads_committed(), |level| level == Isolation::ReadCommitted);
     let end = if committed_only { At::Stable } else { At::End };
     let ends = client.offsets(&places, end).await?;
     let mut starts = consume.starts(&client, &places, &ends).await?;

@@ -1,0 +1,158 @@
+//! The file of `--command-config`, written for Kafka's Java tools or for kcat.
+//!
+//! Such a file is often shared with applications, so most unknown options only cause a warning. One that concerns
+//! security is an error: without it, the client might trust other brokers or send a password unprotected.
+
+mod librdkafka;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use aquifer_options::{Options, Spec};
+use aquifer_properties::{PROVIDERS, ProviderOption, Providers, unexpanded_variable};
+use aquifer_tls::{JAVA_TLS_OPTIONS, TlsOptions};
+
+use crate::config::{ClientConfig, ClientOptions, ConfigError};
+
+type Texts = BTreeMap<String, String>;
+
+/// An unknown option with one of these prefixes is an error.
+const SECURITY: [&str; 5] = ["ssl.", "sasl.", "security.", "enable.ssl.", "config.providers."];
+
+/// Prefixes of security options that restrict nothing in this client: those of brokers, and those of mechanisms that it
+/// does not have.
+const UNUSED: [&str; 13] = [
+    "sasl.client.callback.handler.class",
+    "sasl.enabled.mechanisms",
+    "sasl.kerberos.",
+    "sasl.login.",
+    "sasl.mechanism.controller.protocol",
+    "sasl.mechanism.inter.broker.protocol",
+    "sasl.oauthbearer.",
+    "sasl.server.",
+    "security.inter.broker.protocol",
+    "ssl.allow.",
+    "ssl.client.auth",
+    "ssl.principal.mapping.rules",
+    "ssl.protocol",
+];
+
+/// A name that differs from a security option in at most this many characters is a misspelling of it.
+const MAX_TYPOS: usize = 2;
+
+/// A client's configuration file.
+#[derive(Debug, Default)]
+pub struct ClientFile {
+    /// What it configures.
+    pub config: ClientConfig,
+    /// Which of its options have no effect.
+    pub warnings: Vec<String>,
+}
+
+impl ClientFile {
+    /// Reads it. `environment` is what Kafka's environment provider sees.
+    ///
+    /// # Errors
+    /// The file cannot be read, a value does not fit, or a security option cannot be honoured.
+    pub fn read(path: &Path, environment: &BTreeMap<String, String>) -> Result<Self, ConfigError> {
+        let failed = |reason: String| ConfigError::File { path: path.display().to_string(), reason };
+        let bytes = fs::read(path).map_err(|error| failed(error.to_string()))?;
+        let mut file = Self::parse(&bytes, environment).map_err(failed)?;
+        for warning in &mut file.warnings {
+            *warning = format!("{}: {warning}", path.display());
+        }
+        Ok(file)
+    }
+
+    fn parse(bytes: &[u8], environment: &Texts) -> Result<Self, String> {
+        let written = match librdkafka::read(bytes) {
+            Some(texts) => texts,
+            None => {
+                let properties = aquifer_properties::read(bytes).map_err(|error| error.to_string())?;
+                properties.into_iter().map(|property| (property.name, property.value)).collect()
+            }
+        };
+        let (mut texts, mut ignored) = select(&written, environment)?;
+        let typed = librdkafka::translate(&mut texts, &mut ignored)?;
+        if let Some(protocol) = texts.get_mut("security.protocol") {
+            protocol.make_ascii_uppercase();
+        }
+        let config = ClientConfig::from_texts(&texts).map_err(|error| error.to_string())?;
+        let config = ClientConfig { typed, ..config };
+
+        let protocol = &config.options.security_protocol;
+        let mut warnings = Vec::new();
+        for (prefix, needed) in [("ssl.", "SSL"), ("sasl.", "SASL")] {
+            if !protocol.contains(needed) && written.keys().any(|name| name.starts_with(prefix)) {
+                warnings.push(format!(
+                    "{prefix}* is not used for brokers, because security.protocol is {protocol}"
+                ));
+            }
+        }
+        if !ignored.is_empty() {
+            warnings.push(format!("these options have no effect on this command: {}", ignored.join(", ")));
+        }
+        Ok(Self { config, warnings })
+    }
+}
+
+/// The options that this client reads.
+fn specs() -> impl Iterator<Item = &'static Spec> {
+    ClientOptions::OPTIONS.iter().chain(TlsOptions::OPTIONS).filter(|spec| !is_unused(spec.name))
+}
+
+fn is_unused(name: &str) -> bool {
+    UNUSED.iter().any(|unused| name == *unused || unused.ends_with('.') && name.starts_with(unused))
+}
+
+/// The options in use, with their placeholders resolved, and the names of the others.
+fn select(written: &Texts, environment: &Texts) -> Result<(Texts, Vec<String>), String> {
+    let providers = Providers::new(written.iter().map(|(name, value)| (&**name, &**value)), environment);
+    let (mut texts, mut ignored) = (Texts::new(), Vec::new());
+    for (name, value) in written {
+        let spec = specs().find(|spec| spec.name == name);
+        if spec.is_some() || librdkafka::is_translated(name) {
+            let is_secret = spec.is_some_and(Spec::is_secret) || name == librdkafka::PASSWORD;
+            if is_secret && unexpanded_variable(value) {
+                return Err(format!(
+                    "{name} has a ${{VARIABLE}}, which is not expanded; write ${{env:VARIABLE}} and set {PROVIDERS}"
+                ));
+            }
+            texts.insert(name.clone(), providers.resolve(value).map_err(|error| format!("{name}: {error}"))?);
+        } else if name != PROVIDERS && ProviderOption::of(name).is_none() {
+            check_ignorable(name, value)?;
+            // A line of a pasted key is not a name to print.
+            let is_name =
+                name.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '.' | '_' | '-'));
+            ignored.push(if is_name { name.clone() } else { "(malformed name)".to_owned() });
+        }
+    }
+    ignored.dedup();
+    Ok((texts, ignored))
+}
+
+fn check_ignorable(name: &str, value: &str) -> Result<(), String> {
+    if let Some(spec) = JAVA_TLS_OPTIONS.iter().find(|spec| spec.name == name) {
+        return spec
+            .refusal(value)
+            .map_or(Ok(()), |reason| Err(format!("{name} cannot be honoured: {reason}")));
+    }
+    if is_unused(name) {
+        return Ok(());
+    }
+    let is_security = |name: &str| SECURITY.iter().any(|prefix| name.starts_with(prefix));
+    // Upper case and `_` come from the names of environment variables.
+    let normal = name.to_lowercase().replace('_', ".");
+    let mut known = specs().map(|spec| spec.name).filter(|known| is_security(known));
+    match known.find(|known| strsim::damerau_levenshtein(&normal, known) <= MAX_TYPOS) {
+        Some(known) => Err(format!("unknown option '{name}'; did you mean '{known}'?")),
+        None if is_security(name) => Err(format!(
+            "the security option '{name}' is not supported and would have no effect; correct or remove it"
+        )),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests;
