@@ -11,7 +11,7 @@ use clap::CommandFactory as _;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Duration, sleep};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::access_commands;
 use crate::bundle;
@@ -19,12 +19,14 @@ use crate::certs::{self, HostKeystore};
 use crate::cli::{Certs, Check, Cli, Command, Serve, Sets, StoreCommand};
 use crate::cli::{acl, cluster, config, consume, group, produce, quota, topic, user};
 use crate::doctor;
+use crate::file_modes;
 use crate::huge_pages::SmallPages;
 use crate::keys;
 use crate::logging;
 use crate::manual;
 use crate::node::Node;
 use crate::node_commands;
+use crate::notify::{READY, STOPPING, notify};
 use crate::options::{Given, OptionError, Problems, Settings, fit_memory, store_options};
 use crate::process_use;
 use crate::quickstart;
@@ -134,6 +136,7 @@ pub(crate) fn show(text: &str) {
 
 fn serve(arguments: &Serve) -> Outcome {
     let pages = SmallPages::begin();
+    file_modes::create_private();
     logging::start("info");
     if arguments.end_with_parent {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::QUIT))?;
@@ -147,7 +150,7 @@ fn serve(arguments: &Serve) -> Outcome {
     let runtime = runtime()?;
     let outcome = runtime.block_on(async {
         let (node, mut signals) = started(settings, pages).await?;
-        sd_notify::notify(&[sd_notify::NotifyState::Ready])?;
+        notify(READY);
         let how = match until_stopped(&node, &mut signals).await {
             Ok(how) => how,
             Err(failure) => {
@@ -155,7 +158,7 @@ fn serve(arguments: &Serve) -> Outcome {
                 return Err(failure);
             }
         };
-        sd_notify::notify(&[sd_notify::NotifyState::Stopping])?;
+        notify(STOPPING);
         stop(node, how, signals).await
     });
     // A disk that does not answer must not keep the process from ending.
@@ -174,7 +177,10 @@ fn check(arguments: &Check) -> Outcome {
     if !found.problems.is_empty() {
         return Err(keys::Unusable(found.problems).into());
     }
-    show(&format!("the configuration of node {} is sound", settings.node));
+    settings.warnings.iter().for_each(|warning| show(&format!("warning: {warning}")));
+    let verdict =
+        if settings.warnings.is_empty() { "is sound" } else { "is valid, but see the warnings above" };
+    show(&format!("the configuration of node {} {verdict}", settings.node));
     Ok(())
 }
 
@@ -187,7 +193,7 @@ fn probe(url: &str, config: Option<&Path>, sets: &Sets) -> Outcome {
         let store = aquifer_objects::open(url, &options, Clock::system(), Random::from_os()).await?;
         let report = aquifer_objects::probe(&store).await;
         show(&report.to_string());
-        if report.usable() { Ok(()) } else { Err(Unusable { url: url.to_owned() }.into()) }
+        if report.usable() { Ok(()) } else { Err(Unusable { url: aquifer_options::redact_url(url) }.into()) }
     })
 }
 
@@ -225,6 +231,9 @@ pub(crate) async fn started(
     settings: Settings,
     pages: SmallPages,
 ) -> Result<(Node, StopSignals), Box<dyn Error>> {
+    for warning in settings.warnings.iter().chain(&file_modes::warnings(&settings)) {
+        warn!("{warning}");
+    }
     let mut stop = StopSignals::listen()?;
     tokio::select! {
         node = Node::start(settings) => {

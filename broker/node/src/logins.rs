@@ -55,7 +55,8 @@ impl Logins {
         let mut sasl = Sasl {
             mechanisms: settings.mechanisms.clone(),
             plain: settings.plain.clone(),
-            max_session: settings.max_session,
+            max_sessions: settings.max_sessions.clone(),
+            limits: settings.limits,
             ..Sasl::default()
         };
         let (name, of_kerberos) = (listener.to_owned(), settings.clone());

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io;
+use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+
+use aquifer_properties::escape;
 
 use crate::options::{Given, Origin, is_secret};
 
@@ -32,12 +34,10 @@ pub(crate) fn options(given: &Given) -> BTreeMap<String, String> {
 pub(crate) fn write(path: &Path, options: &BTreeMap<String, String>) -> Result<(), Unwritten> {
     let staged = path.with_extension("properties.new");
     let written = || {
-        let file = File::options().create(true).truncate(true).write(true).mode(0o600).open(&staged)?;
-        let mut writer = java_properties::PropertiesWriter::new(file);
-        let unfit = io::Error::other;
-        writer.write_comment("Written by `aquifer quickstart` at each of its starts.").map_err(unfit)?;
-        options.iter().try_for_each(|(name, value)| writer.write(name, value)).map_err(unfit)?;
-        writer.finish().map_err(unfit)?;
+        let mut text = "# Written by `aquifer quickstart` at each of its starts.\n".to_owned();
+        text.extend(options.iter().map(|(name, value)| format!("{name}={}\n", escape(value))));
+        let mut file = File::options().create(true).truncate(true).write(true).mode(0o600).open(&staged)?;
+        file.write_all(text.as_bytes())?;
         fs::rename(&staged, path)
     };
     written().map_err(|error| Unwritten { path: path.to_owned(), reason: error.to_string() })

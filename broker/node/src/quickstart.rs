@@ -39,6 +39,7 @@ enum QuickstartError {
 /// Runs it until it is told to stop, or the demo is over.
 pub(crate) fn run(arguments: &Quickstart) -> Outcome {
     check_listen(&arguments.listen)?;
+    crate::file_modes::create_private();
     let dir = directory(&arguments.dir)?;
     check_found(arguments, found(&dir)?)?;
     check_secured(arguments, found(&dir)?, quickstart_security::is_there(&dir))?;
@@ -208,12 +209,15 @@ fn again(arguments: &Quickstart, nodes: Option<u32>) -> String {
         option("--listen", listen.clone());
     }
     if let Some(store) = store {
-        option("--store", store.clone());
+        option("--store", aquifer_options::redact_url(store));
     }
     for assignment in &sets.assignments {
-        let hidden =
-            assignment.split_once('=').map(|(name, _)| name.trim()).filter(|name| is_credential(name));
-        option("--set", hidden.map_or_else(|| assignment.clone(), |name| format!("{name}=…")));
+        let shown = match assignment.split_once('=') {
+            Some((name, _)) if is_credential(name.trim()) => format!("{}=…", name.trim()),
+            Some((name, value)) => format!("{name}={}", crate::options::redacted(name.trim(), value)),
+            None => assignment.clone(),
+        };
+        option("--set", shown);
     }
     words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }

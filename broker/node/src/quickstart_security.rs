@@ -97,7 +97,7 @@ impl QuickstartSecurity {
              ssl.truststore.type=PEM\n\
              ssl.truststore.location={}\n",
             self.password,
-            self.path("ca.pem"),
+            aquifer_properties::escape(&self.path("ca.pem")),
         );
         let librdkafka = format!(
             "bootstrap.servers={bootstrap}\n\

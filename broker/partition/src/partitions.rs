@@ -49,6 +49,9 @@ options! {
     pub struct PartitionsConfig {
         /// How often retention is applied.
         pub retention_interval: Duration = kafka("log.retention.check.interval.ms", MILLIS).default("300000"),
+        /// How often the broker checks for producers that have exceeded `producer.id.expiration.ms`.
+        pub producer_expiry_interval: Duration =
+            kafka("producer.id.expiration.check.interval.ms", POSITIVE).default("600000"),
         /// Whether compressed batches are decompressed before they are stored, as Kafka does, to refuse those that no consumer could
         /// read. That is most of what storing them costs. `false` is for sites that trust their producers: a wrong batch stops
         /// every consumer of its partition for good.
@@ -61,8 +64,6 @@ options! {
         pub node: NodeId = NodeId(0),
         /// What the operator set among the broker options that give topics their defaults.
         pub options: BrokerOptions = BrokerOptions::new(),
-        /// How often silent producers are looked for (Kafka's `producer.id.expiration.check.interval.ms`).
-        pub producer_expiry_interval: Duration = Duration::from_secs(600),
     }
 }
 

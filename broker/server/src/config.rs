@@ -45,6 +45,8 @@ options! {
         pub tokens: TokenOptions = TokenOptions::default(),
         /// This broker's id.
         pub node: NodeId = NodeId(0),
+        /// Names of this broker's listeners for clients.
+        pub listeners: Vec<String> = Vec::new(),
         /// Bounds on what clients may use.
         pub limits: Limits = Limits::default(),
         /// Over how long the use of clients is measured that have quotas.
@@ -84,11 +86,12 @@ options! {
             .default("10000")
             .update(Update::ClusterWide)
             .per_listener(),
-        /// Connections accepted at once from one address.
+        /// Connections accepted at once from one address. With 0, only the addresses of `max.connections.per.ip.overrides` can
+        /// connect.
         pub per_ip: usize =
-            kafka("max.connections.per.ip", POSITIVE).default("2147483647").update(Update::ClusterWide),
-        /// Addresses with another limit than `max.connections.per.ip`, such as `192.0.2.7:100,192.0.2.8:200`. Names of
-        /// hosts are not looked up: a limit for one has no effect.
+            kafka("max.connections.per.ip", NATURAL).default("2147483647").update(Update::ClusterWide),
+        /// Addresses with another limit than `max.connections.per.ip`, such as `192.0.2.7:100,192.0.2.8:200`. Host
+        /// names are not resolved: a lower limit for one is refused, and a higher limit causes a warning.
         pub overrides: PerAddress = kafka("max.connections.per.ip.overrides", Kind::List).default(""),
         /// New connections per second; further ones wait until they are accepted. A listener may have a lower limit of its own.
         /// Addresses have quotas as well: `kafka-configs.sh --entity-type ips`.
@@ -96,6 +99,26 @@ options! {
             .default("2147483647")
             .update(Update::ClusterWide)
             .per_listener(),
+    }
+}
+
+impl ConnectionLimits {
+    /// Whether every client would be locked out, including one that could change the limits back.
+    pub fn admits_no_address(&self) -> bool {
+        self.per_ip == 0 && self.overrides.0.values().all(|limit| *limit == 0)
+    }
+}
+
+options! {
+    /// Limits on attempts to log in with SASL.
+    #[derive(Clone, Copy, Debug)]
+    pub struct LoginLimits {
+        /// How long the answer to a failed login is delayed, which slows down password guessing.
+        pub failure_delay: Duration = kafka("connection.failed.authentication.delay.ms", NATURAL).default("100"),
+        /// The largest request accepted from a client that has not logged in yet, in bytes. Values above the default count as
+        /// the default.
+        pub max_request_bytes: usize =
+            kafka("sasl.server.max.receive.size", POSITIVE).default("524288").per_listener(),
     }
 }
 
@@ -156,11 +179,13 @@ options! {
         pub max_request_bytes: usize =
             kafka("socket.request.max.bytes", Kind::Bytes { min: KIB, max: INT }).default("104857600"),
         /// Memory for requests that are being read or answered, over all connections, in bytes. When it is used up, reading
-        /// pauses. At least `socket.request.max.bytes`.
+        /// pauses. At least `socket.request.max.bytes`, to which the default is raised if necessary. This memory is always bounded:
+        /// Kafka's -1 selects the default.
         pub request_memory_bytes: usize =
-            kafka("queued.max.request.bytes", Kind::Bytes { min: 1 << 20, max: i64::MAX }).default("134217728"),
-        /// A connection without a request for this long is closed, and one whose client takes nothing of a reply.
-        pub idle: Duration = kafka("connections.max.idle.ms", MILLIS).default("600000"),
+            kafka("queued.max.request.bytes", Kind::Bytes { min: -1, max: i64::MAX }).default("134217728"),
+        /// A connection without a request for this long is closed, and one whose client takes nothing of a reply. -1: idle
+        /// connections stay open, and a reply may wait for 10 minutes.
+        pub idle: Duration = kafka("connections.max.idle.ms", aquifer_options::long(-1)).default("600000"),
         /// Fetch sessions (KIP-227) kept at once.
         pub max_fetch_sessions: usize =
             kafka("max.incremental.fetch.session.cache.slots", NATURAL).default("1000"),
@@ -176,6 +201,13 @@ options! {
     } and {
         /// A frame of which no further byte arrives for this long closes the connection.
         pub stall: Duration = Duration::from_secs(30),
+    }
+}
+
+impl Limits {
+    /// How long a client may take nothing of a reply. There is always a limit, because the reply holds memory.
+    pub(crate) fn reply_stall(&self) -> Duration {
+        if self.idle == aquifer_options::NEVER { Self::default().idle } else { self.idle }
     }
 }
 

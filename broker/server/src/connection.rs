@@ -29,7 +29,7 @@ use crate::budget::Claim;
 use crate::dispatch::{self, Answer, ClientId, Refusal};
 use crate::frame::{Frame, FrameError, FrameReader};
 use crate::handlers::sasl;
-use crate::login::{Arrival, MAX_LOGIN_BYTES, NotLoggedIn, Peer, REFUSED_PAUSE};
+use crate::login::{Arrival, NotLoggedIn, Peer};
 use crate::pace::{HURRY, Pace, Verdict};
 use crate::reply::Reply;
 use crate::server::Context;
@@ -199,7 +199,7 @@ async fn read<R: AsyncRead + Unpin>(
     tokio::pin!(stopped);
     loop {
         let limits = &context.config.limits;
-        frames.limit(if peer.is_known() { limits.max_request_bytes } else { MAX_LOGIN_BYTES });
+        frames.limit(if peer.is_known() { limits.max_request_bytes } else { peer.max_login_bytes() });
         let frame = tokio::select! {
             biased;
             () = &mut stopped => return Ok(()),
@@ -217,7 +217,7 @@ async fn read<R: AsyncRead + Unpin>(
                 Ok(Some(reply)) => reply,
                 Ok(None) => continue,
                 Err(refusal) => {
-                    sleep(REFUSED_PAUSE).await;
+                    sleep(peer.failure_delay()).await;
                     return Err(asked.refused(refusal));
                 }
             };
@@ -269,7 +269,7 @@ async fn read<R: AsyncRead + Unpin>(
             unsent.add(reply.bytes);
         }
         if peer.is_refused() {
-            sleep(REFUSED_PAUSE).await;
+            sleep(peer.failure_delay()).await;
         }
         if let Some(pending) = pending
             && queue.send(Outgoing { pending, claims, asked }).await.is_err()
@@ -324,7 +324,7 @@ async fn write<W: AsyncWrite + Unpin>(
             claims.extend(next.claims);
             context.metrics.answered(next.asked);
         }
-        write_all(&mut writer, &mut parts, &claims, context.config.limits.idle).await?;
+        write_all(&mut writer, &mut parts, &claims, context.config.limits.reply_stall()).await?;
         context.metrics.sent_bytes.add(gathered);
         unsent.sent(gathered);
         claims.clear();

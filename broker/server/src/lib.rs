@@ -22,6 +22,7 @@ mod config;
 mod connection;
 mod creation;
 mod dispatch;
+mod dynamic;
 mod errors;
 mod frame;
 mod handlers;
@@ -41,7 +42,7 @@ mod view;
 mod wire;
 
 pub use api::Api;
-pub use config::{BrokerOption, ConnectionLimits, Limits, ServerConfig, TokenOptions};
+pub use config::{BrokerOption, ConnectionLimits, Limits, LoginLimits, ServerConfig, TokenOptions};
 pub use handlers::APIS;
 pub use listener::Listener;
 pub use login::Sasl;

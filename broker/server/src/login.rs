@@ -23,15 +23,13 @@ use aquifer_access::{
 use aquifer_image::Image;
 use aquifer_types::LogIndex;
 
+use crate::config::LoginLimits;
 use crate::handlers::api_versions;
 use crate::handlers::sasl::{AUTHENTICATE, HANDSHAKE};
 use crate::server::Context;
 
 /// Largest request of somebody who is not logged in.
 pub(crate) const MAX_LOGIN_BYTES: usize = 512 << 10;
-
-/// How long the answer to a wrong password takes: who guesses has to wait.
-pub(crate) const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 
 /// How the clients of a listener log in.
 #[derive(Clone, Debug, Default)]
@@ -42,8 +40,10 @@ pub struct Sasl {
     pub plain: Arc<PlainUsers>,
     /// Mechanisms other than PLAIN and SCRAM, by name.
     pub others: BTreeMap<String, Arc<dyn Mechanism>>,
-    /// After how long a client must log in again; `None`: never.
-    pub max_session: Option<Duration>,
+    /// After how long a client must log in again, for each mechanism that has a limit.
+    pub max_sessions: BTreeMap<String, Duration>,
+    /// Limits on attempts to log in.
+    pub limits: LoginLimits,
 }
 
 impl Sasl {
@@ -240,6 +240,17 @@ impl Peer {
         Ok(enabled)
     }
 
+    /// The largest request that is accepted before the login.
+    pub(crate) fn max_login_bytes(&self) -> usize {
+        let configured = self.session.as_ref().map(|session| session.sasl.limits.max_request_bytes);
+        configured.map_or(MAX_LOGIN_BYTES, |bytes| bytes.min(MAX_LOGIN_BYTES))
+    }
+
+    /// How long the answer to a failed login is delayed.
+    pub(crate) fn failure_delay(&self) -> Duration {
+        self.session.as_ref().map_or(Duration::ZERO, |session| session.sasl.limits.failure_delay)
+    }
+
     /// The mechanism that the connection logged in with, or tries to.
     pub(crate) fn mechanism(&self) -> Option<String> {
         self.session.as_ref().map(|session| session.exchange().mechanism.clone())
@@ -304,7 +315,8 @@ impl Peer {
         session.checked.store(0, Ordering::Relaxed);
         let now_ms = context.services.clock.wall_ms();
         let left = until_ms.map(|until_ms| u64::try_from(until_ms - now_ms).unwrap_or(0));
-        let lifetime = session.sasl.max_session.into_iter().chain(left.map(Duration::from_millis)).min();
+        let max_session = session.sasl.max_sessions.get(&exchange.mechanism).copied();
+        let lifetime = max_session.into_iter().chain(left.map(Duration::from_millis)).min();
         let until_ms = lifetime
             .map(|lifetime| now_ms.saturating_add(i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX)));
         session.until_ms.store(until_ms.unwrap_or(i64::MAX), Ordering::Relaxed);

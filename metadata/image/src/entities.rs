@@ -112,9 +112,9 @@ impl Broker {
         self.serves() && self.leaving.is_none()
     }
 
-    /// The endpoint of a listener name.
+    /// The endpoint of a listener name, which brokers may spell in different cases.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
+        self.endpoints.iter().find(|endpoint| endpoint.listener.eq_ignore_ascii_case(listener))
     }
 }
 

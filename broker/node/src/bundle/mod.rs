@@ -26,10 +26,10 @@ use crate::commands::{Outcome, runtime, show};
 use crate::doctor;
 use crate::installed;
 use crate::logging;
-use crate::options::{Given, is_secret, metadata_dir};
+use crate::options::{Given, metadata_dir, redacted};
 
 use archive::Archive;
-use redact::{HIDDEN, Secrets};
+use redact::Secrets;
 
 /// What the kernel tells of the machine.
 const OF_HOST: [&str; 6] = ["meminfo", "loadavg", "cpuinfo", "diskstats", "pressure/io", "pressure/memory"];
@@ -47,8 +47,8 @@ pub(crate) fn run(bundle: &Bundle) -> Outcome {
     // What goes wrong stands in the archive.
     logging::start("off");
     let (given, beside) = installed::with_secrets(&bundle.installed)?;
-    let secret = given.all().filter(|(name, ..)| is_secret(name)).map(|(_, value, _)| value);
-    let secrets = Secrets::of(secret.chain(beside.iter().map(|(_, value)| value.as_str())));
+    let secret = given.secrets();
+    let secrets = Secrets::of(secret.iter().chain(beside.iter().map(|(_, value)| value)).map(String::as_str));
     let node = given.get("node.id").map(|(id, _)| id.to_owned());
     let now = UNIX_EPOCH + Duration::from_millis(Clock::system().wall_ms().unsigned_abs());
     let time = humantime::format_rfc3339_seconds(now).to_string().replace([':', '-'], "");
@@ -127,7 +127,7 @@ async fn collect(
 fn configuration(given: &Given) -> String {
     let mut text = String::new();
     for (name, value, origin) in given.all() {
-        let value = if is_secret(name) { HIDDEN } else { value };
+        let value = redacted(name, value);
         text.push_str(&format!("{name}={value}    # {origin}\n"));
     }
     if !given.problems().is_empty() {

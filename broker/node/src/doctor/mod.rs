@@ -96,6 +96,9 @@ pub(crate) async fn look(installed: &Installed, skip_store: bool) -> Findings {
     if let Some(settings) = &settings {
         let from = config.as_ref().map(|config| format!(", from {}", config.display()));
         findings.fine("configuration", format!("of node {}{}", settings.node, from.unwrap_or_default()));
+        for warning in settings.warnings.iter().chain(&crate::file_modes::warnings(settings)) {
+            findings.notice("configuration", warning);
+        }
     }
     let running = match &settings {
         Some(settings) => running(settings, &mut findings).await,

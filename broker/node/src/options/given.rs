@@ -1,16 +1,19 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use aquifer_options::{Effect, FromValue, Spec, Texts, value_of};
+use aquifer_options::{Effect, FromValue, Reach, Spec, Texts, value_of};
+use aquifer_properties::{Providers, unexpanded_variable};
 
-use super::idle;
-use super::known;
 use super::problems::{OptionError, Problems};
+use super::{foreign, idle, known};
 
 /// Environment variables with this prefix are options: `AQUIFER_CONFIG_NUM_PARTITIONS=3`.
 const ENVIRONMENT_PREFIX: &str = "AQUIFER_CONFIG_";
+
+/// Options that name the directories with the node's data.
+const DATA_PATHS: [&str; 3] = ["metadata.dir", "wal.dir", "store.url"];
 
 /// Where an option was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,8 +36,14 @@ impl fmt::Display for Origin {
 /// The options as the operator gave them: names known, values not yet looked at.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Given {
-    /// By name, which may have a listener's prefix.
+    /// By name, which may have a listener's prefix. Placeholders are not resolved.
     values: BTreeMap<String, (String, Origin)>,
+    /// The values with their placeholders resolved, once [`Self::sound`] has checked them.
+    resolved: BTreeMap<String, String>,
+    /// What the environment provider sees.
+    variables: BTreeMap<String, String>,
+    /// Options whose text in the file is UTF-8 and was read as ISO 8859-1.
+    misread: BTreeSet<String>,
     /// Defaults that depend on the machine.
     fitted: BTreeMap<&'static str, String>,
     notices: Vec<String>,
@@ -51,16 +60,16 @@ impl Given {
         let shown = path.display().to_string();
         let bytes = fs::read(path)
             .map_err(|error| OptionError::File { path: shown.clone(), reason: error.to_string() })?;
-        let mut lines = Vec::new();
-        java_properties::PropertiesIter::new(&*bytes)
-            .read_into(|name, value| lines.push((name, value)))
-            .map_err(|error| OptionError::Syntax {
-                path: shown,
-                line: error.line_number().unwrap_or(0),
-                reason: error.to_string(),
-            })?;
-        for (name, value) in lines {
-            self.put(&name, value, Origin::File(path.to_path_buf()));
+        let properties = aquifer_properties::read(&bytes).map_err(|error| OptionError::Syntax {
+            path: shown,
+            line: error.line,
+            reason: error.reason.to_owned(),
+        })?;
+        for property in properties {
+            self.put(&property.name, property.value, Origin::File(path.to_path_buf()));
+            if property.is_misread_utf8 {
+                self.misread.insert(property.name);
+            }
         }
         Ok(())
     }
@@ -69,8 +78,9 @@ impl Given {
     pub(crate) fn environment(&mut self, variables: impl Iterator<Item = (String, String)>) {
         for (variable, value) in variables {
             if let Some(name) = option_of(&variable) {
-                self.put(&name, value, Origin::Environment(variable.clone()));
+                self.put(&name, value.clone(), Origin::Environment(variable.clone()));
             }
+            self.variables.insert(variable, value);
         }
     }
 
@@ -92,7 +102,13 @@ impl Given {
         self.fitted.insert(name, value);
     }
 
-    /// The text of an option and where it stands, if it was given.
+    /// Treats an option as not given.
+    pub(super) fn remove(&mut self, name: &str) {
+        self.values.remove(name);
+        self.resolved.remove(name);
+    }
+
+    /// The text of an option as it was written and where it stands, if it was given.
     pub(crate) fn get(&self, name: &str) -> Option<(&str, &Origin)> {
         self.values.get(name).map(|(value, origin)| (value.as_str(), origin))
     }
@@ -107,26 +123,80 @@ impl Given {
         self.values.keys().map(|name| (name.as_str(), known(name)))
     }
 
-    /// What is well formed of it; the rest are problems.
+    /// What is well formed of it, with placeholders resolved; the rest are problems.
     pub(super) fn sound(&self, problems: &mut Problems) -> Self {
         let mut sound = self.clone();
-        sound.values.retain(|name, (text, _)| {
-            let wrong = known(name).kind.parse(text).err();
-            wrong.map(|expected| problems.add(self.invalid(name, expected))).is_none()
-        });
+        for (name, (written, origin)) in &self.values {
+            match problems.keep(self.checked(name, written, origin)) {
+                Some(text) => drop(sound.resolved.insert(name.clone(), text)),
+                None => sound.remove(name),
+            }
+        }
         sound
+    }
+
+    /// The text of one option with its placeholders resolved, if the option can take it.
+    fn checked(&self, name: &str, written: &str, origin: &Origin) -> Result<String, OptionError> {
+        let spec = known(name);
+        let providers = Providers::new(self.all().map(|(name, value, _)| (name, value)), &self.variables);
+        let text = providers.resolve(written).map_err(|error| OptionError::Unresolved {
+            name: name.to_owned(),
+            origin: origin.clone(),
+            error,
+        })?;
+        if spec.is_secret() && unexpanded_variable(written) {
+            let expected = "a secret without ${VARIABLE}, which is not expanded; write ${env:VARIABLE} and set 'config.providers'";
+            return Err(self.invalid(name, expected.to_owned()));
+        }
+        // Windows-1252 has letters where ISO 8859-1 has these, and releases that read it so used another directory.
+        let is_control = |letter| ('\u{80}'..='\u{9f}').contains(&letter);
+        if DATA_PATHS.contains(&name) && matches!(origin, Origin::File(_)) && written.contains(is_control) {
+            let expected = "a path without control characters: the file is read as ISO 8859-1, so write the name of the \
+                            existing directory with \\uXXXX escapes";
+            return Err(self.invalid(name, expected.to_owned()));
+        }
+        if let Some(reason) = spec.refusal(&text) {
+            return Err(OptionError::NotBuilt { name: name.to_owned(), origin: origin.clone(), reason });
+        }
+        spec.kind.parse(&text).map_err(|expected| self.invalid(name, expected))?;
+        Ok(text)
     }
 
     /// The value of one option.
     pub(super) fn value<T: FromValue>(&self, name: &str) -> Result<T, OptionError> {
-        value_of(&known(name), self).map_err(|wrong| self.invalid(name, wrong.expected))
+        let text = match self.get(name) {
+            Some((written, origin)) => Some(self.checked(name, written, origin)?),
+            None => self.text(name).map(str::to_owned),
+        };
+        let texts: BTreeMap<_, _> = text.map(|text| (name.to_owned(), text)).into_iter().collect();
+        value_of(&known(name), &texts).map_err(|wrong| self.invalid(name, wrong.expected))
+    }
+
+    /// The values of all secret options, as far as they can be resolved.
+    pub(crate) fn secrets(&self) -> Vec<String> {
+        let secrets = self.all().filter(|(name, ..)| is_secret(name));
+        secrets
+            .map(|(name, value, origin)| {
+                self.checked(name, value, origin).unwrap_or_else(|_| value.to_owned())
+            })
+            .collect()
+    }
+
+    /// A warning for each value that was saved as UTF-8, and so differs from what the operator sees in an editor.
+    pub(super) fn encoding_warnings(&self) -> impl Iterator<Item = String> {
+        self.all().filter(|(name, ..)| self.misread.contains(*name)).map(|(name, _, origin)| {
+            format!(
+                "option '{name}' ({origin}) has non-ASCII characters in UTF-8, but the file is read as ISO 8859-1 as in \
+                 Kafka, so each becomes several characters; write them as \\uXXXX"
+            )
+        })
     }
 
     /// The value in force as text, bytes without a unit; `None` if there is none or it is a secret.
     pub(super) fn shown_value(&self, name: &str) -> Option<String> {
         let spec = known(name);
         let text = self.text(name).or(spec.default).filter(|_| !spec.is_secret())?;
-        spec.kind.parse(text).ok().map(|value| value.to_string())
+        spec.kind.parse(text).ok().map(|value| spec.redacted(&value.to_string()))
     }
 
     /// What is in force if the option is not given, as [`Self::shown_value`] has it.
@@ -143,8 +213,7 @@ impl Given {
             Some((value, origin)) => (value, origin.to_string()),
             None => (self.text(name).or(spec.default).unwrap_or_default(), "default".to_owned()),
         };
-        let value = if spec.is_secret() { "(hidden)" } else { value };
-        OptionError::Invalid { name: name.to_owned(), value: value.to_owned(), origin, expected }
+        OptionError::Invalid { name: name.to_owned(), value: spec.redacted(value), origin, expected }
     }
 
     /// Whether nothing was given at all.
@@ -169,32 +238,64 @@ impl Given {
 
     fn put(&mut self, name: &str, value: String, origin: Origin) {
         let spec = known::find(name);
-        let idle = match spec.map(|spec| spec.effect) {
-            Some(Effect::Full) => None,
-            Some(Effect::Nothing(reason)) => Some(reason.to_owned()),
-            Some(Effect::Instead(other)) => Some(format!("'{other}' says it")),
-            // Kafka's own default is empty.
-            Some(Effect::Refused(_)) if value.trim().is_empty() => None,
-            Some(Effect::Refused(reason)) => {
-                return self.problems.add(OptionError::NotBuilt { name: name.to_owned(), origin, reason });
-            }
-            None => match idle::reason(name) {
-                Some(reason) => Some(reason.to_owned()),
-                None => return self.problems.add(OptionError::unknown(name, origin)),
+        let idle = match spec {
+            Some(spec) => idle_reason(&spec, &value),
+            None => match self.problems.keep(undefined(name, &value, &origin)) {
+                Some(reason) => Some(reason),
+                None => return,
             },
         };
         if let Some(reason) = idle {
             self.notices.push(format!("option '{name}' ({origin}) does nothing here: {reason}"));
         }
         if spec.is_some() {
+            self.misread.remove(name);
             self.values.insert(name.to_owned(), (value, origin));
         }
     }
 }
 
+/// Why an option is accepted without effect; `None` if it has one, is empty or is refused.
+fn idle_reason(spec: &Spec, value: &str) -> Option<String> {
+    match spec.effect {
+        Effect::Full => None,
+        Effect::Nothing(reason) => Some(reason.to_owned()),
+        Effect::Instead(other) => Some(format!("'{other}' says it")),
+        Effect::Refused(_) if value.trim().is_empty() || spec.refusal(value).is_some() => None,
+        Effect::Refused(_) => Some("its value describes the built-in behaviour".to_owned()),
+    }
+}
+
+/// Why a name without a definition may be ignored.
+fn undefined(name: &str, value: &str, origin: &Origin) -> Result<String, OptionError> {
+    let refused = |reason| OptionError::NotBuilt { name: name.to_owned(), origin: origin.clone(), reason };
+    if let Some(spec) = known::find_misplaced(name) {
+        if let Some(reason) = spec.refusal(value) {
+            return Err(refused(reason));
+        }
+        let (scope, remedy) = match spec.reach {
+            Reach::Node => ("a listener", spec.name.to_owned()),
+            Reach::Listener | Reach::Mechanism => {
+                ("a mechanism", format!("listener.name.LISTENER.{}", spec.name))
+            }
+        };
+        let reason = format!("it cannot be set for {scope}; set '{remedy}'");
+        return idle_reason(&spec, value).ok_or_else(|| OptionError::NoEffect {
+            name: name.to_owned(),
+            origin: origin.clone(),
+            reason,
+        });
+    }
+    match (idle::reason(name), foreign::reason(foreign::REFUSED, name)) {
+        (Some(reason), _) => Ok(reason.to_owned()),
+        (None, Some(reason)) => Err(refused(reason)),
+        (None, None) => Err(OptionError::unknown(name, origin.clone())),
+    }
+}
+
 impl Texts for Given {
     fn text(&self, name: &str) -> Option<&str> {
-        let given = self.values.get(name).map(|(text, _)| text);
+        let given = self.resolved.get(name).or_else(|| self.values.get(name).map(|(text, _)| text));
         given.or_else(|| self.fitted.get(name)).map(String::as_str)
     }
 }
@@ -209,6 +310,11 @@ fn known(name: &str) -> Spec {
 pub(crate) fn option_of(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(ENVIRONMENT_PREFIX)?.to_lowercase();
     Some(name.replace("___", "-").replace("__", "\0").replace('_', ".").replace('\0', "_"))
+}
+
+/// The value of an option without its credentials.
+pub(crate) fn redacted(name: &str, value: &str) -> String {
+    known::find(name).map_or_else(|| value.to_owned(), |spec| spec.redacted(value))
 }
 
 /// Whether the value of this option is never shown.
@@ -274,8 +380,13 @@ mod tests {
 
     #[test]
     fn a_kafka_option_whose_loss_does_harm_is_refused_with_the_consequence() {
-        let error = set(&["config.providers=x"]).problems().to_string();
-        assert!(error.starts_with("option 'config.providers' (--set) cannot be honoured: values"), "{error}");
+        let mut problems = Problems::default();
+        set(&["principal.builder.class=x"]).sound(&mut problems);
+        let error = problems.to_string();
+        assert!(
+            error.starts_with("option 'principal.builder.class' (--set) cannot be honoured: Java"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -6,6 +6,9 @@
 
 use aquifer_options::Update::{ClusterWide, PerBroker};
 use aquifer_options::{Effect, Kind, MILLIS, NATURAL, POSITIVE, Spec, int, kafka, long};
+use aquifer_tls::JAVA_TLS_OPTIONS;
+
+use super::foreign;
 
 /// Options that do nothing for the same reason.
 pub(super) struct Family {
@@ -131,10 +134,10 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        names: &["sasl.", "ssl.", "listener.name.", "connection.failed.authentication.delay.ms", "delegation.token."],
-        reason: "there are no Java classes here, and brokers do not log in at each other as clients",
+        // No prefixes: a misspelled security option must be an error.
+        names: &[],
+        reason: "it configures how a broker logs in to other brokers, and nodes use certificates on the internal port instead",
         options: &[
-            kafka("connection.failed.authentication.delay.ms", NATURAL).default("100"),
             kafka("sasl.client.callback.handler.class", Kind::Class).per_listener(),
             kafka("sasl.kerberos.kinit.cmd", Kind::Text).default("/usr/bin/kinit").per_listener().update(PerBroker),
             kafka("sasl.kerberos.min.time.before.relogin", ANY_LONG).default("60000").per_listener().update(PerBroker),
@@ -166,20 +169,9 @@ pub(super) const FAMILIES: &[Family] = &[
             kafka("sasl.oauthbearer.client.credentials.client.id", Kind::Text).per_mechanism(),
             kafka("sasl.oauthbearer.client.credentials.client.secret", Kind::Secret).per_mechanism(),
             kafka("sasl.oauthbearer.jwt.retriever.class", Kind::Class).default("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever").per_mechanism(),
-            kafka("sasl.oauthbearer.jwt.validator.class", Kind::Class).default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator").per_mechanism(),
             kafka("sasl.oauthbearer.scope", Kind::Text).per_mechanism(),
             kafka("sasl.oauthbearer.token.endpoint.url", Kind::Text).per_mechanism(),
-            kafka("sasl.server.callback.handler.class", Kind::Class).per_mechanism(),
-            kafka("sasl.server.max.receive.size", ANY_INT).default("524288").per_listener(),
-            kafka("ssl.allow.dn.changes", Kind::Bool).default("false").per_listener(),
-            kafka("ssl.allow.san.changes", Kind::Bool).default("false").per_listener(),
             kafka("ssl.endpoint.identification.algorithm", Kind::Text).default("https").per_listener().update(PerBroker),
-            kafka("ssl.engine.factory.class", Kind::Class).per_listener().update(PerBroker),
-            kafka("ssl.keymanager.algorithm", Kind::Text).default("SunX509").per_listener().update(PerBroker),
-            kafka("ssl.protocol", Kind::Text).default("TLSv1.3").per_listener().update(PerBroker),
-            kafka("ssl.provider", Kind::Text).per_listener().update(PerBroker),
-            kafka("ssl.secure.random.implementation", Kind::Text).per_listener().update(PerBroker),
-            kafka("ssl.trustmanager.algorithm", Kind::Text).default("PKIX").per_listener().update(PerBroker),
         ],
     },
     Family {
@@ -294,7 +286,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["inter.broker.", "security.inter.broker.protocol"],
-        reason: "brokers do not speak the Kafka protocol to each other",
+        reason: "nodes reach each other over the internal port, which requires mutual TLS between machines",
         options: &[
             kafka("inter.broker.listener.name", Kind::Text),
             kafka("security.inter.broker.protocol", Kind::Choice(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"])).default("PLAINTEXT"),
@@ -326,15 +318,6 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        names: &["principal.builder.class", "client.quota.callback.class", "security.providers"],
-        reason: "Java classes cannot be loaded",
-        options: &[
-            kafka("client.quota.callback.class", Kind::Class),
-            kafka("principal.builder.class", Kind::Class).default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder").per_listener(),
-            kafka("security.providers", Kind::Text),
-        ],
-    },
-    Family {
         names: &["fetch.purgatory.", "producer.purgatory.", "delete.records.purgatory."],
         reason: "waiting requests hold no purgatory",
         options: &[
@@ -360,9 +343,6 @@ const SINGLE: &[Spec] = &[
         "Java classes cannot be loaded, configs would be altered against the policy; remove the option to accept that",
     )),
     kafka("broker.id", ANY_INT).default("-1").effect(Effect::Instead("node.id")),
-    kafka("config.providers", Kind::List).default("").effect(Effect::Refused(
-        "values like ${file:…} are not resolved; give secrets in the environment: AQUIFER_CONFIG_STORE_S3_SECRET_KEY=…",
-    )),
     kafka("controlled.shutdown.enable", Kind::Bool).default("true").idle("a graceful stop always offloads and hands over"),
     kafka("controller.quorum.auto.join.enable", Kind::Bool).default("false").idle("a controller always joins by itself"),
     kafka("create.topic.policy.class.name", Kind::Class).effect(Effect::Refused(
@@ -374,36 +354,50 @@ const SINGLE: &[Spec] = &[
     kafka("log.dirs", Kind::List).effect(Effect::Instead("wal.dir")),
     kafka("max.request.partition.size.limit", POSITIVE).default("2000").idle("requests are limited by bytes: 'socket.request.max.bytes'"),
     kafka("queued.max.requests", POSITIVE).default("500").idle("requests are limited by bytes: 'queued.max.request.bytes'"),
+    kafka("ssl.allow.dn.changes", Kind::Bool).default("false").per_listener().idle("a renewed keystore is loaded whatever its subject is"),
+    kafka("ssl.allow.san.changes", Kind::Bool).default("false").per_listener().idle("a renewed keystore is loaded whatever its host names are"),
+    kafka("ssl.protocol", Kind::Text).default("TLSv1.3").per_listener().update(PerBroker).idle("'ssl.enabled.protocols' selects the TLS versions"),
     kafka("telemetry.max.bytes", POSITIVE).default("1048576").idle("clients' telemetry is not received"),
     kafka("metadata.log.dir", Kind::Text).effect(Effect::Instead("metadata.dir")),
 ];
 
-/// Names that Kafka's own list lacks, of earlier releases or of plugins, with the reason to leave them aside. One that ends in a dot stands for all that begin so.
-pub(super) const OLDER: &[(&str, &str)] = &[
-    ("auto.include.jmx.reporter", "metrics are served at /metrics of 'http.listen'"),
-    ("broker.id.generation.enable", "'node.id' is always given"),
-    ("eligible.leader.replicas.enable", "partitions have no replicas on brokers"),
-    ("inter.broker.protocol.version", "brokers do not speak the Kafka protocol to each other"),
-    ("leader.imbalance.", "partitions move as soon as the cluster is at rest"),
-    ("log.initial.task.delay.ms", "data lives in objects, not in log segments"),
-    ("log.message.downconversion.enable", "records are always of format 2"),
-    ("log.message.format.version", "records are always of format 2"),
-    ("num.partitions.per.broker", "partitions are not bound to brokers"),
-    ("controlled.shutdown.", "a graceful stop always offloads and hands over"),
-    ("zookeeper.", "there is no ZooKeeper"),
+/// Java classes that decide who gets in. Only those that Kafka itself ships are accepted: their behaviour is built in.
+#[rustfmt::skip]
+const PLUG_INS: &[Spec] = &[
+    kafka("client.quota.callback.class", Kind::Class).refused_unless(
+        &[],
+        "Java classes cannot be loaded, so its quotas would not be enforced; set quotas with `aquifer quota` and remove the option",
+    ),
+    kafka("principal.builder.class", Kind::Class).default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder").per_listener().refused_unless(
+        &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", "org.apache.kafka.common.security.auth.DefaultPrincipalBuilder"],
+        "Java classes cannot be loaded, so users would have other names than the ACLs expect; use 'ssl.principal.mapping.rules' or 'sasl.kerberos.principal.to.local.rules' and remove the option",
+    ),
+    kafka("sasl.oauthbearer.jwt.validator.class", Kind::Class).default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator").per_mechanism().refused_unless(
+        &["org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator"],
+        "Java classes cannot be loaded, so its token checks would not run; remove the option to check only signature, expiry, issuer and audience",
+    ),
+    kafka("sasl.server.callback.handler.class", Kind::Class).per_mechanism().refused_unless(
+        &[
+            "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
+            "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
+            "org.apache.kafka.common.security.authenticator.SaslServerCallbackHandler",
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+            "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+        ],
+        "Java classes cannot be loaded, so its credential checks would not run and a stored password hash would be accepted as the password; move the users to SCRAM, Kerberos or OAUTHBEARER and remove the option",
+    ),
 ];
 
 /// All that Kafka has.
 pub(super) fn options() -> impl Iterator<Item = Spec> + Clone {
     let families =
         FAMILIES.iter().flat_map(|family| family.options.iter().map(|spec| spec.idle(family.reason)));
-    families.chain(SINGLE.iter().copied())
+    families.chain([SINGLE, PLUG_INS, JAVA_TLS_OPTIONS].into_iter().flatten().copied())
 }
 
 /// Why `name`, which is none of [`options`], may stand in a file all the same.
 pub(super) fn reason(name: &str) -> Option<&'static str> {
-    let begins = |known: &str| name == known || known.ends_with('.') && name.starts_with(known);
-    let family = FAMILIES.iter().find(|family| family.names.iter().any(|known| begins(known)));
-    let older = || OLDER.iter().find(|(known, _)| begins(known)).map(|(_, reason)| *reason);
-    family.map(|family| family.reason).or_else(older)
+    let family =
+        FAMILIES.iter().find(|family| family.names.iter().any(|known| foreign::matches(known, name)));
+    family.map(|family| family.reason).or_else(|| foreign::reason(foreign::IGNORED, name))
 }

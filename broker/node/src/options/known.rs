@@ -5,10 +5,11 @@ use aquifer_groups::GroupConfig;
 use aquifer_kerberos::KerberosOptions;
 use aquifer_oauth::OAuthOptions;
 use aquifer_objects::{HdfsOptions, S3Options, StoreOptions};
-use aquifer_options::{Options, Spec};
+use aquifer_options::{Kind, Options, Scope, Spec, kafka};
 use aquifer_partition::config::broker_defaults;
 use aquifer_partition::{CompactionConfig, PartitionsConfig, ProducerConfig};
-use aquifer_server::{ConnectionLimits, Limits, QuotaWindows, ServerConfig, TokenOptions};
+use aquifer_properties::{PROVIDERS, ProviderOption};
+use aquifer_server::{ConnectionLimits, Limits, LoginLimits, QuotaWindows, ServerConfig, TokenOptions};
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::StreamsConfig;
 use aquifer_tls::TlsOptions;
@@ -29,6 +30,17 @@ pub(super) struct Section {
     parts: &'static [&'static [Spec]],
 }
 
+const PROVIDER_LIST: Spec = kafka(PROVIDERS, Kind::List).default("").doc(
+    "Names of the providers that resolve `${NAME:PATH:KEY}` and `${NAME:KEY}` in other options. `config.providers.NAME.class` is \
+     `FileConfigProvider`, `DirectoryConfigProvider` or `EnvVarConfigProvider` of `org.apache.kafka.common.config.provider`. \
+     `config.providers.NAME.param.allowed.paths` and `config.providers.NAME.param.allowlist.pattern` restrict what a provider \
+     reads. A placeholder that cannot be resolved is an error.",
+);
+
+/// Stands for the options of each provider, whose names the operator chooses.
+const OF_PROVIDER: Spec =
+    kafka("config.providers.NAME", Kind::Text).doc("An option of a provider in `config.providers`.");
+
 pub(super) const SECTIONS: &[Section] = &[
     Section {
         title: "Node",
@@ -43,12 +55,14 @@ pub(super) const SECTIONS: &[Section] = &[
         parts: &[
             TlsOptions::OPTIONS,
             SaslOptions::OPTIONS,
+            LoginLimits::OPTIONS,
             KerberosOptions::OPTIONS,
             OAuthOptions::OPTIONS,
             TokenOptions::OPTIONS,
             AccessOptions::OPTIONS,
             AuditOptions::OPTIONS,
             FoundingOptions::OPTIONS,
+            &[PROVIDER_LIST],
         ],
     },
     Section { title: "Topics", parts: &[ServerConfig::OPTIONS] },
@@ -86,7 +100,12 @@ pub(super) fn all() -> impl Iterator<Item = Spec> + Clone {
 
 /// The option that `name` means, with or without a listener's prefix.
 pub(super) fn find(name: &str) -> Option<Spec> {
-    aquifer_options::find(all(), name)
+    aquifer_options::find(all(), name).or_else(|| ProviderOption::of(name).map(|_| OF_PROVIDER))
+}
+
+/// The option that `name` means if it has a prefix that the option does not take.
+pub(super) fn find_misplaced(name: &str) -> Option<Spec> {
+    all().filter(|spec| Scope::of(name, spec.name).is_some()).max_by_key(|spec| spec.name.len())
 }
 
 #[cfg(test)]

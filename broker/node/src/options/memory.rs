@@ -8,6 +8,7 @@ use aquifer_options::{Kind, Options, options, ours};
 
 use super::given::Given;
 use super::known;
+use super::problems::Problems;
 
 /// The option.
 pub(crate) const LIMIT: &str = "memory.limit.bytes";
@@ -44,7 +45,8 @@ const BUDGETS: [&str; 8] = [
 /// Fits the budgets to `memory.limit.bytes`, or else to `found`, what the system allows this process; whether that is less than the
 /// defaults want. A value that is none is told by who checks the options.
 pub(crate) fn fit(given: &mut Given, found: Option<u64>) -> bool {
-    let set = MemoryOptions::read(given).ok().and_then(|options| options.limit);
+    let set =
+        MemoryOptions::read(&given.sound(&mut Problems::default())).ok().and_then(|options| options.limit);
     let found = found.and_then(|bytes| i64::try_from(bytes).ok());
     let Some(limit) = set.or(found).filter(|limit| *limit < FULL_BYTES) else { return false };
     let share = (limit - FIXED_BYTES).max(0) as f64 / (FULL_BYTES - FIXED_BYTES) as f64;

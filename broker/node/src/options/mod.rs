@@ -10,6 +10,7 @@
 //! Names are Kafka's wherever Kafka has the option, so that a site's `server.properties` is a
 //! starting point.
 
+mod foreign;
 mod given;
 mod idle;
 mod known;
@@ -18,7 +19,7 @@ mod problems;
 mod reference;
 mod settings;
 
-pub(crate) use given::{Given, Origin, is_secret, option_of};
+pub(crate) use given::{Given, Origin, is_secret, option_of, redacted};
 pub(crate) use memory::{LIMIT as MEMORY_LIMIT, fit as fit_memory, share as memory_share};
 pub(crate) use problems::{OptionError, Problems};
 pub(crate) use reference::Format;

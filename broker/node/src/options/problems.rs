@@ -1,8 +1,10 @@
 use std::error::Error;
 use std::fmt;
 
+use aquifer_properties::ProviderError;
+
+use super::foreign;
 use super::given::Origin;
-use super::idle;
 use super::known;
 
 /// What is wrong with one option, or with where options stand, and what to do.
@@ -25,6 +27,10 @@ pub(crate) enum OptionError {
     Invalid { name: String, value: String, origin: String, expected: String },
     #[error("option '{name}' ({origin}) cannot be honoured: {reason}")]
     NotBuilt { name: String, origin: Origin, reason: &'static str },
+    #[error("option '{name}' ({origin}) would have no effect: {reason}")]
+    NoEffect { name: String, origin: Origin, reason: String },
+    #[error("option '{name}' ({origin}): {error}")]
+    Unresolved { name: String, origin: Origin, error: ProviderError },
     #[error("option '{name}' is required: {remedy}")]
     Missing { name: &'static str, remedy: &'static str },
 }
@@ -44,14 +50,20 @@ impl OptionError {
 }
 
 fn nearest(name: &str) -> String {
-    let known = known::all().map(|spec| spec.name).chain(idle::OLDER.iter().map(|(name, _)| *name));
-    known
-        .map(|candidate| (strsim::damerau_levenshtein(name, candidate), candidate))
+    // The prefix of a listener, and perhaps of a mechanism, is kept; the rest is compared.
+    let segments: &[usize] = if name.starts_with("listener.name.") { &[2, 3] } else { &[] };
+    let ends = segments.iter().filter_map(|&segment| Some(name.match_indices('.').nth(segment)?.0 + 1));
+    let splits = ends.chain([0]).map(|end| name.split_at(end));
+    let known = known::all().map(|spec| spec.name).chain(foreign::IGNORED.iter().map(|(name, _)| *name));
+    splits
+        .flat_map(|(prefix, rest)| {
+            known.clone().map(move |candidate| (strsim::damerau_levenshtein(rest, candidate), candidate, prefix))
+        })
         .min()
-        .filter(|(distance, candidate)| *distance * 2 <= candidate.len())
+        .filter(|(distance, candidate, _)| *distance > 0 && *distance * 2 <= candidate.len())
         .map_or_else(
-            || "; `aquifer options` lists all of them".to_owned(),
-            |(_, candidate)| format!("; did you mean '{candidate}'?"),
+            || "; remove it if it belongs to a plug-in, or look up the name: `aquifer options` lists all of them".to_owned(),
+            |(_, candidate, prefix)| format!("; did you mean '{prefix}{candidate}'?"),
         )
 }
 

@@ -4,7 +4,7 @@ use aquifer_options::{Effect, Owner, Spec};
 use aquifer_partition::config::broker_defaults;
 use clap_mangen::roff::{Roff, bold, roman};
 
-use super::idle::OLDER;
+use super::foreign;
 use super::known::{SECTIONS, all};
 
 /// How `aquifer options` prints the options.
@@ -65,7 +65,9 @@ fn markdown(text: &mut String) -> std::fmt::Result {
          `.`, `__` for `_` and `___` for `-`: `AQUIFER_CONFIG_NUM_PARTITIONS=3`,\n\
          `AQUIFER_CONFIG_LISTENER_NAME_SASL__SSL_SSL_KEYSTORE_PASSWORD=…`. The command line goes before the environment, the\n\
          environment before the file. Bytes may carry a unit: `KiB`, `MiB`, `GiB`, `TiB`. An unknown name is an error.\n\
-         Options marked K are Kafka's own, with Kafka's meaning.\n",
+         Options marked K are Kafka's own, with Kafka's meaning.\n\n\
+         As in Kafka, the file is read as ISO 8859-1: write other characters as `\\uXXXX`. A file that begins with a byte order mark is\n\
+         read as UTF-8 or UTF-16. Values can come from [other files or the environment](security.md#secrets-in-other-files).\n",
     );
     for (title, options) in sections() {
         write!(text, "\n## {title}\n\n| option | | type | default | meaning |\n|---|---|---|---|---|\n")?;
@@ -85,7 +87,8 @@ fn markdown(text: &mut String) -> std::fmt::Result {
             Effect::Full => unreachable!("those have a section"),
             Effect::Nothing(reason) => reason.to_owned(),
             Effect::Instead(name) => format!("`{name}` says it"),
-            Effect::Refused(reason) => format!("refused: {reason}"),
+            Effect::Refused(reason) if spec.harmless.is_empty() => format!("refused: {reason}"),
+            Effect::Refused(reason) => format!("refused unless `{}`: {reason}", spec.harmless.join("` or `")),
         };
         writeln!(text, "| `{}` | {} | {why} |", spec.name, default(&spec))?;
     }
@@ -93,7 +96,13 @@ fn markdown(text: &mut String) -> std::fmt::Result {
         "\nNames of earlier releases of Kafka and of its plugins are accepted too. One that ends in `.` stands for all that begin so.\n\n\
          | option | why |\n|---|---|\n",
     );
-    for (name, reason) in OLDER {
+    for (name, reason) in foreign::IGNORED {
+        writeln!(text, "| `{name}` | {reason} |")?;
+    }
+    text.push_str(
+        "\nThese names are refused, unless the table above has them.\n\n| option | why |\n|---|---|\n",
+    );
+    for (name, reason) in foreign::REFUSED {
         writeln!(text, "| `{name}` | {reason} |")?;
     }
     Ok(())

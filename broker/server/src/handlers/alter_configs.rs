@@ -18,6 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::describe_configs::{self, BROKER, TOPIC};
 use super::mentions::{Mention, Mentions};
 use crate::dispatch::{Answer, Call};
+use crate::dynamic;
 use crate::errors::{Failure, NONE, invalid, unknown_partition};
 
 /// One change of one config, by Kafka's operation numbers.
@@ -166,6 +167,8 @@ fn shown(call: &Call, changes: &Changes) -> String {
             Change::Append(value) => ("+=", value),
             Change::Subtract(value) => ("-=", value),
         };
+        let value = &describe_configs::find_broker_option(call, name)
+            .map_or(value.clone(), |spec| spec.redacted(value));
         format!("{name}{sign}{}", if is_open(name) { value } else { "(hidden)" })
     });
     shown.collect::<Vec<_>>().join(", ")
@@ -292,6 +295,9 @@ fn broker(
             Some(value) => Some(checked(spec.kind, &name, value)?),
             None => None,
         };
+        if let Some(value) = &value {
+            dynamic::check(&call.context.config, &name, &spec, value).map_err(invalid)?;
+        }
         plain.push((name, value));
     }
     Ok(plain)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aquifer_access::{
     AllowAll, Authorizer, Identity, Mechanism, Negotiation, Operation, PlainUsers, Principal, Proven,
@@ -9,7 +10,7 @@ use aquifer_access::{
 };
 use aquifer_options::Secret;
 use aquifer_runtime::OnEnd;
-use aquifer_server::{Listener, Sasl, ServerConfig, TokenOptions};
+use aquifer_server::{Listener, LoginLimits, Sasl, ServerConfig, TokenOptions};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::*;
@@ -57,7 +58,8 @@ async fn secured_by(authorizer: Arc<dyn Authorizer>) -> (Node, std::net::SocketA
         mechanisms: vec!["PLAIN".to_owned(), "ANYONE".to_owned()],
         plain: Arc::new(PlainUsers::of(&users)),
         others: BTreeMap::from([("ANYONE".to_owned(), Arc::new(Anyone) as Arc<dyn Mechanism>)]),
-        max_session: None,
+        max_sessions: BTreeMap::from([("PLAIN".to_owned(), Duration::from_secs(50))]),
+        limits: LoginLimits { max_request_bytes: 4096, ..LoginLimits::default() },
     };
     let socket = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = socket.local_addr().expect("it is bound");
@@ -111,6 +113,23 @@ async fn a_login_lasts_as_long_as_what_was_shown() {
     let (node, address) = secured().await;
     let mut client = connected(&node, address).await;
     assert_eq!(log_in(&mut client, "ANYONE", b"").await.session_lifetime_ms, 60_000);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_mechanism_has_its_own_session_limit() {
+    let (node, address) = secured().await;
+    let mut client = connected(&node, address).await;
+    assert_eq!(log_in(&mut client, "PLAIN", b"\0ann\0a").await.session_lifetime_ms, 50_000);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_login_request_above_the_configured_size_closes_the_connection() {
+    let (node, address) = secured().await;
+    let mut client = connected(&node, address).await;
+    client.send(1, &SaslHandshakeRequest::default().with_mechanism(text(&"X".repeat(5000)))).await;
+    assert_eq!(client.reply().await, None);
     node.stop().await;
 }
 

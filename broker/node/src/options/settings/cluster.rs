@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_peer::{Security, TlsFiles};
 
-use super::listeners::{ListenerOptions, addresses};
+use super::listeners::{ListenerOptions, addresses, find, is_loopback};
 use super::node::{NodeOptions, Roles};
 use super::read;
 use crate::options::given::Given;
@@ -95,8 +95,7 @@ fn internal(
     let listeners: ListenerOptions = read(given, problems)?;
     let name = options.internal_listeners.first().cloned().unwrap_or_default();
     let address_of = |option: &'static str, entries: &[String]| -> Result<_, OptionError> {
-        let found = addresses(given, option, entries)?.into_iter().find(|(listener, ..)| *listener == name);
-        Ok(found.map(|(_, host, port)| (host, port)))
+        Ok(find(&addresses(given, option, entries)?, &name).map(|(_, host, port)| (host.clone(), *port)))
     };
     let Some((host, port)) = problems.keep(address_of("listeners", &listeners.listeners))? else {
         if alone {
@@ -109,7 +108,7 @@ fn internal(
         return None;
     };
     let advertised = problems.keep(address_of("advertised.listeners", &listeners.advertised));
-    let security = match listeners.protocol(&name) {
+    let security = match listeners.protocol(&name).as_str() {
         "PLAINTEXT" => Some(Security::Plain),
         "SSL" => tls(options, problems).map(Security::Tls),
         _ => {
@@ -120,9 +119,17 @@ fn internal(
     };
     let (advertised, security) = (advertised?, security?);
     let address = host.parse::<IpAddr>().ok();
-    let loopback = host == "localhost" || address.is_some_and(|address| address.is_loopback());
-    if alone && security == Security::Plain && !loopback {
-        return Some(None);
+    if security == Security::Plain && !is_loopback(&host) {
+        if alone {
+            return Some(None);
+        }
+        // A host name is checked when the port is opened.
+        if host.is_empty() || address.is_some() {
+            let expected = format!(
+                "SSL for '{name}', which other machines can reach; `aquifer certs` makes the certificates"
+            );
+            problems.add(given.invalid("listener.security.protocol.map", expected));
+        }
     }
     let everywhere = host.is_empty() || address.is_some_and(|address| address.is_unspecified());
     if everywhere && advertised.as_ref().is_none_or(|(host, _)| host.is_empty()) {

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use aquifer_image::SecurityProtocol;
-use aquifer_options::{Kind, kafka, options};
+use aquifer_options::{Kind, entries, kafka, options};
 use aquifer_tls::TlsOptions;
 
 use super::node::NodeOptions;
@@ -20,18 +20,50 @@ options! {
         /// Addresses that clients are told, by listener name. Default: those of `listeners`. Prefer an address to
         /// `localhost`, which some clients try over IPv6 first.
         pub(super) advertised: Vec<String> = kafka("advertised.listeners", Kind::List),
-        /// The security protocol of each listener name. Clients are served over `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` and `SASL_SSL`; the internal
+        /// The security protocol of each listener name; case does not matter. Clients are served over `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` and `SASL_SSL`; the internal
         /// port speaks `SSL` (mutual TLS), or `PLAINTEXT` on a loopback address.
         pub(super) protocols: String = kafka("listener.security.protocol.map", Kind::Text)
             .default("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
     }
 }
 
+const MAP: &str = "listener.security.protocol.map";
+
 impl ListenerOptions {
-    /// The security protocol of a listener: as mapped, else its name.
-    pub(super) fn protocol<'a>(&'a self, listener: &'a str) -> &'a str {
-        let mut mapped = self.protocols.split(',').filter_map(|entry| entry.trim().split_once(':'));
-        mapped.find(|(name, _)| *name == listener).map_or(listener, |(_, protocol)| protocol)
+    /// The security protocol of a listener in upper case: as mapped, else its name. As in Kafka, case does not matter.
+    pub(super) fn protocol(&self, listener: &str) -> String {
+        let mapped = self.mapped().find(|(name, _)| name.eq_ignore_ascii_case(listener));
+        mapped.map_or(listener, |(_, protocol)| protocol).to_ascii_uppercase()
+    }
+
+    fn mapped(&self) -> impl Iterator<Item = (&str, &str)> {
+        let pairs = entries(&self.protocols).filter_map(|entry| entry.split_once(':'));
+        pairs.map(|(name, protocol)| (name.trim(), protocol.trim()))
+    }
+
+    /// An entry that is dropped would leave its listener with the protocol of its name, which may need no login.
+    fn check_map(&self, given: &Given, node: &NodeOptions, listed: &[Address]) -> Result<(), OptionError> {
+        let invalid = |expected: String| Err(given.invalid(MAP, expected));
+        if let Some(entry) = entries(&self.protocols).find(|entry| entry.matches(':').count() != 1) {
+            return invalid(format!("NAME:PROTOCOL in each entry, not '{entry}'"));
+        }
+        let is_overruled =
+            |(name, protocol): &(&str, &str)| !self.protocol(name).eq_ignore_ascii_case(protocol);
+        if let Some((name, _)) = self.mapped().find(is_overruled) {
+            return invalid(format!("one protocol for '{name}'"));
+        }
+        let is_listed = |name: &str| node.is_internal(name) || find(listed, name).is_some();
+        let is_stock = |name: &str, protocol: &str| {
+            [protocol, "CONTROLLER"].iter().any(|stock| stock.eq_ignore_ascii_case(name))
+        };
+        let stray = self.mapped().find(|(name, protocol)| !is_listed(name) && !is_stock(name, protocol));
+        let is_mapped = |name: &str| self.mapped().any(|(mapped, _)| mapped.eq_ignore_ascii_case(name));
+        match (listed.iter().find(|(name, ..)| !is_mapped(name)), stray) {
+            (Some((listener, ..)), Some((stray, _))) => {
+                invalid(format!("an entry for the listener '{listener}'; no listener is called '{stray}'"))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -60,7 +92,7 @@ pub(super) type Address = (String, String, u16);
 pub(super) fn addresses(
     given: &Given,
     name: &'static str,
-    entries: &[String],
+    listed: &[String],
 ) -> Result<Vec<Address>, OptionError> {
     let parse = |entry: &String| {
         let (listener, address) = entry.split_once("://")?;
@@ -69,7 +101,17 @@ pub(super) fn addresses(
         Some((listener.to_owned(), host.to_owned(), port.parse().ok()?))
     };
     let parse = |entry| parse(entry).ok_or_else(|| given.invalid(name, "NAME://host:port".to_owned()));
-    entries.iter().map(parse).collect()
+    listed.iter().map(parse).collect()
+}
+
+/// The address of the listener `name`, in whatever case it is spelled.
+pub(super) fn find<'a>(addresses: &'a [Address], name: &str) -> Option<&'a Address> {
+    addresses.iter().find(|(listener, ..)| listener.eq_ignore_ascii_case(name))
+}
+
+/// Whether only this machine reaches a listener on `host`.
+pub(super) fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// The listeners for clients, which only a broker has.
@@ -86,17 +128,17 @@ pub(super) fn check(
     for checked in [unique(given, &listed), reachable(given, &advertised), http(given, node, &listed)] {
         problems.keep(checked);
     }
+    problems.keep(options.check_map(given, node, &listed));
     if !is_broker {
         return Some(Vec::new());
     }
     for (name, ..) in &advertised {
-        if !listed.iter().any(|(listener, ..)| listener == name) {
+        if find(&listed, name).is_none() {
             let expected = format!("names that 'listeners' has; '{name}' is none of them");
             problems.add(given.invalid("advertised.listeners", expected));
         }
     }
-    let clients: Vec<_> =
-        listed.into_iter().filter(|(name, ..)| !node.internal_listeners.contains(name)).collect();
+    let clients: Vec<_> = listed.into_iter().filter(|(name, ..)| !node.is_internal(name)).collect();
     if clients.is_empty() {
         problems.add(given.invalid("listeners", "at least one listener for clients".to_owned()));
     }
@@ -114,17 +156,17 @@ fn for_clients(
     (name, host, port): Address,
     advertised: &[Address],
 ) -> Result<Listener, OptionError> {
-    let protocol = match options.protocol(&name) {
+    let protocol = match options.protocol(&name).as_str() {
         "PLAINTEXT" => SecurityProtocol::Plaintext,
         "SASL_PLAINTEXT" => SecurityProtocol::SaslPlaintext,
         "SSL" => SecurityProtocol::Ssl,
         "SASL_SSL" => SecurityProtocol::SaslSsl,
         _ => {
             let expected = format!("PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL for '{name}'");
-            return Err(given.invalid("listener.security.protocol.map", expected));
+            return Err(given.invalid(MAP, expected));
         }
     };
-    let told = advertised.iter().find(|(of, _, _)| *of == name).map(|(_, host, port)| (host.clone(), *port));
+    let told = find(advertised, &name).map(|(_, host, port)| (host.clone(), *port));
     let wildcard = host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
     if wildcard && told.is_none() {
         return Err(OptionError::Missing {
@@ -142,7 +184,7 @@ fn for_clients(
 
 fn unique(given: &Given, listed: &[Address]) -> Result<(), OptionError> {
     let mut names = BTreeSet::new();
-    match listed.iter().find(|(name, ..)| !names.insert(name)) {
+    match listed.iter().find(|(name, ..)| !names.insert(name.to_ascii_uppercase())) {
         Some((name, ..)) => {
             Err(given.invalid("listeners", format!("another name for each; '{name}' comes twice")))
         }

@@ -1,7 +1,10 @@
 //! What was given, checked, in the types that the layers work with.
 
 mod cluster;
+mod effect;
 mod http;
+mod jaas;
+mod limits;
 mod listeners;
 mod node;
 mod sasl;
@@ -17,7 +20,7 @@ use aquifer_objects::StoreOptions;
 use aquifer_options::{Effect, Options, Owner, Spec};
 use aquifer_partition::PartitionsConfig;
 use aquifer_partition::config::BrokerOptions;
-use aquifer_server::{BrokerOption, ConnectionLimits, Limits, ServerConfig};
+use aquifer_server::{BrokerOption, ServerConfig};
 use aquifer_transactions::TransactionConfig;
 use aquifer_types::{ClusterId, NodeId};
 
@@ -57,6 +60,8 @@ pub(crate) struct Settings {
     pub(crate) min_copies: usize,
     /// Absent for a node that is a controller only.
     pub(crate) storage: Option<StorageSettings>,
+    /// Where the node is probably less secure than its operator believes.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Settings {
@@ -67,7 +72,8 @@ impl Settings {
     pub(crate) fn from_given(given: &Given) -> Result<Self, Problems> {
         let mut problems = given.problems().clone();
         // What is not even well formed counts as not given, so that the rest can be looked at in the same run.
-        let sound = given.sound(&mut problems);
+        let mut sound = given.sound(&mut problems);
+        limits::size_request_memory(&mut sound);
         match check(&sound, &mut problems) {
             Some(settings) if problems.is_empty() => Ok(settings),
             _ => Err(problems),
@@ -112,15 +118,15 @@ fn check(given: &Given, problems: &mut Problems) -> Option<Settings> {
     let storage = storage::check(given, is_broker, cluster.as_ref(), problems);
     let access = security::access(given, problems);
     let first_users = security::first_users(given, problems);
-    let limits = limits(given, problems);
-    // They are read for each connection, when nobody could be told what is wrong.
-    let connections: Option<ConnectionLimits> = read(given, problems);
+    let limits = limits::requests(given, problems);
+    let warnings = limits::connections(given, problems);
     let groups = groups(given, problems);
     let transactions = read(given, problems);
     let (node, kafkas, storage) = (NodeId(node?), broker_options(given), storage?);
     let server = ServerConfig {
         node,
-        limits: connections.and(limits)?,
+        limits: limits?,
+        listeners: listeners.iter().flatten().map(|listener| listener.name.clone()).collect(),
         quotas: read(given, problems)?,
         log_dir: storage.log_dir(),
         options: kafkas.clone(),
@@ -129,7 +135,7 @@ fn check(given: &Given, problems: &mut Problems) -> Option<Settings> {
         ..read(given, problems)?
     };
     let partitions = PartitionsConfig { node, options: kafkas, ..read(given, problems)? };
-    Some(Settings {
+    let mut settings = Settings {
         node,
         roles: roles?,
         cluster: cluster?,
@@ -147,21 +153,16 @@ fn check(given: &Given, problems: &mut Problems) -> Option<Settings> {
         transactions: transactions?,
         min_copies: storage.min_copies,
         storage: storage.settings,
-    })
+        warnings: warnings?,
+    };
+    let unused = effect::check(given, &settings, &options.internal_listeners, problems);
+    settings.warnings.extend(unused.into_iter().chain(given.encoding_warnings()));
+    Some(settings)
 }
 
 /// The settings of one layer.
 fn read<T: Options>(given: &Given, problems: &mut Problems) -> Option<T> {
     problems.keep(T::read(given).map_err(|invalid| given.invalid(invalid.name, invalid.expected)))
-}
-
-fn limits(given: &Given, problems: &mut Problems) -> Option<Limits> {
-    let limits: Limits = read(given, problems)?;
-    if limits.request_memory_bytes < limits.max_request_bytes {
-        let expected = format!("at least 'socket.request.max.bytes', {}", limits.max_request_bytes);
-        problems.add(given.invalid("queued.max.request.bytes", expected));
-    }
-    Some(limits)
 }
 
 fn groups(given: &Given, problems: &mut Problems) -> Option<GroupConfig> {
@@ -196,5 +197,7 @@ fn shown(given: &Given) -> Vec<BrokerOption> {
         .collect()
 }
 
+#[cfg(test)]
+mod security_tests;
 #[cfg(test)]
 mod tests;

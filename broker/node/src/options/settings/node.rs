@@ -56,6 +56,13 @@ options! {
     }
 }
 
+impl NodeOptions {
+    /// Whether `controller.listener.names` has this listener, in whatever case.
+    pub(super) fn is_internal(&self, listener: &str) -> bool {
+        self.internal_listeners.iter().any(|name| name.eq_ignore_ascii_case(listener))
+    }
+}
+
 /// What the node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Roles {

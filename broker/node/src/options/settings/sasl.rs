@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -5,19 +6,25 @@ use aquifer_access::{LoginModule, PlainUsers, parse_jaas};
 use aquifer_image::SecurityProtocol;
 use aquifer_kerberos::{KerberosOptions, ServiceKey};
 use aquifer_oauth::OAuthOptions;
-use aquifer_options::{Invalid, Kind, Options, Scoped, Secret, kafka, options};
+use aquifer_options::{Kind, Options, Scoped, Secret, kafka, options};
+use aquifer_server::LoginLimits;
 use aquifer_tls::TlsOptions;
 
+use super::jaas;
 use crate::options::given::Given;
 use crate::options::problems::OptionError;
 
 /// The mechanisms that a client may be given to choose from.
-const MECHANISMS: [&str; 5] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", GSSAPI, OAUTHBEARER];
+pub(super) const MECHANISMS: [&str; 5] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", GSSAPI, OAUTHBEARER];
 
 /// The name of the login with a token of an identity provider.
 pub(crate) const OAUTHBEARER: &str = "OAUTHBEARER";
 /// The name of the login with a Kerberos ticket.
 pub(crate) const GSSAPI: &str = "GSSAPI";
+
+/// The option that limits how long a login lasts.
+pub(super) const REAUTH: &str = "connections.max.reauth.ms";
+const JAAS: &str = "sasl.jaas.config";
 
 options! {
     /// How users log in.
@@ -30,10 +37,10 @@ options! {
         /// user_alice="secret";`. The key of GSSAPI: `…Krb5LoginModule required useKeyTab=true storeKey=true
         /// keyTab="/etc/aquifer/kafka.keytab" principal="kafka/host@REALM";`. SCRAM needs none, its users are in the cluster's
         /// metadata (`kafka-configs.sh --entity-type users`).
-        jaas: Option<Secret> = kafka("sasl.jaas.config", Kind::Secret).per_mechanism(),
-        /// After how long a connection must log in again, which clients do by themselves. 0: never.
-        max_session: Duration =
-            kafka("connections.max.reauth.ms", Kind::Int { min: 0, max: i64::MAX }).default("0").per_listener(),
+        jaas: Option<Secret> = kafka(JAAS, Kind::Secret).per_mechanism(),
+        /// After how long a connection must log in again, which clients do by themselves. 0: never. A listener, or one of its
+        /// mechanisms, may have its own limit: `listener.name.LISTENER.MECHANISM.connections.max.reauth.ms`.
+        max_session: Duration = kafka(REAUTH, Kind::Int { min: 0, max: i64::MAX }).default("0").per_mechanism(),
     }
 }
 
@@ -44,8 +51,10 @@ pub(crate) struct SaslSettings {
     pub(crate) mechanisms: Vec<String>,
     /// Users of PLAIN.
     pub(crate) plain: Arc<PlainUsers>,
-    /// After how long they must log in again; `None`: never.
-    pub(crate) max_session: Option<Duration>,
+    /// After how long they must log in again, for each mechanism that has a limit.
+    pub(crate) max_sessions: BTreeMap<String, Duration>,
+    /// Limits on attempts to log in.
+    pub(crate) limits: LoginLimits,
     /// How Kerberos names are read, and the broker's key, if GSSAPI is among the mechanisms.
     pub(crate) kerberos: Option<(KerberosOptions, ServiceKey)>,
     /// Whose tokens are taken, if OAUTHBEARER is among the mechanisms, and whom the keys are read from.
@@ -62,61 +71,81 @@ pub(super) fn sasl(
         return Ok(None);
     }
     let reader = Reader { given, scope: Scoped::listener(given, listener) };
-    let options: SaslOptions = reader.wrong(SaslOptions::read(&reader.scope))?;
+    let options: SaslOptions = reader.read()?;
     let mechanisms = options.mechanisms;
     if mechanisms.is_empty() || mechanisms.iter().any(|name| !MECHANISMS.contains(&name.as_str())) {
         let expected = format!("some of {}, for the listener '{listener}'", MECHANISMS.join(", "));
-        return Err(given.invalid("sasl.enabled.mechanisms", expected));
+        return Err(reader.invalid("sasl.enabled.mechanisms", expected));
     }
-    let has = |name: &str| mechanisms.iter().any(|mechanism| mechanism == name);
-    let plain = if has("PLAIN") { reader.plain()? } else { PlainUsers::default() };
-    let oauth = if has(OAUTHBEARER) { Some(reader.oauth()?) } else { None };
-    let kerberos = if has(GSSAPI) { Some(reader.kerberos()?) } else { None };
-    let max_session = Some(options.max_session).filter(|session| !session.is_zero());
-    Ok(Some(SaslSettings { mechanisms, plain: Arc::new(plain), max_session, kerberos, oauth }))
+    let mut max_sessions = BTreeMap::new();
+    let (mut plain, mut kerberos, mut oauth) = (PlainUsers::default(), None, None);
+    for mechanism in &mechanisms {
+        let reader = Reader { given, scope: reader.scope.mechanism(mechanism) };
+        let options: SaslOptions = reader.read()?;
+        if !options.max_session.is_zero() {
+            max_sessions.insert(mechanism.clone(), options.max_session);
+        }
+        let modules = reader.modules(mechanism, options.jaas.as_ref())?;
+        match mechanism.as_str() {
+            "PLAIN" => plain = reader.plain(listener, &modules)?,
+            GSSAPI => kerberos = Some(reader.kerberos(&modules)?),
+            OAUTHBEARER => oauth = Some(reader.oauth(modules)?),
+            _ => {}
+        }
+    }
+    let limits = reader.read()?;
+    Ok(Some(SaslSettings { mechanisms, plain: Arc::new(plain), max_sessions, limits, kerberos, oauth }))
 }
 
-/// Reads what a mechanism of one listener needs.
+/// Reads the options of one listener, or of one of its mechanisms.
 struct Reader<'a> {
     given: &'a Given,
     scope: Scoped<'a>,
 }
 
 impl Reader<'_> {
-    fn wrong<T>(&self, read: Result<T, Invalid>) -> Result<T, OptionError> {
-        read.map_err(|invalid| self.given.invalid(invalid.name, invalid.expected))
+    /// Names the option as it was given, with its prefix.
+    fn invalid(&self, name: &str, expected: String) -> OptionError {
+        self.given.invalid(&self.scope.source(name), expected)
     }
 
-    /// The login modules that were given for a mechanism, or for all.
-    fn modules(&self, mechanism: &str) -> Result<Vec<LoginModule>, OptionError> {
-        let options = self.wrong(SaslOptions::read(&self.scope.mechanism(mechanism)))?;
-        let Some(text) = options.jaas else { return Ok(Vec::new()) };
-        parse_jaas(text.reveal())
-            .map_err(|error| self.given.invalid("sasl.jaas.config", format!("that of {mechanism}: {error}")))
+    fn read<T: Options>(&self) -> Result<T, OptionError> {
+        T::read(&self.scope).map_err(|invalid| self.invalid(invalid.name, invalid.expected))
     }
 
-    fn plain(&self) -> Result<PlainUsers, OptionError> {
-        let plain = PlainUsers::of(&self.modules("PLAIN")?);
+    fn modules(&self, mechanism: &str, text: Option<&Secret>) -> Result<Vec<LoginModule>, OptionError> {
+        let Some(text) = text else { return Ok(Vec::new()) };
+        let modules = parse_jaas(text.reveal())
+            .map_err(|error| self.invalid(JAAS, format!("a login module for {mechanism}: {error}")))?;
+        modules.iter().try_for_each(jaas::check).map_err(|expected| self.invalid(JAAS, expected))?;
+        Ok(modules)
+    }
+
+    fn plain(&self, listener: &str, modules: &[LoginModule]) -> Result<PlainUsers, OptionError> {
+        let plain = PlainUsers::of(modules);
         if plain.is_empty() {
-            let expected = "at least one user of PLAIN, as user_NAME=\"password\"".to_owned();
-            return Err(self.given.invalid("sasl.jaas.config", expected));
+            let expected = format!(
+                "at least one user of PLAIN, as user_NAME=\"password\". JAAS files are not read: copy the login module of \
+                 the KafkaServer section to 'listener.name.{}.plain.{JAAS}'",
+                listener.to_lowercase()
+            );
+            return Err(self.invalid(JAAS, expected));
         }
         Ok(plain)
     }
 
-    fn kerberos(&self) -> Result<(KerberosOptions, ServiceKey), OptionError> {
-        let options = self.wrong(KerberosOptions::read(&self.scope))?;
-        let key = ServiceKey::of(&self.modules(GSSAPI)?);
-        Ok((options, key.map_err(|error| self.given.invalid("sasl.jaas.config", error.to_string()))?))
+    fn kerberos(&self, modules: &[LoginModule]) -> Result<(KerberosOptions, ServiceKey), OptionError> {
+        let key = ServiceKey::of(modules).map_err(|error| self.invalid(JAAS, error.to_string()))?;
+        Ok((self.read()?, key))
     }
 
-    fn oauth(&self) -> Result<(OAuthOptions, TlsOptions), OptionError> {
-        let options = self.wrong(OAuthOptions::read(&self.scope.mechanism(OAUTHBEARER)))?;
-        options.check().map_err(|wrong| self.given.invalid(wrong.name, wrong.expected))?;
+    fn oauth(&self, modules: Vec<LoginModule>) -> Result<(OAuthOptions, TlsOptions), OptionError> {
+        let options: OAuthOptions = self.read()?;
+        options.check().map_err(|wrong| self.invalid(wrong.name, wrong.expected))?;
         // Kafka takes the truststore for the provider's certificate from the options of the login module.
-        let modules = self.modules(OAUTHBEARER)?;
         let module = modules.into_iter().find(|module| module.class.ends_with("OAuthBearerLoginModule"));
-        let trust = self.wrong(TlsOptions::read(&module.map(|module| module.options).unwrap_or_default()))?;
+        let trust = TlsOptions::read(&module.map(|module| module.options).unwrap_or_default())
+            .map_err(|invalid| self.invalid(JAAS, format!("a valid login module: {invalid}")))?;
         Ok((options, trust))
     }
 }

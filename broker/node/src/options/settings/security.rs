@@ -49,7 +49,11 @@ pub(super) fn access(given: &Given, problems: &mut Problems) -> Option<Option<Ru
         None | Some("") => return Some(None),
         Some(STANDARD) => {}
         Some(_) => {
-            problems.add(given.invalid("authorizer.class.name", format!("{STANDARD}, or nothing")));
+            let expected = format!(
+                "{STANDARD}, with the permissions expressed as ACLs: other Java classes cannot be loaded, and without \
+                 an authorizer every client may do everything"
+            );
+            problems.add(given.invalid("authorizer.class.name", expected));
             return None;
         }
     }
@@ -72,8 +76,9 @@ pub(super) fn tls(
     if !matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
         return Ok(None);
     }
-    let mut options = TlsOptions::read(&Scoped::listener(given, listener))
-        .map_err(|invalid| given.invalid(invalid.name, invalid.expected))?;
+    let scope = Scoped::listener(given, listener);
+    let mut options = TlsOptions::read(&scope)
+        .map_err(|invalid| given.invalid(&scope.source(invalid.name), invalid.expected))?;
     // A login or a password says who it is, and only a listener's own option asks its clients for certificates as well.
     let is_kafkas = protocol == SecurityProtocol::Ssl && listener != super::http::LISTENER;
     let own = format!("listener.name.{}.ssl.client.auth", listener.to_lowercase());

@@ -212,5 +212,9 @@ pub(super) fn store_options(given: &Given, problems: &mut Problems) -> Option<St
     if s3.as_ref().and_then(|s3| s3.endpoint.as_ref()).is_some_and(|url| !is_url(url)) {
         problems.add(given.invalid("store.s3.endpoint", "http://host:port or https://host:port".to_owned()));
     }
+    if s3.as_ref().and_then(|s3| s3.endpoint.as_ref()).is_some_and(|url| url.contains('@')) {
+        let expected = "an address without credentials; set 'store.s3.access.key' and 'store.s3.secret.key'";
+        problems.add(given.invalid("store.s3.endpoint", expected.to_owned()));
+    }
     Some(StoreOptions { s3: s3?, hdfs: hdfs?, ..store? })
 }

@@ -4,7 +4,7 @@ use aquifer_stream::Durability;
 
 use super::*;
 
-const LEAST: [&str; 4] = ["node.id=1", "metadata.dir=/m", "wal.dir=/w", "store.url=file:///s"];
+pub(super) const LEAST: [&str; 4] = ["node.id=1", "metadata.dir=/m", "wal.dir=/w", "store.url=file:///s"];
 
 fn of(assignments: &[&str]) -> Result<Settings, Problems> {
     let mut given = Given::default();
@@ -12,11 +12,11 @@ fn of(assignments: &[&str]) -> Result<Settings, Problems> {
     Settings::from_given(&given)
 }
 
-fn settings(more: &[&str]) -> Result<Settings, Problems> {
+pub(super) fn settings(more: &[&str]) -> Result<Settings, Problems> {
     of(&[&LEAST, more].concat())
 }
 
-fn error(more: &[&str]) -> String {
+pub(super) fn error(more: &[&str]) -> String {
     settings(more).expect_err("refused").to_string()
 }
 
@@ -216,8 +216,13 @@ fn what_cannot_stand_together_is_told() {
 
 #[test]
 fn clients_see_every_option_with_what_is_true() {
-    let settings =
-        settings(&["log.dirs=/data", "num.io.threads=4", "listener.name.out.ssl.keystore.type=PEM"]);
+    let settings = settings(&[
+        "log.dirs=/data",
+        "num.io.threads=4",
+        "listeners=OUT://127.0.0.1:1",
+        "listener.security.protocol.map=OUT:SSL",
+        "listener.name.out.ssl.keystore.type=PEM",
+    ]);
     let settings = settings.expect("valid");
     let option = |name: &str| settings.server.broker_options.iter().find(|option| option.name == name);
     let value = |name: &str| {
