@@ -31,5 +31,8 @@ options! {
         /// How long it is asked again before the producer is told to come again.
         pub join_backoff_max: Duration =
             kafka("add.partitions.to.txn.retry.backoff.max.ms", NATURAL).default("100"),
+    } and {
+        /// Epoch of the first producer of a transactional id. The simulation raises it to reach the end of the epochs within a run.
+        pub first_epoch: i16 = 0,
     }
 }

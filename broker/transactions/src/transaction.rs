@@ -20,7 +20,8 @@ use crate::TransactionError;
 pub(crate) const NO_ID: i64 = -1;
 /// Stands for an epoch that is not there: of a transactional id that was never written, and of a producer that was fenced.
 pub(crate) const NO_EPOCH: i16 = -1;
-/// The last epoch that a producer is given. One more is left to fence it.
+/// The last epoch that a producer is given. One more is left to fence it, and no transaction may begin in that one: a second abort could
+/// not raise the epoch again, so the producer would continue and commit the rest of an aborted transaction.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
 /// A producer, as clients name it.
@@ -156,10 +157,10 @@ pub(crate) enum Next {
 }
 
 impl Transaction {
-    /// A transactional id that was not known.
-    pub(crate) fn new(id: i64, timeout_ms: i32, now_ms: i64) -> Self {
+    /// A transactional id that was not known. Its first producer gets `first_epoch`.
+    pub(crate) fn new(id: i64, first_epoch: i16, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
-            producer: Producer { id, epoch: NO_EPOCH },
+            producer: Producer { id, epoch: first_epoch.clamp(0, LAST_EPOCH) - 1 },
             previous_id: NO_ID,
             next_id: NO_ID,
             last_epoch: NO_EPOCH,
@@ -196,18 +197,20 @@ impl Transaction {
         let current = self.producer;
         let epoch = expected.map(|expected| expected.epoch);
         let is_current = epoch.is_none_or(|epoch| current.epoch == NO_EPOCH || epoch == current.epoch);
-        let (producer, last_epoch) = if current.epoch >= LAST_EPOCH {
+        let needs_id = self.is_exhausted() || (is_current && current.epoch == LAST_EPOCH);
+        let (producer, previous_id, last_epoch) = if needs_id {
             let Some(id) = new_id else { return Next::NeedsId };
-            (Producer { id, epoch: 0 }, epoch.map_or(NO_EPOCH, |_| current.epoch))
+            (Producer { id, epoch: 0 }, current.id, epoch.unwrap_or(NO_EPOCH))
         } else if is_current {
-            (Producer { epoch: current.epoch + 1, ..current }, epoch.map_or(NO_EPOCH, |_| current.epoch))
+            let raised = Producer { epoch: current.epoch + 1, ..current };
+            (raised, current.id, epoch.map_or(NO_EPOCH, |_| current.epoch))
         } else {
-            // It did not hear the answer, and nobody came since.
-            (current, self.last_epoch)
+            // A retry after a lost response, and no other producer has initialized since.
+            (current, self.previous_id, self.last_epoch)
         };
         Next::State(Self {
             producer,
-            previous_id: current.id,
+            previous_id,
             next_id: NO_ID,
             last_epoch,
             timeout_ms,
@@ -233,6 +236,9 @@ impl Transaction {
         }
         self.check(producer)?;
         let is_open = self.phase == Phase::Ongoing;
+        if !is_open && self.is_exhausted() {
+            return Err(TransactionError::ProducerFenced);
+        }
         if is_open && self.has(&partitions) {
             return Ok(Next::Unchanged);
         }
@@ -323,7 +329,9 @@ impl Transaction {
         match (self.phase, commit, is_repeated) {
             (Phase::Ongoing | Phase::Empty, _, true) => Err(TransactionError::ProducerFenced),
             (Phase::PrepareCommit | Phase::PrepareAbort, ..) => Err(TransactionError::ConcurrentTransactions),
-            (Phase::CompleteCommit, true, true) | (Phase::CompleteAbort, false, true) => Ok(Next::Unchanged),
+            (Phase::CompleteCommit, true, true) | (Phase::CompleteAbort, false, true) => {
+                Ok(self.ended_before(producer, new_id, now_ms))
+            }
             // A producer may abort before any partition has joined: it cannot know whether its first batch has arrived.
             (Phase::Ongoing, _, false)
             | (Phase::Empty | Phase::CompleteCommit | Phase::CompleteAbort, false, false) => {
@@ -333,6 +341,22 @@ impl Transaction {
                 Err(TransactionError::InvalidState)
             }
         }
+    }
+
+    /// The transaction has already ended as the producer requests. If the coordinator used up the epochs to abort it, the producer
+    /// continues with a new producer id. That id is allocated here and not by the abort, which must not depend on the metadata quorum.
+    fn ended_before(&self, producer: Producer, new_id: Option<i64>, now_ms: i64) -> Next {
+        if !self.is_exhausted() {
+            return Next::Unchanged;
+        }
+        let Some(id) = new_id else { return Next::NeedsId };
+        Next::State(Self {
+            producer: Producer { id, epoch: 0 },
+            previous_id: self.producer.id,
+            last_epoch: producer.epoch,
+            updated_ms: now_ms,
+            ..self.clone()
+        })
     }
 
     /// The end of a transaction with a new epoch, which the markers carry.
@@ -357,7 +381,7 @@ impl Transaction {
     }
 
     /// The coordinator aborts the transaction, and the producer may not write any more. With the second protocol it may go on with the
-    /// new epoch if it asks for it.
+    /// new epoch if it asks for it, or with a new producer id if that epoch is beyond [`LAST_EPOCH`].
     pub(crate) fn fenced(&self, protocol: Protocol, now_ms: i64) -> Self {
         let current = self.producer;
         Self {
@@ -407,6 +431,11 @@ impl Transaction {
         const FIXED: usize = 96;
         let topic = |(name, indexes): (&String, &BTreeSet<i32>)| name.len() + 4 + 4 * indexes.len();
         FIXED + id.len() + self.partitions.iter().map(topic).sum::<usize>()
+    }
+
+    /// Whether the epoch is the one that is reserved for fencing.
+    fn is_exhausted(&self) -> bool {
+        self.producer.epoch > LAST_EPOCH
     }
 
     fn check(&self, producer: Producer) -> Result<(), TransactionError> {

@@ -288,7 +288,7 @@ impl TransactionShard {
                 admitted => admitted.map(|()| initialised(known)),
             },
             None => Ok(new_id.map_or(Next::NeedsId, |new_id| {
-                initialised(&Transaction::new(new_id, timeout_ms, now.wall_ms))
+                initialised(&Transaction::new(new_id, self.config.first_epoch, timeout_ms, now.wall_ms))
             })),
         };
         change(id, reply, next, |next| {
@@ -362,6 +362,8 @@ impl TransactionShard {
     }
 }
 
+#[cfg(test)]
+mod last_epoch;
 #[cfg(test)]
 mod scene;
 #[cfg(test)]
