@@ -332,6 +332,11 @@ impl Transaction {
             (Phase::CompleteCommit, true, true) | (Phase::CompleteAbort, false, true) => {
                 Ok(self.ended_before(producer, new_id, now_ms))
             }
+            // A producer retries only its own decision, so this abort was the coordinator's. Clients recover from being fenced, whereas
+            // INVALID_TXN_STATE is fatal (KAFKA-20785).
+            (Phase::CompleteAbort, true, _) if is_repeated || self.is_exhausted() => {
+                Err(TransactionError::ProducerFenced)
+            }
             // A producer may abort before any partition has joined: it cannot know whether its first batch has arrived.
             (Phase::Ongoing, _, false)
             | (Phase::Empty | Phase::CompleteCommit | Phase::CompleteAbort, false, false) => {

@@ -13,10 +13,16 @@ const LIMIT: Duration = Duration::from_secs(180);
 const TRANSACTIONS: &str = "org.apache.kafka.tools.TransactionsCommand";
 
 /// Where Aquifer differs on purpose, and why.
-const ON_PURPOSE: &[(&str, &str)] = &[(
-    "going on 14, state",
-    "a producer that was fenced long ago is refused; in Kafka it is too, but aborts the present one's transaction before",
-)];
+const ON_PURPOSE: &[(&str, &str)] = &[
+    (
+        "going on 14, state",
+        "a producer that was fenced long ago is refused; in Kafka it is too, but aborts the present one's transaction before",
+    ),
+    ("an epoch for each 6, commit 5 p4/0", COMMIT_AFTER_ABORT),
+    ("time-outs 10, commit 5 p7/2", COMMIT_AFTER_ABORT),
+];
+const COMMIT_AFTER_ABORT: &str =
+    "PRODUCER_FENCED, as in Kafka's releases after 4.4 (KAFKA-20785): INVALID_TXN_STATE is fatal";
 
 /// What a broker answers to the calls of transactional producers.
 async fn answers(target: Target, words: &[String]) -> BTreeMap<String, String> {

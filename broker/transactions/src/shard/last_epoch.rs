@@ -64,7 +64,7 @@ fn a_producer_that_holds_the_reserved_epoch_cannot_reopen_an_aborted_transaction
     scene.shard.transactions.get_mut(ID).expect("known").phase = Phase::Ongoing;
     time_out(&mut scene, producer);
     assert_eq!(scene.join(producer, 0), Err(ProducerFenced));
-    assert!(scene.end(producer, true).is_err());
+    assert_eq!(scene.end(producer, true), Err(ProducerFenced));
     let new = scene.end(producer, false).expect("aborted");
     assert!(new.id != producer.id && new.epoch == 0, "{new:?}");
 }
@@ -87,7 +87,7 @@ proptest! {
                 _ if is_open => {
                     time_out(&mut scene, producer);
                     prop_assert!(scene.join(producer, 1).is_err());
-                    prop_assert!(scene.end(producer, true).is_err());
+                    prop_assert_eq!(scene.end(producer, true), Err(ProducerFenced));
                     continue;
                 }
                 _ => continue,

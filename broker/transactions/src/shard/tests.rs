@@ -134,6 +134,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
         assert_eq!(phase(&scene), Phase::PrepareAbort);
         scene.tell();
         assert_eq!(scene.join(producer, 0), Err(ProducerFenced));
+        assert_eq!(scene.end(producer, true), Err(ProducerFenced), "an error that applications survive");
         // Only with the second protocol the producer may go on (KIP-360).
         let goes_on = scene.init(Some(producer));
         let raised = Producer { epoch: 1, ..producer };
