@@ -24,8 +24,8 @@ pub(crate) struct Offsets {
 /// Offsets that count if their transaction is committed.
 #[derive(Debug, Clone)]
 struct Open {
-    /// [`Now::checkpoint`] when the first of them was written.
-    checkpoint: u64,
+    /// [`Now::checkpoint`] when the first of them was written. `None` once another transaction may have written older offsets again.
+    checkpoint: Option<u64>,
     offsets: BTreeMap<TopicPartition, OffsetCommitValue>,
 }
 
@@ -43,15 +43,18 @@ impl Offsets {
         self.committed.get(&partition.topic)?.get(&partition.partition)
     }
 
-    /// The earliest time that a new commit may carry: whatever the clock does, it is newer than what was committed before it.
-    pub(crate) fn earliest_ms(&self, partition: &TopicPartition, in_transaction: bool) -> i64 {
+    /// The earliest timestamp that a new commit may carry, in the transaction of `producer_id` or outside any.
+    ///
+    /// The timestamps of a partition's commits record the order in which they entered the log, regardless of the clock. Log offsets
+    /// cannot do that, because a checkpoint writes old commits again at new offsets.
+    pub(crate) fn earliest_ms(&self, partition: &TopicPartition, producer_id: Option<i64>) -> i64 {
         let present = self.get(partition).map_or(i64::MIN, |present| present.commit_timestamp_ms);
-        if in_transaction {
-            return present;
-        }
-        // Of two that are as old, the transaction's counts.
-        let open = self.open.values().filter_map(|open| open.offsets.get(partition));
-        open.map(|open| open.commit_timestamp_ms.saturating_add(1)).fold(present, i64::max)
+        let pending = self.open.iter().filter_map(|(id, open)| {
+            // A pending offset wins a tie when its transaction commits, so another writer's commit has to be strictly later.
+            let step = i64::from(Some(*id) != producer_id);
+            Some(open.offsets.get(partition)?.commit_timestamp_ms.saturating_add(step))
+        });
+        pending.fold(present, i64::max)
     }
 
     /// Keeps a value, or forgets it; what was there.
@@ -93,7 +96,7 @@ impl Offsets {
         value: OffsetCommitValue,
         now: Now,
     ) {
-        let new = || Open { checkpoint: now.checkpoint, offsets: BTreeMap::new() };
+        let new = || Open { checkpoint: Some(now.checkpoint), offsets: BTreeMap::new() };
         self.open.entry(producer_id).or_insert_with(new).offsets.insert(partition, value);
     }
 
@@ -112,7 +115,7 @@ impl Offsets {
         producer_id: i64,
         now: Now,
     ) -> impl Iterator<Item = (&TopicPartition, &OffsetCommitValue)> {
-        let written = self.open.get(&producer_id).map(|open| open.checkpoint);
+        let written = self.open.get(&producer_id).and_then(|open| open.checkpoint);
         let is_last = written == Some(now.checkpoint) && now.checkpoint.is_multiple_of(2);
         self.counting(producer_id).filter(move |_| !is_last)
     }
@@ -121,8 +124,14 @@ impl Offsets {
     pub(crate) fn end_open(&mut self, producer_id: i64) -> Vec<(TopicPartition, OffsetCommitValue)> {
         let counting =
             self.counting(producer_id).map(|(partition, value)| (partition.clone(), value.clone()));
-        let counting = counting.collect();
+        let counting: Vec<_> = counting.collect();
         self.open.remove(&producer_id);
+        // These offsets may just have been written again, behind the newer ones of transactions that are still open.
+        for open in self.open.values_mut() {
+            if counting.iter().any(|(partition, _)| open.offsets.contains_key(partition)) {
+                open.checkpoint = None;
+            }
+        }
         counting
     }
 

@@ -30,7 +30,7 @@ impl GroupShard {
         let expire_timestamp_ms =
             request.retention_ms.map(|retention_ms| now.wall_ms.saturating_add(retention_ms));
         let known = self.groups.get(&request.group_id).map(|group| &group.offsets);
-        let in_transaction = request.transaction.is_some();
+        let producer_id = request.transaction.map(|producer| producer.id);
         let mut committed = Vec::new();
         let mut results = Vec::with_capacity(request.offsets.len());
         for (partition, given) in request.offsets {
@@ -38,8 +38,7 @@ impl GroupShard {
             let result = if self.is_too_large(&metadata) {
                 Err(GroupError::OffsetMetadataTooLarge)
             } else {
-                let earliest_ms =
-                    known.map_or(i64::MIN, |known| known.earliest_ms(&partition, in_transaction));
+                let earliest_ms = known.map_or(i64::MIN, |known| known.earliest_ms(&partition, producer_id));
                 let value = OffsetCommitValue {
                     topic_id: Some(given.topic_id),
                     offset: given.offset,

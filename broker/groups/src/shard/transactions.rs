@@ -17,12 +17,20 @@ fn scene() -> Scene {
 }
 
 fn in_transaction(request: CommitRequest) -> CommitRequest {
-    let producer = TransactionalProducer { id: PRODUCER, epoch: 0, admitted: Moment::default() };
+    in_transaction_of(PRODUCER, request)
+}
+
+fn in_transaction_of(id: i64, request: CommitRequest) -> CommitRequest {
+    let producer = TransactionalProducer { id, epoch: 0, admitted: Moment::default() };
     CommitRequest { transaction: Some(producer), ..request }
 }
 
 fn end(scene: &mut Scene, commit: bool) -> Result<(), Refusal> {
-    let marker = EndMarker { producer_id: PRODUCER, producer_epoch: 0, coordinator_epoch: 0, commit };
+    end_of(scene, PRODUCER, commit)
+}
+
+fn end_of(scene: &mut Scene, producer_id: i64, commit: bool) -> Result<(), Refusal> {
+    let marker = EndMarker { producer_id, producer_epoch: 0, coordinator_epoch: 0, commit };
     match scene.call(Request::EndTransaction { marker, transaction_version: 1 }) {
         Response::EndTransaction(ended) => ended,
         other => panic!("not the end of a transaction: {other:?}"),
@@ -111,6 +119,38 @@ fn the_newest_record_of_a_partition_has_its_newest_offset_although_a_checkpoint_
         );
         assert_eq!(offset(&scene), (9, false));
     }
+}
+
+#[test]
+fn of_two_transactions_in_one_millisecond_the_later_offset_counts_whichever_commits_first() {
+    for (order, restarts) in [([1, 2], false), ([2, 1], false), ([1, 2], true), ([2, 1], true)] {
+        let mut scene = scene();
+        scene.commit(in_transaction_of(1, commit("t", 0, 9))).expect("taken");
+        scene.commit(in_transaction_of(2, commit("t", 0, 12))).expect("taken");
+        for producer_id in order {
+            if restarts {
+                scene.restart();
+            }
+            end_of(&mut scene, producer_id, true).expect("ended");
+        }
+        assert_eq!(offset(&scene), (12, false), "{order:?}");
+        scene.restart();
+        assert_eq!(offset(&scene), (12, false), "{order:?}");
+    }
+}
+
+#[test]
+fn the_later_offset_is_written_again_behind_an_earlier_one_that_was_written_again() {
+    let mut scene = scene();
+    scene.commit(in_transaction_of(1, commit("t", 0, 9))).expect("taken");
+    scene.checkpoint = 2;
+    scene.commit(in_transaction_of(2, commit("t", 0, 12))).expect("taken");
+    for producer_id in [1, 2] {
+        let before = scene.log.len();
+        end_of(&mut scene, producer_id, true).expect("ended");
+        assert_eq!(scene.log.len() - before, 1, "compaction keeps the last record");
+    }
+    assert_eq!(offset(&scene), (12, false));
 }
 
 #[test]
