@@ -27,6 +27,9 @@ pub(crate) struct Checkpoint {
     pub(crate) producers: Producers,
     #[serde(default, skip_serializing_if = "Aborted::is_empty")]
     pub(crate) aborted: Aborted,
+    /// See [`Producers::gap_ms`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) gap_ms: Option<i64>,
 }
 
 impl Checkpoint {

@@ -144,7 +144,7 @@ impl Partition {
         for batch in stream.tail() {
             state.replay(&Replayed::parse(&batch)?, now_ms)?;
         }
-        state.replayed(kafka_offset(stream.start()), kafka_offset(stream.end()));
+        state.replayed(kafka_offset(stream.start()), kafka_offset(stream.end()), now_ms);
         state.trim(kafka_offset(stream.start()));
         state.lead(leader_epoch);
         let watchers = Watchers::new(state.open_transactions().iter().copied());

@@ -128,7 +128,13 @@ const EPOCH_BUMPS: i16 = 2;
 /// All producers of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Producers(BTreeMap<i64, Producer>);
+pub(crate) struct Producers {
+    by_id: BTreeMap<i64, Producer>,
+    /// When batches were last found deleted that had never been recorded. Until their producers would have expired, an unknown producer
+    /// may be one of them. The checkpoint stores this in a field of its own.
+    #[serde(skip)]
+    pub(crate) gap_ms: Option<i64>,
+}
 
 /// What to do with a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,7 +151,7 @@ impl Producers {
         if !header.has_producer_id() {
             return Ok(Verdict::Fresh);
         }
-        let Some(known) = self.0.get(&header.producer_id) else { return Ok(Verdict::Fresh) };
+        let Some(known) = self.by_id.get(&header.producer_id) else { return Ok(Verdict::Fresh) };
         let producer_id = header.producer_id;
         let verdict = match origin {
             Origin::Client => known.check_sequence(header)?,
@@ -166,7 +172,7 @@ impl Producers {
         if !header.has_producer_id() || header.base_sequence == 0 {
             return false;
         }
-        self.0.get(&header.producer_id).is_none_or(|known| {
+        self.by_id.get(&header.producer_id).is_none_or(|known| {
             let next = known.batches.last().map(|last| next_sequence(last.last_sequence));
             known.missed && (header.producer_epoch, Some(header.base_sequence)) != (known.epoch, next)
         })
@@ -174,17 +180,19 @@ impl Producers {
 
     /// Judges the end of a transaction; changes nothing.
     pub(crate) fn check_end(&self, marker: &EndMarker, transaction_version: i16) -> Result<(), AppendError> {
-        self.0.get(&marker.producer_id).map_or(Ok(()), |known| known.check_end(marker, transaction_version))
+        self.by_id
+            .get(&marker.producer_id)
+            .map_or(Ok(()), |known| known.check_end(marker, transaction_version))
     }
 
     /// Whether a producer has a transaction open in this epoch.
     pub(crate) fn has_transaction(&self, producer_id: i64, epoch: i16) -> bool {
-        self.0.get(&producer_id).is_some_and(|known| known.epoch == epoch && known.transaction.is_some())
+        self.by_id.get(&producer_id).is_some_and(|known| known.epoch == epoch && known.transaction.is_some())
     }
 
     /// First offset of a producer's open transaction.
     pub(crate) fn transaction(&self, producer_id: i64) -> Option<i64> {
-        self.0.get(&producer_id)?.transaction
+        self.by_id.get(&producer_id)?.transaction
     }
 
     /// Remembers a batch that was appended; `header` has its offsets. Whether a transaction began with it.
@@ -215,12 +223,15 @@ impl Producers {
 
     /// When a producer's last marker was written.
     pub(crate) fn last_end(&self, producer_id: i64) -> Moment {
-        self.0.get(&producer_id).map_or(Moment::default(), |known| known.ended)
+        self.by_id.get(&producer_id).map_or(Moment::default(), |known| known.ended)
     }
 
     /// Remembers a marker that was appended. The first offset of the transaction that it ended, if there was one.
     pub(crate) fn end(&mut self, marker: &EndMarker, at: Moment, now_ms: i64) -> Option<i64> {
+        // A marker has no sequence, and the missed batches may already have had its epoch.
+        let missed = self.by_id.get(&marker.producer_id).map_or(self.gap_ms.is_some(), |known| known.missed);
         let producer = self.entry(marker.producer_id, marker.producer_epoch, now_ms);
+        producer.missed = missed;
         producer.coordinator_epoch = Some(marker.coordinator_epoch);
         producer.ended = at;
         producer.transaction.take()
@@ -228,18 +239,19 @@ impl Producers {
 
     /// The entry of a producer that appends now, in its epoch.
     fn entry(&mut self, producer_id: i64, epoch: i16, now_ms: i64) -> &mut Producer {
-        if self.0.len() >= MAX_PRODUCERS && !self.0.contains_key(&producer_id) {
+        if self.by_id.len() >= MAX_PRODUCERS && !self.by_id.contains_key(&producer_id) {
             self.forget_idlest();
         }
-        let producer = self.0.entry(producer_id).or_insert_with(|| Producer::new(epoch, now_ms));
+        let producer = self.by_id.entry(producer_id).or_insert_with(|| Producer::new(epoch, now_ms));
         producer.enter(epoch, now_ms);
         producer
     }
 
     /// Batches of whomever are gone that were never recorded. Markers may be among them: transactions count as ended, and begin anew with
     /// the first batch that is still there.
-    pub(crate) fn miss(&mut self) {
-        for producer in self.0.values_mut() {
+    pub(crate) fn miss(&mut self, now_ms: i64) {
+        self.gap_ms = Some(now_ms);
+        for producer in self.by_id.values_mut() {
             producer.missed = true;
             producer.transaction = None;
         }
@@ -247,31 +259,34 @@ impl Producers {
 
     /// Forgets producers that appended nothing for `expiration_ms` and have no transaction open.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
-        self.0.retain(|_, producer| {
+        self.gap_ms = self.gap_ms.filter(|gap_ms| now_ms.saturating_sub(*gap_ms) < expiration_ms);
+        self.by_id.retain(|_, producer| {
             producer.transaction.is_some() || now_ms.saturating_sub(producer.appended_ms) < expiration_ms
         });
     }
 
     /// Whether some have taken part in transactions.
     pub(crate) fn are_transactional(&self) -> bool {
-        self.0.values().any(|producer| producer.transaction.is_some() || producer.coordinator_epoch.is_some())
+        self.by_id
+            .values()
+            .any(|producer| producer.transaction.is_some() || producer.coordinator_epoch.is_some())
     }
 
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.by_id.len()
     }
 
     /// All producers by id, for DescribeProducers.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
-        self.0.iter().map(|(id, producer)| (*id, producer))
+        self.by_id.iter().map(|(id, producer)| (*id, producer))
     }
 
     fn forget_idlest(&mut self) {
-        let idle = self.0.iter().filter(|(_, producer)| producer.transaction.is_none());
+        let idle = self.by_id.iter().filter(|(_, producer)| producer.transaction.is_none());
         let idlest = idle.min_by_key(|(id, producer)| (producer.appended_ms, **id)).map(|(id, _)| *id);
         if let Some(id) = idlest {
-            self.0.remove(&id);
+            self.by_id.remove(&id);
         }
     }
 }
@@ -442,7 +457,7 @@ mod tests {
     #[test]
     fn after_a_gap_in_what_is_known_a_producer_may_be_further_ahead_but_not_behind() {
         let mut producers = known(&[batch(1, 4, 0, 3, 0)]);
-        producers.miss();
+        producers.miss(1000);
         assert_eq!(producers.check(&batch(1, 4, 9, 1, 9), Origin::Client).unwrap(), Verdict::Fresh);
         assert_eq!(producers.check(&batch(1, 5, 2, 1, 9), Origin::Client).unwrap(), Verdict::Fresh);
         assert!(matches!(
@@ -466,6 +481,30 @@ mod tests {
         let wrapped = known(&[batch(1, 0, i32::MAX - 1, 2, 0)]);
         assert!(is_later(0, i32::MAX) && !is_later(i32::MAX, 0));
         assert_eq!(wrapped.check(&batch(1, 0, 0, 1, 2), Origin::Client).unwrap(), Verdict::Fresh);
+    }
+
+    #[test]
+    fn a_marker_behind_a_gap_does_not_reset_the_sequence() {
+        // The producer is unknown, known in the marker's epoch, or known in an earlier epoch.
+        for before in [vec![], vec![batch(1, 4, 0, 3, 0)], vec![batch(1, 3, 0, 3, 0)]] {
+            let mut producers = known(&before);
+            producers.miss(1000);
+            producers.end(&marker(4, 5), Moment::default(), 1000);
+            let next = transactional(1, 4, 10, 11);
+            assert_eq!(producers.check(&next, Origin::Client).unwrap(), Verdict::Fresh);
+            producers.record(&next, 1000);
+            producers.end(&marker(5, 5), Moment::default(), 1000);
+            assert!(producers.check(&transactional(1, 5, 11, 13), Origin::Client).is_err());
+        }
+    }
+
+    #[test]
+    fn a_gap_expires_with_the_producers_that_it_may_have_hidden() {
+        let mut producers = Producers::default();
+        producers.miss(1000);
+        producers.expire(2000, 1000);
+        producers.end(&marker(4, 5), Moment::default(), 2000);
+        assert!(producers.check(&transactional(1, 4, 10, 11), Origin::Client).is_err());
     }
 
     #[test]

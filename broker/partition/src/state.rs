@@ -59,7 +59,8 @@ pub(crate) struct Place {
 impl State {
     /// The state at `checkpoint`, for a log that starts at `log_start`.
     pub(crate) fn restore(checkpoint: Checkpoint, log_start: i64, opened: Moment) -> Self {
-        let Checkpoint { cut, epochs, producers, mut aborted } = checkpoint;
+        let Checkpoint { cut, epochs, mut producers, mut aborted, gap_ms } = checkpoint;
+        producers.gap_ms = gap_ms;
         let open: BTreeSet<_> = producers.iter().filter_map(|(_, producer)| producer.transaction).collect();
         if let Some(oldest) = open.first() {
             aborted.expect_from(*oldest);
@@ -91,7 +92,7 @@ impl State {
             let reason = format!("it straddles the checkpoint at {}", self.end);
             return Err(OpenError::Replay { offset: header.base_offset.unsigned_abs(), reason });
         }
-        self.skip_to(header.base_offset);
+        self.skip_to(header.base_offset, now_ms);
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         self.record(header, marker.map(|marker| (marker, self.opened)), now_ms);
         self.end = header.end_offset();
@@ -100,25 +101,25 @@ impl State {
 
     /// The replay is over and the stream ends at `end`, which is further if what lay between was deleted. It begins at `start`, which is
     /// further still if the last records were deleted, and lost before they were in the store.
-    pub(crate) fn replayed(&mut self, start: i64, end: i64) {
+    pub(crate) fn replayed(&mut self, start: i64, end: i64, now_ms: i64) {
         assert!(end >= self.end, "a stream never ends before its own batches");
-        self.skip_to(end);
+        self.skip_to(end, now_ms);
         if start > end {
-            self.miss();
+            self.miss(now_ms);
         }
     }
 
     /// What lies before `offset` and was not replayed was deleted after the checkpoint, as by a takeover that found it trimmed.
-    fn skip_to(&mut self, offset: i64) {
+    fn skip_to(&mut self, offset: i64, now_ms: i64) {
         if offset > self.end {
-            self.miss();
+            self.miss(now_ms);
             self.end = offset;
         }
     }
 
     /// Some batches were never replayed, and nobody can read them any more.
-    fn miss(&mut self) {
-        self.producers.miss();
+    fn miss(&mut self, now_ms: i64) {
+        self.producers.miss(now_ms);
         self.open.clear();
     }
 
@@ -315,6 +316,7 @@ impl State {
             epochs: self.epochs.clone(),
             producers: self.producers.clone(),
             aborted: self.aborted.clone(),
+            gap_ms: self.producers.gap_ms,
         }
     }
 }

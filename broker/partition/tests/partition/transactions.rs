@@ -178,6 +178,32 @@ async fn a_marker_that_was_lost_with_deleted_records_holds_up_nobody() {
 }
 
 #[tokio::test]
+async fn a_producer_whose_batches_were_deleted_before_any_checkpoint_continues_its_sequence() {
+    let mut machine = Machine::new(70).await;
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    append_admitted(&node, &partition, transactional(1, 0, 0, &["a", "b"])).await;
+    assert_eq!(partition.delete_records(-1).await.unwrap(), 2);
+    drop(partition);
+    machine.kill(node).await;
+
+    // Like a takeover, this start never sees the deleted batch. The next one learns of the gap from the checkpoint.
+    machine.disk = SimulatedDisk::new(71, SimulatedFaults::default());
+    machine.streams.accept_blank_wal = true;
+    let node = machine.start().await;
+    produce(&node.get("t"), numbered(9, 0, 0, &["other"])).await.unwrap();
+    node.streams.flush().await.unwrap();
+    machine.kill(node).await;
+
+    let node = machine.start().await;
+    let partition = node.get("t");
+    finish(&partition, 1, true).await;
+    append_admitted(&node, &partition, transactional(1, 0, 2, &["c"])).await;
+    finish(&partition, 1, true).await;
+    assert_eq!(consume_committed(&partition, 2, 1).await.0, ["other", "c"]);
+}
+
+#[tokio::test]
 async fn a_moved_partition_knows_open_and_aborted_transactions() {
     let machine = Machine::new(65).await;
     let disk = SimulatedDisk::new(66, SimulatedFaults::default());
