@@ -87,6 +87,11 @@ fn start_upkeep(inner: &Arc<Inner>) {
 /// Takes the step from one image to the next.
 fn apply(inner: &Arc<Inner>, old: &Image, new: &Image) {
     if old.changed().topics != new.changed().topics {
+        for change in new.topic_changes(old) {
+            if let TopicChange::Removed(topic) = change {
+                inner.deleted_topics().note(&topic.name);
+            }
+        }
         for change in new.partition_changes(old) {
             apply_partition(inner, new, change);
         }

@@ -29,6 +29,7 @@ mod checkpoint;
 mod compaction;
 mod epochs;
 mod error;
+mod first_batch;
 mod follow;
 mod gaps;
 mod hand_over;
@@ -56,7 +57,7 @@ pub use epochs::EpochStart;
 pub use error::{
     AppendError, DeleteError, EndError, EpochError, LookupError, OpenError, ReadError, Unsettled,
 };
-pub use moment::Moment;
+pub use moment::{Admitted, Moment};
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use partition::{Acks, AppendRequest, Appended, Partition, PartitionId, describe};
 pub use partitions::{Partitions, PartitionsConfig, ProducerConfig};

@@ -9,6 +9,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(u64);
 
+/// The transaction coordinator's confirmation that a batch belongs to an open transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Admitted {
+    /// Since when the confirmation holds.
+    pub at: Moment,
+    /// Whether the transaction has a producer epoch of its own (KIP-890), and therefore starts at sequence 0.
+    pub own_epoch: bool,
+}
+
+impl From<Moment> for Admitted {
+    /// For a producer that keeps its epoch across transactions.
+    fn from(at: Moment) -> Self {
+        Self { at, own_epoch: false }
+    }
+}
+
 /// Counts them, for all partitions of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Moments(AtomicU64);

@@ -17,7 +17,7 @@ use crate::config::TopicConfig;
 use crate::epochs::EpochStart;
 use crate::error::{AppendError, EpochError, OpenError, Unsettled};
 use crate::lead::Lead;
-use crate::moment::Moment;
+use crate::moment::{Admitted, Moment};
 use crate::past::{Past, Replayed};
 use crate::producers::Remembered;
 use crate::progress::Turn;
@@ -63,7 +63,7 @@ pub struct AppendRequest {
     pub buffer_bytes: usize,
     /// When the transaction's coordinator was asked, which said that the batch belongs to an open transaction. Without it the batch does
     /// not begin one here.
-    pub admitted: Option<Moment>,
+    pub admitted: Option<Admitted>,
 }
 
 impl AppendRequest {
@@ -294,8 +294,11 @@ impl Partition {
     }
 
     /// A client's batch was refused before it came here, though nothing was wrong with it: those that were sent behind it leave no gap.
-    pub fn note_refusal(&self) {
+    pub fn note_refusal(&self, records: &[u8]) {
         self.refused_at(Instant::now());
+        if let Ok(header) = BatchHeader::parse(records) {
+            self.state().not_admitted(&header, self.now_ms());
+        }
     }
 
     /// A batch was refused then though nothing was wrong with it, here or before the partition was open.

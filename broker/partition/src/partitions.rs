@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::compaction::{Compaction, CompactionStats};
 use crate::config::{BrokerOptions, ConfigSources, TopicConfig};
 use crate::error::{LookupError, OpenError};
+use crate::first_batch::DeletedTopics;
 use crate::lead::Lead;
 use crate::moment::{Moment, Moments};
 use crate::partition::{Partition, PartitionId};
@@ -97,6 +98,7 @@ pub(crate) struct Inner {
     /// Whether a hand-over holds appends.
     pub(crate) holding: AtomicBool,
     refusals: Mutex<Refusals>,
+    deleted_topics: Mutex<DeletedTopics>,
     pub(crate) compaction: Compaction,
     pub(crate) shared: Arc<Shared>,
 }
@@ -137,6 +139,7 @@ impl Partitions {
             opening: Semaphore::new(OPENS_IN_FLIGHT),
             unopened: AtomicUsize::new(0),
             followed: AtomicU64::new(0),
+            deleted_topics: Mutex::default(),
             holding: AtomicBool::new(false),
             refusals: Mutex::default(),
             compaction: Compaction::default(),
@@ -293,6 +296,10 @@ impl Inner {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn deleted_topics(&self) -> MutexGuard<'_, DeletedTopics> {
+        self.deleted_topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The partitions are as this image says, or on their way there.
     pub(crate) fn followed_to(&self, image: &Image) {
         self.followed.store(image.changed().topics.get(), Ordering::Relaxed);
@@ -369,6 +376,9 @@ impl Inner {
         let key = (topic.id, index);
         if let Some(refused_at) = self.refusals().take(key) {
             partition.refused_at(refused_at);
+        }
+        if self.deleted_topics().contains(&topic.name) {
+            partition.state().recreated(Instant::now());
         }
         self.set(&mut slots, key, Some(Slot::Open(partition.clone())));
         drop(slots);

@@ -3,7 +3,7 @@
 //!
 //! Kafka's rules: a batch with the epoch and the exact sequence range of one of the last five is a duplicate; a newer
 //! epoch starts at sequence 0; the next batch continues the sequence, which wraps from 2^31-1 to 0; a producer that
-//! is not known here (new, or expired) may begin with any sequence. A transaction begins with a producer's first transactional batch
+//! is not known here (new, or expired) may begin with any sequence, except as [`crate::first_batch`] says. A transaction begins with a producer's first transactional batch
 //! and ends with a marker, which may bring the epoch that the producer goes on with.
 
 use std::collections::BTreeMap;
@@ -176,6 +176,11 @@ impl Producers {
             let next = known.batches.last().map(|last| next_sequence(last.last_sequence));
             known.missed && (header.producer_epoch, Some(header.base_sequence)) != (known.epoch, next)
         })
+    }
+
+    /// Whether the producer is known to have no recent batch in the log.
+    pub(crate) fn is_new(&self, producer_id: i64) -> bool {
+        self.gap_ms.is_none() && !self.by_id.contains_key(&producer_id)
     }
 
     /// Judges the end of a transaction; changes nothing.

@@ -10,6 +10,7 @@ use crate::aborted::{Aborted, AbortedTransaction, MAX_ABORTED_TRANSACTIONS};
 use crate::checkpoint::Checkpoint;
 use crate::epochs::Epochs;
 use crate::error::{AppendError, OpenError};
+use crate::first_batch::RefusedBatches;
 use crate::moment::Moment;
 use crate::partition::AppendRequest;
 use crate::past::Replayed;
@@ -36,6 +37,9 @@ pub(crate) struct State {
     held: bool,
     /// When a client's batch was last refused though nothing was wrong with it.
     refused_at: Option<Instant>,
+    not_admitted: RefusedBatches,
+    /// Whether the topic replaces a deleted one of the same name.
+    recreated: bool,
 }
 
 /// What an append does.
@@ -77,6 +81,8 @@ impl State {
             closed: false,
             held: false,
             refused_at: None,
+            not_admitted: RefusedBatches::default(),
+            recreated: false,
         };
         state.epochs.trim(log_start);
         state
@@ -125,6 +131,7 @@ impl State {
 
     /// Takes up what a batch says of its producer.
     fn record(&mut self, header: &BatchHeader, marker: Option<(EndMarker, Moment)>, now_ms: i64) {
+        self.not_admitted.forget(header.producer_id);
         let Some((marker, at)) = marker else {
             if self.producers.record(header, now_ms) {
                 self.open.insert(header.base_offset);
@@ -161,10 +168,11 @@ impl State {
         match self.producers.check(header, origin) {
             Ok(Verdict::Duplicate(old)) => return Ok(Plan::Duplicate(old)),
             // A coordinator's batches have no sequence.
-            Ok(Verdict::Fresh)
-                if behind_refused && origin == Origin::Client && self.producers.begins_late(header) =>
-            {
-                return Err(behind(header));
+            Ok(Verdict::Fresh) if origin == Origin::Client && self.producers.begins_late(header) => {
+                if behind_refused {
+                    return Err(behind(header));
+                }
+                self.check_first_sequence(header, request)?;
             }
             Ok(Verdict::Fresh) => {}
             Err(AppendError::OutOfOrderSequence { .. }) if behind_refused => return Err(behind(header)),
@@ -197,9 +205,20 @@ impl State {
         if self.closed || self.held { Err(AppendError::NotLeader) } else { Ok(()) }
     }
 
+    /// Applies the rules of [`crate::first_batch`] to a producer's first batch, whose sequence is above 0.
+    fn check_first_sequence(&self, header: &BatchHeader, request: &AppendRequest) -> Result<(), AppendError> {
+        let (producer_id, sequence) = (header.producer_id, header.base_sequence);
+        let own_epoch = request.admitted.is_some_and(|admitted| admitted.own_epoch);
+        let starts_at_zero = own_epoch || (self.end == 0 && !self.recreated);
+        if self.not_admitted.precedes(header) || (starts_at_zero && self.producers.is_new(producer_id)) {
+            return Err(AppendError::OutOfOrderSequence { producer_id, sequence, last: -1 });
+        }
+        Ok(())
+    }
+
     /// Whether what the transaction's coordinator said about a producer's first batch still holds.
     fn check_admitted(&self, producer_id: i64, request: &AppendRequest) -> Result<(), AppendError> {
-        match request.admitted {
+        match request.admitted.map(|admitted| admitted.at) {
             Some(at) if at >= self.opened.max(self.producers.last_end(producer_id)) => Ok(()),
             // Somebody else may have led, and written markers. A client asks again who leads; the coordinator of a group knows that it does.
             Some(at) if at < self.opened && request.origin == Origin::Client => Err(AppendError::NotLeader),
@@ -229,7 +248,20 @@ impl State {
         self.refused_at = Some(at);
     }
 
-    /// When that happened last.
+    /// The transaction coordinator did not admit this batch.
+    pub(crate) fn not_admitted(&mut self, header: &BatchHeader, now_ms: i64) {
+        self.not_admitted.note(header, now_ms);
+    }
+
+    /// The topic replaces a deleted one of the same name. Batches may have been refused while neither existed.
+    pub(crate) fn recreated(&mut self, now: Instant) {
+        if self.end == 0 {
+            self.recreated = true;
+            self.refused(now);
+        }
+    }
+
+    /// When a batch was last refused though nothing was wrong with it.
     pub(crate) fn refused_at(&self) -> Option<Instant> {
         self.refused_at
     }
@@ -307,6 +339,7 @@ impl State {
 
     pub(crate) fn expire_producers(&mut self, now_ms: i64, expiration_ms: i64) {
         self.producers.expire(now_ms, expiration_ms);
+        self.not_admitted.expire(now_ms, expiration_ms);
     }
 
     /// The state at this moment, to be encoded outside the lock.

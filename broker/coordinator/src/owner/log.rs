@@ -136,7 +136,7 @@ impl<R> Log<R> {
     }
 
     fn append_batch(&mut self, batch: BatchBuilder, admitted: Option<Moment>) -> Result<(), AppendError> {
-        let request = AppendRequest { admitted, ..AppendRequest::coordinator() };
+        let request = AppendRequest { admitted: admitted.map(Into::into), ..AppendRequest::coordinator() };
         let appended = self.partition.append(batch.build(), &request)?;
         self.expect_durable(appended);
         Ok(())

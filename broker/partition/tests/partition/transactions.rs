@@ -140,7 +140,7 @@ async fn a_batch_that_comes_after_the_end_of_its_transaction_begins_none() {
 
 /// A request from before the partitions of `node` were opened.
 fn admitted_before(_: &Node) -> AppendRequest {
-    AppendRequest { admitted: Some(Moment::default()), ..request() }
+    AppendRequest { admitted: Some(Moment::default().into()), ..request() }
 }
 
 #[tokio::test]

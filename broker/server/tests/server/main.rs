@@ -16,5 +16,6 @@ mod quotas;
 mod reassignments;
 mod records;
 mod rights;
+mod sequences;
 mod transactions;
 mod versions;

@@ -29,12 +29,12 @@ const NEW: Versions = Versions { produce: 12, end: 5, commit: 5 };
 
 type Producer = (i64, i16);
 
-fn id() -> TransactionalId {
+pub(crate) fn id() -> TransactionalId {
     TransactionalId(text("tx"))
 }
 
 /// Begins to use the transactional id, once the transaction before has ended.
-async fn init(client: &mut Client) -> Producer {
+pub(crate) async fn init(client: &mut Client) -> Producer {
     let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("tx"));
     assert_eq!(client.call(2, &find).await.error_code, 0);
     let request = InitProducerIdRequest::default()
@@ -52,7 +52,7 @@ async fn init(client: &mut Client) -> Producer {
     }
 }
 
-async fn add(client: &mut Client, (producer, epoch): Producer, partition: i32) -> i16 {
+pub(crate) async fn add(client: &mut Client, (producer, epoch): Producer, partition: i32) -> i16 {
     let asked = AddPartitionsToTxnTopic::default().with_name(topic("t")).with_partitions(vec![partition]);
     let request = AddPartitionsToTxnRequest::default()
         .with_v3_and_below_transactional_id(id())
@@ -70,7 +70,13 @@ async fn add(client: &mut Client, (producer, epoch): Producer, partition: i32) -
     }
 }
 
-async fn send(client: &mut Client, version: i16, producer: Producer, sequence: i32, value: &str) -> i16 {
+pub(crate) async fn send(
+    client: &mut Client,
+    version: i16,
+    producer: Producer,
+    sequence: i32,
+    value: &str,
+) -> i16 {
     let records = transactional_batch(producer, sequence, value);
     let request = produce(version, "t", Uuid::nil(), 0, -1, records).with_transactional_id(Some(id()));
     client.call(version, &request).await.responses[0].partition_responses[0].error_code

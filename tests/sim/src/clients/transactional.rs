@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_coordinator::partition_for;
 use aquifer_image::{CreateTopic, Image};
-use aquifer_partition::{Acks, AppendError, AppendRequest, LookupError, Unsettled};
+use aquifer_partition::{Acks, Admitted, AppendError, AppendRequest, LookupError, Unsettled};
 use aquifer_record::{BatchBuilder, Compression, NewRecord, Origin};
 use aquifer_transactions::{
     Partitions, Producer as Identity, Protocol, TRANSACTIONS_TOPIC, TransactionError,
@@ -286,7 +286,7 @@ async fn append(
         admitted = asked.map_err(Refusal::Coordinator)?;
     }
     let request = AppendRequest {
-        admitted: Some(admitted),
+        admitted: Some(Admitted { at: admitted, own_epoch: joins }),
         origin: Origin::Client,
         acks: Acks::All,
         zstd_allowed: true,

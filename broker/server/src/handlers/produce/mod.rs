@@ -216,7 +216,7 @@ fn append_all(call: &Call, request: ProduceRequest, buffer_bytes: usize, admissi
                     }
                     Err(failure) => {
                         if let Ok(partition) = call.context.services.partitions.get(*id, index) {
-                            partition.note_refusal();
+                            partition.note_refusal(&records);
                         }
                         Err(failure.into())
                     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aquifer_access::{Operation, Resource};
 use aquifer_guard::produce::ProduceRequest;
-use aquifer_partition::{LookupError, Moment};
+use aquifer_partition::{Admitted, LookupError};
 use aquifer_record::BatchHeader;
 use aquifer_transactions::{Partitions, Producer};
 use aquifer_types::TopicId;
@@ -33,7 +33,7 @@ pub(super) struct Admission(Option<Asked>);
 /// What the coordinator said.
 pub(super) struct Asked {
     keys: BTreeSet<(TopicId, i32)>,
-    answer: Result<Moment, Failure>,
+    answer: Result<Admitted, Failure>,
 }
 
 impl Admission {
@@ -43,7 +43,7 @@ impl Admission {
 
     /// When the coordinator let the batch of this partition in, or why it is refused. `None` if it was not asked: the batch may go on with
     /// a transaction that is open there, and begins none, whatever rights were given meanwhile.
-    pub(super) fn of(&self, topic: TopicId, index: i32) -> Result<Option<Moment>, Failure> {
+    pub(super) fn of(&self, topic: TopicId, index: i32) -> Result<Option<Admitted>, Failure> {
         let asked = self.0.as_ref().filter(|asked| asked.keys.contains(&(topic, index)));
         asked.map(|asked| asked.answer.clone()).transpose()
     }
@@ -58,8 +58,10 @@ pub(super) fn check(call: &Call, request: &ProduceRequest) -> Result<(), Failure
         return Err(Failure::new(Code::TransactionalIdAuthorizationFailed, message));
     };
     call.allow(Operation::Write, Resource::TransactionalId(transactional_id))?;
-    if headers.any(|header| header.producer_id != first.producer_id) {
-        let message = "Transactional records contained more than one producer ID.";
+    // The coordinator is asked about one producer id and epoch, and its answer is applied to all batches.
+    let producer = |header: BatchHeader| (header.producer_id, header.producer_epoch);
+    if headers.any(|header| producer(header) != producer(first)) {
+        let message = "Transactional records contained more than one producer ID or epoch.";
         return Err(Failure::new(Code::InvalidProducerIdMapping, message));
     }
     Ok(())
@@ -106,7 +108,7 @@ impl Unasked {
             retry: Code::NotEnoughReplicas,
         };
         let answer = membership::ask(call, &transactional_id, producer, partitions, batches).await;
-        Asked { keys, answer }
+        Asked { keys, answer: answer.map(|at| Admitted { at, own_epoch: batches.join }) }
     }
 }
 
