@@ -19,6 +19,7 @@
 
 mod checkers;
 mod clients;
+mod late_epochs;
 mod machine;
 mod nemesis;
 mod operator;

@@ -252,7 +252,11 @@ pub(crate) async fn start(
     };
     let port = Some((&peers, &listener));
     let groups = Groups::start(group_config(), parts.clone(), port, &body.serving);
-    let config = TransactionConfig { abort_interval_ms: 500, ..TransactionConfig::default() };
+    let config = TransactionConfig {
+        abort_interval_ms: 500,
+        first_epoch: machine.first_epoch,
+        ..TransactionConfig::default()
+    };
     let transactions = Transactions::start(config, parts, groups.clone(), port, &body.serving);
     Ok(Process {
         node,

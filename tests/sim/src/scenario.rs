@@ -187,6 +187,8 @@ pub struct Scenario {
     pub static_members: bool,
     /// Transactional producers.
     pub transactional: u64,
+    /// The epoch that their transactional ids start with.
+    pub first_epoch: i16,
     /// Writers to a compacted topic.
     pub upserters: u64,
     /// How long things go wrong.
@@ -264,6 +266,7 @@ impl Scenario {
             static_members: among(0, 3) == 0,
             // The first release knows no transactions.
             transactional: if upgrade { 0 } else { transactional },
+            first_epoch: crate::late_epochs::first_epoch(seed),
             upserters: if planted == Some(Planted::SharedKeys) { 2 } else { upserters },
             chaos: Duration::from_secs(among(8, 20)),
             calm: Duration::from_millis(among(300, 2_500)),

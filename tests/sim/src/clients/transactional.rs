@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::{Guess, NoAnswer, RecordId, back_off, call};
 use crate::checkers::{Fate, Observation};
 use crate::event;
+use crate::late_epochs;
 use crate::process::Process;
 use crate::world::World;
 
@@ -77,6 +78,10 @@ impl TransactionalProducer {
         let mut identity = None;
         while !*enough.borrow() {
             identity = match identity {
+                Some(identity) if late_epochs::is_past_the_end(&self.world, identity) => {
+                    self.transactional_id = format!("transfers-{}-{}", self.number, self.next_record);
+                    None
+                }
                 Some(identity) => self.transact(identity).await,
                 None => Some(self.begin_anew().await),
             };
@@ -88,11 +93,12 @@ impl TransactionalProducer {
     /// InitProducerId: a new epoch, in which nothing that is still on its way counts any more.
     async fn begin_anew(&mut self) -> Identity {
         self.sequences.clear();
+        let is_late = self.world.scenario.first_epoch > 0;
+        let timeout_ms = if is_late { late_epochs::TIMEOUT_MS } else { TRANSACTION_LIMIT_MS };
         loop {
             let id = self.transactional_id.clone();
-            let asked = self.ask(|process| async move {
-                process.transactions.init(&id, TRANSACTION_LIMIT_MS, None).await
-            });
+            let asked =
+                self.ask(|process| async move { process.transactions.init(&id, timeout_ms, None).await });
             if let Ok(Ok(identity)) = asked.await {
                 return identity;
             }
@@ -104,7 +110,7 @@ impl TransactionalProducer {
     async fn transact(&mut self, identity: Identity) -> Option<Identity> {
         let first = self.next_record;
         let mut is_whole = true;
-        for _ in 0..=self.world.random.below(BATCHES) {
+        for batch in 0..=self.world.random.below(BATCHES) {
             let index = i32::try_from(self.world.random.below(3)).expect("a few") % TRANSFERS_PARTITIONS;
             let records = 1 + self.world.random.below(BATCH_RECORDS);
             let ids: Vec<_> = (self.next_record..self.next_record + records)
@@ -114,6 +120,9 @@ impl TransactionalProducer {
             is_whole = self.send(identity, index, &ids).await;
             if !is_whole {
                 break;
+            }
+            if batch == 0 {
+                late_epochs::stall(&self.world, identity).await;
             }
         }
         let commit = is_whole && self.world.random.below(100) >= ABORTED_PERCENT;
@@ -129,8 +138,8 @@ impl TransactionalProducer {
         if next != Some(identity) {
             self.sequences.clear();
         }
-        // After an error nobody knows which sequences are taken.
-        next.filter(|_| is_whole)
+        // After an error nobody knows which sequences are taken, unless the abort has brought a new epoch.
+        next.filter(|next| is_whole || *next != identity)
     }
 
     /// Sends one batch until it is acknowledged. False if the transaction has to be aborted.
