@@ -1,5 +1,7 @@
 //! What clients are shown of the metadata.
 
+use std::collections::BTreeMap;
+
 use aquifer_image::{Broker, Endpoint, INTERNAL_TOPICS, Image, Partition, Topic};
 use aquifer_types::{NodeId, TopicId};
 use kafka_protocol::messages::{BrokerId, TopicName};
@@ -108,12 +110,37 @@ pub(crate) fn nominal(image: &Image, topic: &Topic, partition: &Partition) -> Ve
     partition.leader.map_or_else(Vec::new, |leader| nearest(image, leader, wanted))
 }
 
-/// A leader and the brokers that follow it by number, `count` in all if there are as many.
+/// A leader and its followers, `count` in all if there are as many: in different racks as far as possible, and otherwise the brokers
+/// with the next ids.
 pub(crate) fn nearest(image: &Image, leader: NodeId, count: usize) -> Vec<NodeId> {
+    if count > 1
+        && image.brokers().any(|broker| broker.rack.is_some())
+        && let Some(spread) = across_racks(image, leader, count)
+    {
+        return spread;
+    }
     let nodes = || image.brokers().map(|broker| broker.node);
     let after = nodes().filter(|node| *node > leader);
     let before = nodes().filter(|node| *node < leader);
     std::iter::once(leader).chain(after).chain(before).take(count).collect()
+}
+
+/// Takes one broker from each rack in turn, starting with the leader's. Within every rack it starts at the position that the leader has
+/// in its own, so that followers are spread as evenly as leaders. Brokers without a rack count as one rack.
+fn across_racks(image: &Image, leader: NodeId, count: usize) -> Option<Vec<NodeId>> {
+    let own = image.broker(leader)?.rack.as_deref();
+    let mut racks: BTreeMap<Option<&str>, Vec<NodeId>> = BTreeMap::new();
+    for broker in image.brokers() {
+        racks.entry(broker.rack.as_deref()).or_default().push(broker.node);
+    }
+    let position = racks.get(&own)?.iter().position(|node| *node == leader)?;
+    let in_turn = racks.range(own..).chain(racks.range(..own)).map(|(_, nodes)| nodes);
+    let round = |round: usize| {
+        let remaining = in_turn.clone().filter(move |nodes| round < nodes.len());
+        remaining.map(move |nodes| nodes[(position + round) % nodes.len()])
+    };
+    let rounds = racks.values().map(Vec::len).max()?;
+    Some((0..rounds).flat_map(round).take(count).collect())
 }
 
 /// Those of a partition's replicas whose broker lives, and the others. Copies are the storage's business, so the first are all in

@@ -13,6 +13,7 @@ mod logins;
 mod node;
 mod openings;
 mod quotas;
+mod racks;
 mod reassignments;
 mod records;
 mod rights;
