@@ -2,13 +2,14 @@
 
 use aquifer_image::Level;
 use aquifer_record::{BatchHeader, EndMarker};
+use serde::{Deserialize, Serialize};
 
 use crate::aborted::AbortedTransaction;
 use crate::error::{AppendError, EndError};
 use crate::partition::{Acks, AppendRequest, Appended, Partition, Placed};
 
 /// What DescribeProducers shows of a producer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerView {
     /// Its id.
     pub producer_id: i64,

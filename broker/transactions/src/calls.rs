@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aquifer_partition::ProducerView;
 use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers};
 use aquifer_types::NodeId;
 use bytes::Bytes;
@@ -32,9 +33,18 @@ const MEMBERSHIP: Channel = Channel {
     in_flight_bytes: 16 << 20,
     in_flight_calls: 1_024,
 };
+/// Queries the leader of a partition for its producers. The largest reply has `MAX_PRODUCERS` entries of about 200 bytes.
+const PRODUCERS: Channel = Channel {
+    id: 57,
+    name: "partition-producers",
+    class: Class::Bulk,
+    max_bytes: 24 << 20,
+    in_flight_bytes: 48 << 20,
+    in_flight_calls: 64,
+};
 
-/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 28 and 29.
-pub const CHANNELS: [Channel; 2] = [MARKERS, MEMBERSHIP];
+/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 28, 29 and 57.
+pub const CHANNELS: [Channel; 3] = [MARKERS, MEMBERSHIP, PRODUCERS];
 
 /// How long a call may take. What was not answered is asked again, as nothing is done twice.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -73,6 +83,26 @@ impl Calls {
             let owners = owners.clone();
             async move { Ok(encode(&owners.member(decode(&asked).map_err(Declined)?).await)) }
         });
+        let partitions = self.leader.partitions.clone();
+        listener.serve(&PRODUCERS, move |_: Caller, asked: Bytes| {
+            let partitions = partitions.clone();
+            async move {
+                let (topic, index): (String, i32) = decode(&asked).map_err(Declined)?;
+                let partition =
+                    partitions.get_by_name(&topic, index).map_err(|error| Declined(error.to_string()))?;
+                Ok(encode(&partition.producers()))
+            }
+        });
+    }
+
+    /// The producers of a partition that `node` leads.
+    pub(crate) async fn producers(
+        &self,
+        node: NodeId,
+        topic: &str,
+        index: i32,
+    ) -> Result<Vec<ProducerView>, String> {
+        self.call(node, &PRODUCERS, &(topic, index)).await
     }
 
     /// Tells partitions that `node` leads of the end of a transaction. Without an answer none of them counts as told.

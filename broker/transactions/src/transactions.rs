@@ -6,7 +6,7 @@ use aquifer_client::MetadataClient;
 use aquifer_coordinator::{Coordinator, Parts, partition_for};
 use aquifer_groups::{Groups, OFFSETS_TOPIC};
 use aquifer_image::features::TRANSACTION_VERSION;
-use aquifer_partition::Moment;
+use aquifer_partition::{Moment, ProducerView};
 use aquifer_peer::{Listener, Peers};
 use aquifer_record::Compression;
 use aquifer_runtime::TaskGroup;
@@ -171,6 +171,19 @@ impl Transactions {
             View::Describe(found) => found.map(|found| *found).ok_or(TransactionError::NotFound),
             other => unreachable!("an owner answers in kind, got {other:?}"),
         }
+    }
+
+    /// DescribeProducers for a partition that another broker leads.
+    ///
+    /// # Errors
+    /// Why `leader` returned none.
+    pub async fn producers_at(
+        &self,
+        leader: NodeId,
+        topic: &str,
+        index: i32,
+    ) -> Result<Vec<ProducerView>, String> {
+        self.0.calls.producers(leader, topic, index).await
     }
 
     /// ListTransactions: every transactional id that this node coordinates.
