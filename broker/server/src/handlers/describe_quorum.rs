@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use aquifer_client::{Described, DescribedMember, Observer};
+use aquifer_image::Image;
 use aquifer_types::{LogIndex, NodeId};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::describe_quorum_response::{
@@ -35,13 +36,14 @@ pub(super) fn handle(call: Call) -> Answer {
             }
         };
         let now_ms = call.context.services.clock.wall_ms();
+        let image = call.context.image();
         let topics = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|asked| {
                 let partition = PartitionData::default()
                     .with_partition_index(asked.partition_index)
                     .with_error_message(None);
                 if *topic.topic_name == *view::METADATA_TOPIC && asked.partition_index == 0 {
-                    with_members(partition, &described, now_ms, version)
+                    with_members(partition, &described, &image, now_ms, version)
                 } else {
                     partition.with_error_code(Code::UnknownTopicOrPartition.code())
                 }
@@ -67,7 +69,13 @@ pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
     })
 }
 
-fn with_members(partition: PartitionData, described: &Described, now_ms: i64, version: i16) -> PartitionData {
+fn with_members(
+    partition: PartitionData,
+    described: &Described,
+    image: &Image,
+    now_ms: i64,
+    version: i16,
+) -> PartitionData {
     let state = |node: NodeId, end: Option<LogIndex>, silent: Option<Duration>| {
         let mut state = ReplicaState::default()
             .with_replica_id(view::broker_id(node))
@@ -89,7 +97,13 @@ fn with_members(partition: PartitionData, described: &Described, now_ms: i64, ve
         }
         state
     };
-    let broker = |observer: &Observer| state(observer.node, Some(observer.end), Some(observer.silent));
+    let broker = |observer: &Observer| {
+        let mut state = state(observer.node, Some(observer.end), Some(observer.silent));
+        if version >= NODES_FROM {
+            state.replica_directory_id = directory_id(image, observer.node);
+        }
+        state
+    };
     let (voters, learners): (Vec<_>, Vec<_>) = described.members.iter().partition(|member| member.votes);
     let observers = learners.into_iter().map(member).chain(described.observers.iter().map(broker));
     partition
@@ -98,6 +112,14 @@ fn with_members(partition: PartitionData, described: &Described, now_ms: i64, ve
         .with_high_watermark(offset(described.applied.0))
         .with_current_voters(voters.into_iter().map(member).collect())
         .with_observers(observers.collect())
+}
+
+/// A broker that is not a controller stores no metadata log, so the id of its disk stands in for the directory id. A broker without a
+/// durable disk is identified by its process, and one that has not registered yet has no id.
+fn directory_id(image: &Image, node: NodeId) -> Uuid {
+    image
+        .broker(node)
+        .map_or(Uuid::nil(), |broker| broker.mirror_disk.map_or(broker.incarnation, |disk| disk.0))
 }
 
 /// The offset after an entry.
