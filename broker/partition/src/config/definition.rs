@@ -92,6 +92,9 @@ pub const TOPIC_CONFIGS: &[Definition] = &[
     topic(kafka("index.interval.bytes", NATURAL).default("4096")
         .doc("Bytes between two entries of an index.").idle(INDEX),
         &[same("log.index.interval.bytes")]),
+    topic(kafka("internal.segment.bytes", POSITIVE)
+        .doc("Replaces `segment.bytes` and may be less than 1 MiB. For tests."),
+        &[]),
     topic(kafka("leader.replication.throttled.replicas", Kind::Replicas).default("")
         .doc("Replicas that are slowed down while they are copied.").idle(MOVES),
         &[]),

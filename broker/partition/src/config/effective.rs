@@ -6,7 +6,7 @@ use aquifer_image::{ConfigResource, Configs, Image};
 use aquifer_options::Texts;
 use aquifer_types::NodeId;
 
-use super::definition::{BrokerDefault, Definition};
+use super::definition::{BrokerDefault, Definition, TOPIC_CONFIGS};
 
 /// Where a value comes from, by Kafka's names in DescribeConfigs; the strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +79,15 @@ impl<'a> ConfigSources<'a> {
             default_broker: image.configs(&ConfigResource::Broker(None)),
             options,
         }
+    }
+
+    /// The configs that clients are shown. Internal ones have no default, and are listed only if the topic sets them.
+    pub fn listed(&self) -> impl Iterator<Item = &'static Definition> + use<'a> {
+        let own = self.topic;
+        TOPIC_CONFIGS.iter().filter(move |definition| {
+            definition.option.default.is_some()
+                || own.is_some_and(|own| own.contains_key(definition.option.name))
+        })
     }
 
     /// The value in force, without its history.

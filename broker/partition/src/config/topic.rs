@@ -20,7 +20,7 @@ pub struct CompactionRules {
     pub max_lag_ms: i64,
     /// `min.cleanable.dirty.ratio`.
     pub min_dirty_ratio: f64,
-    /// `segment.bytes`.
+    /// `internal.segment.bytes` if it is set, else `segment.bytes`.
     pub segment_bytes: u64,
     /// `segment.ms`.
     pub segment_ms: i64,
@@ -77,7 +77,9 @@ impl TopicConfig {
             min_lag_ms: number(sources, "min.compaction.lag.ms"),
             max_lag_ms: number(sources, "max.compaction.lag.ms"),
             min_dirty_ratio: ratio.parse().unwrap_or(0.5),
-            segment_bytes: number(sources, "segment.bytes").unsigned_abs(),
+            segment_bytes: text(sources, "internal.segment.bytes")
+                .parse()
+                .unwrap_or_else(|_| number(sources, "segment.bytes").unsigned_abs()),
             segment_ms: number(sources, "segment.ms"),
         };
         Self { rules, compact, compaction, delete, retention, min_insync_replicas }
@@ -131,7 +133,7 @@ mod tests {
     #[test]
     fn the_table_is_sorted_and_its_defaults_fit_their_own_bounds() {
         assert!(TOPIC_CONFIGS.windows(2).all(|pair| pair[0].option.name < pair[1].option.name));
-        for definition in TOPIC_CONFIGS {
+        for definition in TOPIC_CONFIGS.iter().filter(|definition| definition.option.default.is_some()) {
             assert_eq!(definition.check(definition.default()).as_deref(), Ok(definition.default()));
         }
     }
@@ -154,6 +156,16 @@ mod tests {
         assert_eq!(parsed(&both, &[]).retention.ms, Some(180_000));
         assert_eq!(parsed(&both, &[("retention.ms", "5")]).retention.ms, Some(5));
         assert_eq!(parsed(&[("log.retention.hours", "-1")], &[]).retention.ms, None);
+    }
+
+    #[test]
+    fn the_internal_segment_size_overrides_the_public_one() {
+        let public = ("segment.bytes", "2097152");
+        assert_eq!(parsed(&[], &[public]).compaction.segment_bytes, 2_097_152);
+        assert_eq!(
+            parsed(&[], &[public, ("internal.segment.bytes", "2000")]).compaction.segment_bytes,
+            2_000
+        );
     }
 
     #[test]

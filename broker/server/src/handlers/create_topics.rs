@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_partition::config::{ConfigSources, TOPIC_CONFIGS};
+use aquifer_partition::config::ConfigSources;
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -169,8 +169,8 @@ fn configs(call: &Call, topic: &NewTopic) -> Vec<CreatableTopicConfigs> {
     let own = topic.configs.iter().cloned().collect();
     let config = &call.context.config;
     let sources = ConfigSources::new(&image, config.node, &config.options, Some(&own));
-    TOPIC_CONFIGS
-        .iter()
+    sources
+        .listed()
         .map(|definition| {
             let effective = sources.describe(definition);
             CreatableTopicConfigs::default()

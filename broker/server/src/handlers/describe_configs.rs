@@ -3,7 +3,7 @@
 use aquifer_access::{Operation, Resource};
 use aquifer_image::{ConfigResource, Image, check_topic_name};
 use aquifer_options::{Spec, Update};
-use aquifer_partition::config::{ConfigSource, ConfigSources, Definition, SynonymValue, TOPIC_CONFIGS};
+use aquifer_partition::config::{ConfigSource, ConfigSources, Definition, SynonymValue};
 use aquifer_types::NodeId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -23,6 +23,13 @@ pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
 pub(crate) const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
+
+/// The throttles of reassignments. Kafka lists them only while they are set, and tools take a listed one for an active throttle.
+const LISTED_WHILE_SET: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
 
 /// What one request wants to see.
 #[derive(Clone, Copy)]
@@ -131,8 +138,8 @@ fn topic(
     let topic = image.topic_by_name(name).ok_or_else(unknown_partition)?;
     let config = &call.context.config;
     let sources = ConfigSources::new(image, config.node, &config.options, Some(&topic.configs));
-    Ok(TOPIC_CONFIGS
-        .iter()
+    Ok(sources
+        .listed()
         .map(|definition| {
             let effective = sources.describe(definition);
             let from = effective.described_source();
@@ -156,6 +163,8 @@ fn broker_configs(
     let sources = ConfigSources::new(image, node, &config.options, None);
     let mut lines: Vec<_> =
         config.broker_options.iter().map(|option| broker_option(call, option, &sources, wanted)).collect();
+    let is_unset = |line: &DescribeConfigsResourceResult| line.config_source == source(ConfigSource::Default);
+    lines.retain(|line| !(is_unset(line) && LISTED_WHILE_SET.contains(&line.name.as_str())));
     lines.sort_by(|a, b| a.name.cmp(&b.name));
     lines
 }

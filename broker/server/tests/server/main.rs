@@ -9,6 +9,7 @@ mod connections;
 mod creations;
 mod features;
 mod groups;
+mod listed_configs;
 mod logins;
 mod node;
 mod openings;
