@@ -22,6 +22,7 @@ use crate::doctor;
 use crate::file_modes;
 use crate::huge_pages::SmallPages;
 use crate::keys;
+use crate::log_levels::LogLevels;
 use crate::logging;
 use crate::manual;
 use crate::node::Node;
@@ -137,7 +138,7 @@ pub(crate) fn show(text: &str) {
 fn serve(arguments: &Serve) -> Outcome {
     let pages = SmallPages::begin();
     file_modes::create_private();
-    logging::start("info");
+    let log_levels = logging::start("info");
     if arguments.end_with_parent {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::QUIT))?;
     }
@@ -149,7 +150,7 @@ fn serve(arguments: &Serve) -> Outcome {
     let settings = Settings::from_given(&given)?;
     let runtime = runtime()?;
     let outcome = runtime.block_on(async {
-        let (node, mut signals) = started(settings, pages).await?;
+        let (node, mut signals) = started(settings, pages, log_levels).await?;
         notify(READY);
         let how = match until_stopped(&node, &mut signals).await {
             Ok(how) => how,
@@ -230,13 +231,14 @@ pub(crate) fn runtime() -> std::io::Result<Runtime> {
 pub(crate) async fn started(
     settings: Settings,
     pages: SmallPages,
+    log_levels: LogLevels,
 ) -> Result<(Node, StopSignals), Box<dyn Error>> {
     for warning in settings.warnings.iter().chain(&file_modes::warnings(&settings)) {
         warn!("{warning}");
     }
     let mut stop = StopSignals::listen()?;
     tokio::select! {
-        node = Node::start(settings) => {
+        node = Node::start(settings, log_levels) => {
             let node = node?;
             pages.until_busy(node.broker.as_ref().map(|broker| broker.streams.clone()), &node.serving);
             Ok((node, stop))

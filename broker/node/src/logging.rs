@@ -8,28 +8,32 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, registry};
 
+use crate::log_levels::LogLevels;
+
 /// Raft and sled tell of every step, and raft warns of each heartbeat that has no answer: of a dead controller the quorum tells once.
 /// A change of its members that another one was ahead of is its caller's to repeat, and to tell.
 const QUIETER: &str = "openraft=error,openraft::raft::api::management=off,sled=warn";
 
 /// Starts logging at `level` unless `RUST_LOG` says otherwise. What libraries tell the `log` crate is taken too: only there does hdfs-native name the DataNode that fails
 /// a read. Under systemd the journal adds the time.
-pub(crate) fn start(level: &str) {
-    let builder = fmt()
-        .with_env_filter(filter(level))
+pub(crate) fn start(level: &str) -> LogLevels {
+    let (filter, levels) = LogLevels::of(filter(level));
+    let layer = fmt::layer()
         .with_writer(std::io::stderr)
         // A line that cannot be written, as on a full disk, is lost. Telling of that would panic in whoever logs.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     if std::env::var_os("JOURNAL_STREAM").is_some() {
-        builder.without_time().init();
+        registry().with(filter).with(layer.without_time()).init();
     } else {
-        builder.init();
+        registry().with(filter).with(layer).init();
     }
+    levels
 }
 
-/// The same, and from `info` on everything goes to a file too.
-pub(crate) fn start_with_file(level: &str, file: File) {
+/// The same, and from `info` on everything goes to a file too. The returned levels are the file's.
+pub(crate) fn start_with_file(level: &str, file: File) -> LogLevels {
+    let (adjustable, levels) = LogLevels::of(filter("info"));
     let terminal = fmt::layer()
         .with_writer(std::io::stderr)
         .log_internal_errors(false)
@@ -39,8 +43,9 @@ pub(crate) fn start_with_file(level: &str, file: File) {
         .with_writer(Arc::new(file))
         .log_internal_errors(false)
         .with_ansi(false)
-        .with_filter(filter("info"));
-    registry().with(terminal).with(kept).init();
+        .with_filter(adjustable);
+    registry().with(kept).with(terminal).init();
+    levels
 }
 
 fn filter(level: &str) -> EnvFilter {

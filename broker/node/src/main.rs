@@ -28,6 +28,7 @@ mod keys;
 mod lag;
 mod listeners;
 mod local_cluster;
+mod log_levels;
 mod logging;
 mod logins;
 mod manual;

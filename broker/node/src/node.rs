@@ -25,6 +25,7 @@ use crate::health::{BrokerHealth, GrowingHealth, NodeHealth, watch_readiness};
 use crate::http;
 use crate::lag;
 use crate::listeners::{Bound, bind_http};
+use crate::log_levels::LogLevels;
 use crate::metrics::{Certificate, Page};
 use crate::mirrors::Mirrors;
 use crate::options::Settings;
@@ -90,10 +91,10 @@ impl Node {
     ///
     /// # Errors
     /// The first layer that refuses, with what to do. Nothing is left running.
-    pub(crate) async fn start(settings: Settings) -> Attempt<Self> {
+    pub(crate) async fn start(settings: Settings, log_levels: LogLevels) -> Attempt<Self> {
         let groups = [TaskGroup::new(), TaskGroup::new(), TaskGroup::new()];
         let started = tokio::select! {
-            started = Box::pin(Self::start_in(settings, &groups)) => started,
+            started = Box::pin(Self::start_in(settings, log_levels, &groups)) => started,
             // As when the controllers take a node for dead that waits for mirrors.
             failure = any_failure(&groups) => Err(failure.to_string().into()),
         };
@@ -108,7 +109,11 @@ impl Node {
         }
     }
 
-    async fn start_in(settings: Settings, [serving, storing, deciding]: &[TaskGroup; 3]) -> Attempt<Self> {
+    async fn start_in(
+        settings: Settings,
+        log_levels: LogLevels,
+        [serving, storing, deciding]: &[TaskGroup; 3],
+    ) -> Attempt<Self> {
         let (clock, random) = (Clock::system(), Random::from_os());
         let node = settings.node;
         let incarnation = random.uuid();
@@ -141,7 +146,7 @@ impl Node {
         let open = OpenLayers { audit: audit.clone(), health: Some(health.clone()), ..OpenLayers::default() };
         let (dir, copies) = (&settings.metadata_dir, settings.min_copies);
         let operators = admin::start(dir, &source, port.as_ref(), copies, looks, open.clone(), serving)?;
-        host.start(operators, port.clone(), serving);
+        host.start(operators.clone(), port.clone(), serving);
         let is_broker = settings.roles.broker;
         let readers = Pool::start("aquifer-read")?;
         let ground = Ground {
@@ -153,6 +158,8 @@ impl Node {
             port: port.clone(),
             source,
             readers: readers.clone(),
+            log_levels: Arc::new(log_levels),
+            operators,
             tell_takeovers,
             open,
             serving: serving.clone(),

@@ -11,6 +11,7 @@ use crate::commands::{Outcome, StopSignals, given, runtime, show, started, stop,
 use crate::demo;
 use crate::huge_pages::SmallPages;
 use crate::local_cluster::{Found, LocalCluster, Plan, found};
+use crate::log_levels::LogLevels;
 use crate::logging;
 use crate::node::Node;
 use crate::options::{Settings, check_values, fit_memory, is_secret};
@@ -89,7 +90,7 @@ fn check_secured(arguments: &Quickstart, found: Found, secured: bool) -> Result<
 }
 
 fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
-    log_to(&dir.join(options_file::LOG))?;
+    let log_levels = log_to(&dir.join(options_file::LOG))?;
     let pages = SmallPages::begin();
     let mut given = given(None, &arguments.sets)?;
     let below = |name: &str| dir.join(name).display().to_string();
@@ -120,7 +121,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     let settings = Settings::from_given(&given)?;
     runtime()?.block_on(async {
         let began = Instant::now();
-        let (node, mut signals) = started(settings, pages).await?;
+        let (node, mut signals) = started(settings, pages, log_levels).await?;
         let kafka = node.kafka_address().unwrap_or_default();
         show(&greeting(began.elapsed(), &kafka, node.http_address().as_deref(), &store, dir));
         let result = if arguments.demo {
@@ -142,11 +143,10 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
 }
 
 /// Warnings go to the terminal, and all that a report needs to a file.
-fn log_to(path: &Path) -> Result<(), QuickstartError> {
+fn log_to(path: &Path) -> Result<LogLevels, QuickstartError> {
     let file = fs::File::options().create(true).append(true).open(path);
     let file = file.map_err(|source| QuickstartError::Log { path: path.display().to_string(), source })?;
-    logging::start_with_file("warn", file);
-    Ok(())
+    Ok(logging::start_with_file("warn", file))
 }
 
 /// Stops the node, and says why if that takes long.

@@ -37,9 +37,10 @@ use tokio::time::timeout;
 use tracing::warn;
 use uuid::Uuid;
 
-use crate::admin::OpenLayers;
+use crate::admin::{OpenLayers, Operators};
 use crate::disk_id;
 use crate::listeners::Bound;
+use crate::log_levels::LogLevels;
 use crate::metrics::BrokerLayers;
 use crate::mirrors::{Mirrors, identity};
 use crate::node::{Attempt, Broker};
@@ -66,6 +67,8 @@ pub(crate) struct Ground {
     pub(crate) source: Source,
     /// Threads of connections that fetch.
     pub(crate) readers: Pool,
+    pub(crate) log_levels: Arc<LogLevels>,
+    pub(crate) operators: Operators,
     /// For the operator's way in, which is open before the broker serves.
     pub(crate) tell_takeovers: watch::Sender<Option<Takeovers<PeerCopies>>>,
     pub(crate) open: OpenLayers,
@@ -370,6 +373,8 @@ impl Open {
             partitions: partitions.clone(),
             groups: groups.clone(),
             transactions: transactions.clone(),
+            loggers: ground.log_levels.clone(),
+            decommissioner: Arc::new(ground.operators.clone()),
             authorizer: authorizer(&ground.settings, &metadata),
             audit: ground.audit.clone(),
             readers: ground.readers.clone(),

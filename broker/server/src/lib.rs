@@ -20,6 +20,7 @@ mod audit;
 mod budget;
 mod config;
 mod connection;
+mod control;
 mod creation;
 mod dispatch;
 mod dynamic;
@@ -43,6 +44,7 @@ mod wire;
 
 pub use api::Api;
 pub use config::{BrokerOption, ConnectionLimits, Limits, LoginLimits, ServerConfig, TokenOptions};
+pub use control::{Decommissioner, Loggers, ROOT_LOGGER};
 pub use handlers::APIS;
 pub use listener::Listener;
 pub use login::Sasl;

@@ -25,6 +25,7 @@ use tracing::{debug, info, warn};
 use crate::budget::{FetchMemory, RequestMemory};
 use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
 use crate::connection::{self, ConnectionError};
+use crate::control::{Decommissioner, Loggers};
 use crate::dispatch::Refusal;
 use crate::handlers::metadata::Whole;
 use crate::listener::{self, Listener, Open};
@@ -54,6 +55,10 @@ pub struct Services {
     pub groups: Groups,
     /// Transactions.
     pub transactions: Transactions,
+    /// The log levels of the process.
+    pub loggers: Arc<dyn Loggers>,
+    /// Removes brokers from the cluster.
+    pub decommissioner: Arc<dyn Decommissioner>,
     /// Decides who may do what.
     pub authorizer: Arc<dyn Authorizer>,
     /// Hears of what is denied and changed.

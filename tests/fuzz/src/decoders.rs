@@ -87,6 +87,7 @@ pub fn decoder(key: i16) -> Decoder {
         57 => decoded::<UpdateFeaturesRequest>,
         60 => decoded::<DescribeClusterRequest>,
         61 => decoded::<DescribeProducersRequest>,
+        64 => decoded::<UnregisterBrokerRequest>,
         65 => decoded::<DescribeTransactionsRequest>,
         66 => decoded::<ListTransactionsRequest>,
         74 => decoded::<ListConfigResourcesRequest>,

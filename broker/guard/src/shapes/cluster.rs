@@ -154,6 +154,10 @@ pub const DESCRIBE_PRODUCERS: Shape = Shape {
     )],
 };
 
+/// UnregisterBroker, key 64.
+pub const UNREGISTER_BROKER: Shape =
+    Shape { api: "UnregisterBroker", flexible_from: 0, fields: &[field("broker_id", 0, LAST, Fixed(4))] };
+
 /// ListConfigResources, key 74.
 pub const LIST_CONFIG_RESOURCES: Shape = Shape {
     api: "ListConfigResources",

@@ -25,6 +25,9 @@ use std::sync::Arc;
 use aquifer_audit::Audit;
 use aquifer_client::Source;
 use aquifer_runtime::TaskGroup;
+use aquifer_server::Decommissioner;
+use aquifer_types::NodeId;
+use futures::future::BoxFuture;
 use hyper::Method;
 use serde_json::json;
 
@@ -64,6 +67,14 @@ impl Operators {
     /// The active controller's answer, with what this node knows of the store.
     pub(crate) async fn ask(&self, request: Request) -> Result<Answer, String> {
         Ok(self.store.consider(self.relay.ask(request).await?).await)
+    }
+}
+
+impl Decommissioner for Operators {
+    fn decommission(&self, node: NodeId) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(
+            async move { self.relay.ask(Request { node, action: Action::Decommission }).await.map(drop) },
+        )
     }
 }
 

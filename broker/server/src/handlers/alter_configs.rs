@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs and the older AlterConfigs, for topics and brokers.
+//! IncrementalAlterConfigs and the older AlterConfigs, for topics, brokers and their loggers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::messages::{alter_configs_response, incremental_alter_configs_response};
 use kafka_protocol::protocol::StrBytes;
 
-use super::describe_configs::{self, BROKER, TOPIC};
+use super::broker_loggers;
+use super::describe_configs::{self, BROKER, BROKER_LOGGER, TOPIC};
 use super::mentions::{Mention, Mentions};
 use crate::dispatch::{Answer, Call};
 use crate::dynamic;
@@ -23,7 +24,7 @@ use crate::errors::{Failure, NONE, invalid, unknown_partition};
 
 /// One change of one config, by Kafka's operation numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Change {
+pub(super) enum Change {
     Set(String),
     Delete,
     Append(String),
@@ -138,7 +139,8 @@ async fn alter(
     replace: bool,
     validate_only: bool,
 ) -> Result<(), Failure> {
-    let details = if call.context.services.audit.is_on() { shown(call, &changes) } else { String::new() };
+    let details =
+        if call.context.services.audit.is_on() { shown(call, resource.0, &changes) } else { String::new() };
     let altered = carry_out(call, resource, changes, replace, validate_only).await;
     if !validate_only {
         let code = altered.as_ref().map_or_else(|failure| failure.code, |()| NONE);
@@ -146,6 +148,7 @@ async fn alter(
             let kind = match resource.0 {
                 TOPIC => "topic",
                 BROKER => "broker",
+                BROKER_LOGGER => "broker-logger",
                 _ => "resource",
             };
             (format!("{kind}:{}", &*resource.1), details)
@@ -155,7 +158,7 @@ async fn alter(
 }
 
 /// Changes as the audit log shows them. Of options that are unknown or secret the value is left out.
-fn shown(call: &Call, changes: &Changes) -> String {
+fn shown(call: &Call, resource_type: i8, changes: &Changes) -> String {
     let is_open = |name: &str| {
         let option = describe_configs::find_broker_option(call, name);
         describe_configs::topic_config(name).is_ok() || option.is_some_and(|option| !option.is_secret())
@@ -169,7 +172,10 @@ fn shown(call: &Call, changes: &Changes) -> String {
         };
         let value = &describe_configs::find_broker_option(call, name)
             .map_or(value.clone(), |spec| spec.redacted(value));
-        format!("{name}{sign}{}", if is_open(name) { value } else { "(hidden)" })
+        format!(
+            "{name}{sign}{}",
+            if resource_type == BROKER_LOGGER || is_open(name) { value } else { "(hidden)" }
+        )
     });
     shown.collect::<Vec<_>>().join(", ")
 }
@@ -195,6 +201,10 @@ async fn carry_out(
                 let changes = broker(call, &image, &resource, changes.clone(), replace)?;
                 (resource, changes)
             }
+            BROKER_LOGGER if replace => {
+                return Err(invalid("Log levels can be changed only with IncrementalAlterConfigs."));
+            }
+            BROKER_LOGGER => return broker_loggers::alter(call, name, &changes, validate_only),
             other => return Err(describe_configs::unsupported(other)),
         };
         if validate_only || changes.is_empty() {

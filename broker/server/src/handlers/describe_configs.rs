@@ -1,4 +1,4 @@
-//! DescribeConfigs for topics and brokers; groups and client metrics have none.
+//! DescribeConfigs for topics, brokers and their loggers; groups and client metrics have none.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_image::{ConfigResource, Image, check_topic_name};
@@ -21,6 +21,7 @@ use crate::view;
 /// Kafka's resource types.
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
+pub(crate) const BROKER_LOGGER: i8 = 8;
 pub(crate) const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
 
@@ -44,7 +45,9 @@ pub(super) fn handle(call: Call) -> Answer {
             Wanted { synonyms: request.include_synonyms, documentation: request.include_documentation };
         // "1" and "01" are one broker, whose configs come once.
         let name = |asked: &DescribeConfigsResource| match asked.resource_name.parse::<i32>() {
-            Ok(id) if asked.resource_type == BROKER => (BROKER, view::text(id.to_string())),
+            Ok(id) if matches!(asked.resource_type, BROKER | BROKER_LOGGER) => {
+                (asked.resource_type, view::text(id.to_string()))
+            }
             _ => (asked.resource_type, asked.resource_name.clone()),
         };
         let results = distinct(request.resources, name)
@@ -75,6 +78,7 @@ fn describe(
             Some(node) => broker_configs(call, &image, node, wanted),
             None => default_broker_configs(call, &image, wanted),
         },
+        BROKER_LOGGER => super::broker_loggers::describe(call, &resource.resource_name)?,
         // None can be set.
         CLIENT_METRICS | GROUP => Vec::new(),
         other => return Err(unsupported(other)),
@@ -98,7 +102,7 @@ pub(crate) fn accessed(resource_type: i8, name: &str) -> Resource<'_> {
 /// The answer to a resource type that has no configs here.
 pub(crate) fn unsupported(resource_type: i8) -> Failure {
     invalid(format!(
-        "Unsupported resource type {resource_type}: this broker has configs of topics and brokers."
+        "Unsupported resource type {resource_type}: this broker has configs of topics, brokers and broker loggers."
     ))
 }
 

@@ -5,13 +5,10 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-use super::describe_configs::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
+use super::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::dispatch::{Answer, Call};
 use crate::errors::Failure;
 use crate::view;
-
-/// A broker's log levels, which cannot be changed here.
-const BROKER_LOGGER: i8 = 8;
 
 pub(super) fn handle(call: Call) -> Answer {
     call.now(|call, request: ListConfigResourcesRequest| {
@@ -34,9 +31,9 @@ pub(super) fn handle(call: Call) -> Answer {
         if asked.contains(&TOPIC) {
             image.topics().for_each(|topic| add(TOPIC, topic.name.to_string()));
         }
-        if asked.contains(&BROKER) {
+        for kind in [BROKER, BROKER_LOGGER].into_iter().filter(|kind| asked.contains(kind)) {
             let reachable = view::reachable(&image, &call.peer.listener);
-            reachable.for_each(|(broker, _)| add(BROKER, view::broker_id(broker.node).0.to_string()));
+            reachable.for_each(|(broker, _)| add(kind, view::broker_id(broker.node).0.to_string()));
         }
         ListConfigResourcesResponse::default().with_config_resources(resources)
     })

@@ -21,6 +21,7 @@ mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 pub(crate) mod api_versions;
+mod broker_loggers;
 mod create_partitions;
 mod create_topics;
 mod credentials;
@@ -63,6 +64,7 @@ pub(crate) mod sasl;
 mod sync_group;
 mod transactional;
 mod txn_offset_commit;
+mod unregister_broker;
 mod update_features;
 mod write_txn_markers;
 
@@ -135,6 +137,8 @@ pub const APIS: &[Api] = &[
         .needs(Alter, update_features::refuse),
     Api::new(60, 0..=2, &shapes::DESCRIBE_CLUSTER, describe_cluster::handle),
     Api::new(61, 0..=0, &shapes::DESCRIBE_PRODUCERS, describe_producers::handle),
+    Api::new(64, 0..=0, &shapes::UNREGISTER_BROKER, unregister_broker::handle)
+        .needs(Alter, unregister_broker::refuse),
     Api::new(65, 0..=0, &shapes::DESCRIBE_TRANSACTIONS, describe_transactions::handle),
     Api::new(66, 0..=2, &shapes::LIST_TRANSACTIONS, list_transactions::handle),
     Api::new(74, 0..=1, &shapes::LIST_CONFIG_RESOURCES, list_config_resources::handle)

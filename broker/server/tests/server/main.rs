@@ -6,6 +6,7 @@ mod audit;
 mod client;
 mod cold;
 mod connections;
+mod control;
 mod creations;
 mod features;
 mod groups;

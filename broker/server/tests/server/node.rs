@@ -25,6 +25,7 @@ use aquifer_types::{DiskId, NodeId};
 use aquifer_wal::{Identity, WalConfig};
 
 use crate::client::Client;
+use crate::control::{Drainer, StoredLevels};
 
 pub(crate) const NODE: NodeId = NodeId(1);
 pub(crate) const LISTENER: &str = "PLAINTEXT";
@@ -134,6 +135,8 @@ impl Node {
             partitions,
             groups,
             transactions,
+            loggers: Arc::new(StoredLevels::default()),
+            decommissioner: Arc::new(Drainer(metadata.clone())),
             authorizer,
             readers,
             audit,

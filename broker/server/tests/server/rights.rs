@@ -330,6 +330,9 @@ async fn each_api_of_the_cluster_needs_its_right() {
     needs!(node, DescribeConfigs, C, ClusterAuthorizationFailed, 1, ListConfigResourcesRequest::default(), {
         |r: ListConfigResourcesResponse| r.error_code
     });
+    needs!(node, Alter, C, ClusterAuthorizationFailed, 0, UnregisterBrokerRequest::default(), {
+        |r: UnregisterBrokerResponse| r.error_code
+    });
     needs!(node, Alter, C, ClusterAuthorizationFailed, 2, UpdateFeaturesRequest::default(), {
         |r: UpdateFeaturesResponse| r.error_code
     });

@@ -133,6 +133,7 @@ async fn each_api_answers_in_each_version() {
         });
     }
     each_version!(client, 0..=0, |_| ListPartitionReassignmentsRequest::default());
+    each_version!(client, 0..=0, |_| UnregisterBrokerRequest::default());
     each_version!(client, 0..=0, |_| DescribeProducersRequest::default().with_topics(vec![
         describe_producers_request::TopicRequest::default()
             .with_name(topic("t"))

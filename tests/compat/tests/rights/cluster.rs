@@ -8,8 +8,8 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, DescribeDelegationTokenRequest, DescribeLogDirsRequest,
     DescribeQuorumRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest,
     ExpireDelegationTokenRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    ListPartitionReassignmentsRequest, RenewDelegationTokenRequest, UpdateFeaturesRequest,
-    alter_client_quotas_request as quotas, alter_configs_request as alter,
+    ListPartitionReassignmentsRequest, RenewDelegationTokenRequest, UnregisterBrokerRequest,
+    UpdateFeaturesRequest, alter_client_quotas_request as quotas, alter_configs_request as alter,
     alter_partition_reassignments_request as reassign, alter_replica_log_dirs_request as dirs,
     alter_user_scram_credentials_request as scram, create_acls_request::AclCreation,
     delete_acls_request::DeleteAclsFilter, describe_configs_request::DescribeConfigsResource,
@@ -30,6 +30,7 @@ const DESCRIBES: Right = (Describe, Cluster);
 /// Kafka's numbers of what has a configuration.
 const OF_TOPIC: i8 = 2;
 const OF_BROKER: i8 = 4;
+const OF_LOGGERS: i8 = 8;
 const OF_GROUP: i8 = 32;
 
 fn described(kind: i8, name: &'static str, config: &'static str) -> DescribeConfigsRequest {
@@ -87,6 +88,16 @@ pub(crate) fn rows() -> Vec<Row> {
         row("IncrementalAlterConfigs of a broker", &[(AlterConfigs, Cluster)], 1, {
             set(OF_BROKER, "1", ("message.max.bytes", "2000000"))
         }),
+        row(
+            "DescribeConfigs of loggers",
+            &[(DescribeConfigs, Cluster)],
+            4,
+            described(OF_LOGGERS, "1", "root"),
+        ),
+        row("IncrementalAlterConfigs of loggers", &[(AlterConfigs, Cluster)], 1, {
+            set(OF_LOGGERS, "1", ("root", "WARN"))
+        }),
+        row("UnregisterBroker", &[ALTERS], 0, UnregisterBrokerRequest::default().with_broker_id(99.into())),
         row("ListConfigResources", &[(DescribeConfigs, Cluster)], 1, {
             ListConfigResourcesRequest::default().with_resource_types(vec![OF_BROKER])
         }),

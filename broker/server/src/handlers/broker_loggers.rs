@@ -1,0 +1,108 @@
+//! Broker loggers (KIP-412): the log levels of this process, as a resource of DescribeConfigs and IncrementalAlterConfigs.
+
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use tracing::level_filters::LevelFilter;
+use tracing::warn;
+
+use super::alter_configs::Change;
+use super::describe_configs;
+use crate::control::ROOT_LOGGER;
+use crate::dispatch::Call;
+use crate::errors::{Failure, invalid};
+use crate::view;
+
+/// Kafka's config source DYNAMIC_BROKER_LOGGER_CONFIG.
+const SOURCE: i8 = 6;
+/// The longest logger name that can be set.
+const MAX_NAME_BYTES: usize = 200;
+/// The most loggers that can be listed. Each module that is set adds one.
+const MAX_LOGGERS: usize = 1_000;
+
+/// Kafka's levels. Nothing is logged above ERROR here.
+const LEVELS: [(&str, LevelFilter); 6] = [
+    ("FATAL", LevelFilter::OFF),
+    ("ERROR", LevelFilter::ERROR),
+    ("WARN", LevelFilter::WARN),
+    ("INFO", LevelFilter::INFO),
+    ("DEBUG", LevelFilter::DEBUG),
+    ("TRACE", LevelFilter::TRACE),
+];
+
+pub(super) fn describe(call: &Call, broker: &str) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+    check_broker(call, broker)?;
+    let lines = call.context.services.loggers.levels().into_iter().map(|(logger, level)| {
+        let name = LEVELS.iter().find(|(_, known)| *known == level).map(|(name, _)| view::text(*name));
+        DescribeConfigsResourceResult::default()
+            .with_name(view::text(logger))
+            .with_value(name)
+            .with_config_source(SOURCE)
+    });
+    Ok(lines.collect())
+}
+
+/// Applies all changes, or none if one is invalid.
+pub(super) fn alter(
+    call: &Call,
+    broker: &str,
+    changes: &[(String, Change)],
+    validate_only: bool,
+) -> Result<(), Failure> {
+    check_broker(call, broker)?;
+    let loggers = &call.context.services.loggers;
+    let known = loggers.levels();
+    let mut count = known.len();
+    let mut levels = Vec::new();
+    for (logger, change) in changes {
+        let parent = logger.split("::").next().filter(|parent| *parent != ROOT_LOGGER);
+        let is_module = is_module_path(logger) && parent.is_some_and(|parent| known.contains_key(parent));
+        if !is_module && !known.contains_key(logger) {
+            let message =
+                format!("Logger {logger} does not exist. Describe the broker's loggers to list them.");
+            return Err(Failure::new(Code::InvalidConfig, message));
+        }
+        let level = level(logger, change)?;
+        count += usize::from(level.is_some() && !known.contains_key(logger));
+        if count > known.len().max(MAX_LOGGERS) {
+            return Err(invalid(format!(
+                "At most {MAX_LOGGERS} loggers can have a level. Delete some first."
+            )));
+        }
+        levels.push((logger, level));
+    }
+    for (logger, level) in levels.into_iter().filter(|_| !validate_only) {
+        let to = level.map_or_else(|| "its level at startup".to_owned(), |level| level.to_string());
+        warn!(logger, to, "a client changes a log level");
+        loggers.set(logger, level);
+    }
+    Ok(())
+}
+
+fn check_broker(call: &Call, broker: &str) -> Result<(), Failure> {
+    describe_configs::broker(call, broker)?.map(drop).ok_or_else(|| invalid("Broker id must not be empty"))
+}
+
+fn is_module_path(name: &str) -> bool {
+    let is_word = |part: &str| {
+        !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    };
+    name.len() <= MAX_NAME_BYTES && name.split("::").all(is_word)
+}
+
+fn level(logger: &str, change: &Change) -> Result<Option<LevelFilter>, Failure> {
+    match change {
+        Change::Set(value) => match LEVELS.iter().find(|(name, _)| *name == value.as_str()) {
+            Some((_, level)) => Ok(Some(*level)),
+            None => {
+                let names = LEVELS.map(|(name, _)| name).join(", ");
+                let message = format!("{value} is not a log level. Set {logger} to one of {names}.");
+                Err(Failure::new(Code::InvalidConfig, message))
+            }
+        },
+        Change::Delete if logger == ROOT_LOGGER => {
+            Err(invalid("The level of the root logger cannot be removed."))
+        }
+        Change::Delete => Ok(None),
+        Change::Append(_) | Change::Subtract(_) => Err(invalid("A log level can only be set or deleted.")),
+    }
+}
