@@ -13,6 +13,10 @@ const QUORUM: &str = "org.apache.kafka.tools.MetadataQuorumCommand";
 const CLIENT_METRICS: &str = "org.apache.kafka.tools.ClientMetricsCommand";
 const CONFIGS: &str = "kafka.admin.ConfigCommand";
 const ACLS: &str = "org.apache.kafka.tools.AclCommand";
+const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
+const CONSOLE_PRODUCER: &str = "org.apache.kafka.tools.ConsoleProducer";
+const TRANSACTIONS: &str = "org.apache.kafka.tools.TransactionsCommand";
+const CLUSTER: &str = "org.apache.kafka.tools.ClusterTool";
 const PARTITIONS: usize = 6;
 
 /// A plan for `kafka-reassign-partitions.sh` with the replicas that `of` gives each partition.
@@ -114,6 +118,46 @@ async fn the_cluster_is_shown(tools: &mut JavaTools, bootstrap: &str) {
     let all = ["--add", "--allow-principal", "User:a", "--operation", "read", "--topic", "events"];
     let said = ask(ACLS, &all).await.failed();
     assert!(said.contains("No Authorizer is configured"), "{said}");
+}
+
+#[tokio::test]
+async fn kafkas_tools_query_a_follower_change_a_log_level_and_unregister_a_broker() {
+    if Target::chosen().is_kafka() {
+        return;
+    }
+    let Some(mut tools) = JavaTools::start().await else { return };
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let cluster = Cluster::start(dir.path(), 4).await;
+    let bootstrap = cluster.bootstrap();
+    let at = ["--bootstrap-server", bootstrap.as_str()];
+    let words = |line: &'static str| at.into_iter().chain(line.split(' ')).collect::<Vec<_>>();
+
+    let debug =
+        words("--entity-type broker-loggers --entity-name 1 --alter --add-config aquifer_server=DEBUG");
+    assert!(!cluster.node_log(1).contains("DEBUG"));
+    tools.run(CONFIGS, &debug).await.ok();
+
+    tools.run(TOPICS, &words("--create --topic t --replica-assignment 1:2")).await.ok();
+    let input = dir.path().join("input");
+    fs::write(&input, "a\n").expect("written");
+    tools.run_with_input(CONSOLE_PRODUCER, &words("--topic t"), Some(&input)).await.ok();
+    let at_leader = tools
+        .run(TRANSACTIONS, &words("describe-producers --topic t --partition 0 --broker-id 1"))
+        .await
+        .ok();
+    let at_follower = tools
+        .run(TRANSACTIONS, &words("describe-producers --topic t --partition 0 --broker-id 2"))
+        .await
+        .ok();
+    assert_eq!(at_leader.trim().lines().count(), 2, "a heading and one producer: {at_leader}");
+    assert_eq!(at_follower, at_leader);
+    assert!(cluster.node_log(1).contains("DEBUG"), "the tools' connections were logged when they closed");
+
+    let said = tools.run(CLUSTER, &[&["unregister", "--id", "4"], &at[..]].concat()).await.ok();
+    assert!(said.contains("Broker 4 is no longer registered"), "{said}");
+    let said = cluster.until_ended(4).await;
+    assert!(said.contains("nothing of this node is left in the cluster"), "{said}");
+    cluster.stop().await;
 }
 
 /// A refused batch comes again behind what was sent after it, unless its producer is idempotent. So a log that is full for a moment, as the

@@ -141,3 +141,29 @@ fn node(member: &DescribedMember) -> Node {
     });
     Node::default().with_node_id(view::broker_id(member.node)).with_listeners(listener.into_iter().collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use aquifer_image::{Bootstrap, Command, Endpoint, OfferMirror, RegisterBroker, SecurityProtocol};
+    use aquifer_types::{ClusterId, DiskId};
+
+    use super::*;
+
+    fn apply(image: &mut Image, command: impl Into<Command>) {
+        image.apply(image.applied().next(), &command.into()).expect("valid");
+    }
+
+    #[test]
+    fn an_observer_is_identified_by_its_disk_or_else_by_its_process() {
+        let (node, process, disk) = (NodeId(4), Uuid::from_u128(1), Uuid::from_u128(2));
+        let mut image = Image::new();
+        apply(&mut image, Bootstrap::new(ClusterId(Uuid::from_u128(3))));
+        let (listener, host) = ("PLAINTEXT".to_owned(), "host".to_owned());
+        let endpoint = Endpoint { listener, host, port: 9092, security: SecurityProtocol::Plaintext };
+        apply(&mut image, RegisterBroker::new(node, process, vec![endpoint], None));
+        assert_eq!(directory_id(&image, node), process);
+        let broker_epoch = image.broker_epoch(node).expect("registered");
+        apply(&mut image, OfferMirror { node, broker_epoch, disk: DiskId(disk) });
+        assert_eq!(directory_id(&image, node), disk);
+    }
+}
