@@ -48,6 +48,8 @@ pub(crate) enum Repeat {
 pub(crate) struct Before {
     /// Attempts before this one.
     pub(crate) attempts: u32,
+    /// Those that failed while data was transferred.
+    pub(crate) failed_transfers: u32,
     /// One of them may have had an effect.
     pub(crate) unknown: bool,
 }
@@ -80,13 +82,14 @@ impl Attempts {
         F: Future<Output = Result<T, Failure>>,
     {
         let start = Instant::now();
-        let mut before = Before { attempts: 0, unknown: false };
+        let mut before = Before { attempts: 0, failed_transfers: 0, unknown: false };
         loop {
             let mut failure = match self.once(call, attempt(before)).await {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
             };
             before.attempts += 1;
+            before.failed_transfers += u32::from(failure.in_transfer);
             if call.repeat == Repeat::Read {
                 failure = failure.of_read();
             }
@@ -123,7 +126,10 @@ impl Attempts {
         let start = Instant::now();
         let result = match tokio::time::timeout(limit, attempt).await {
             Ok(result) => result,
-            Err(_) => Err(Failure::unknown(ErrorKind::Timeout, format!("{:.1} s", limit.as_secs_f64()))),
+            Err(_) => {
+                let failure = Failure::unknown(ErrorKind::Timeout, format!("{:.1} s", limit.as_secs_f64()));
+                Err(Failure { in_transfer: call.bytes > 0, ..failure })
+            }
         };
         let took = start.elapsed();
         self.metrics.attempt(call.operation, took, result.as_ref().map(|_| call.bytes).map_err(|f| f.kind));
@@ -190,6 +196,20 @@ mod tests {
         });
         assert_eq!(value.await.expect("the fourth succeeds"), 7);
         assert_eq!(attempts.metrics.snapshot().retries, 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rejected_attempts_do_not_count_as_failed_transfers() {
+        let attempts = attempts();
+        let counted = attempts.run(WRITE, |before| {
+            let failure = Failure::none(ErrorKind::Unavailable, "safe mode");
+            ready(match before.attempts {
+                0..6 => Err(failure),
+                6 => Err(Failure { in_transfer: true, ..failure }),
+                _ => Ok(before.failed_transfers),
+            })
+        });
+        assert_eq!(counted.await.expect("the eighth succeeds"), 1);
     }
 
     #[tokio::test(start_paused = true)]

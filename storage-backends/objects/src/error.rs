@@ -186,17 +186,19 @@ pub(crate) struct Failure {
     pub(crate) kind: ErrorKind,
     pub(crate) effect: Effect,
     pub(crate) detail: String,
+    /// The store accepted the write, and the transfer of its data failed or hung.
+    pub(crate) in_transfer: bool,
 }
 
 impl Failure {
     /// A failure that certainly changed nothing.
     pub(crate) fn none(kind: ErrorKind, detail: impl Into<String>) -> Self {
-        Self { kind, effect: Effect::None, detail: first_line(detail.into()) }
+        Self { kind, effect: Effect::None, detail: first_line(detail.into()), in_transfer: false }
     }
 
     /// A failure that may have changed something.
     pub(crate) fn unknown(kind: ErrorKind, detail: impl Into<String>) -> Self {
-        Self { kind, effect: Effect::Unknown, detail: first_line(detail.into()) }
+        Self { kind, effect: Effect::Unknown, detail: first_line(detail.into()), in_transfer: false }
     }
 
     /// The same failure of a call that only reads.

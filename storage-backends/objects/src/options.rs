@@ -110,7 +110,7 @@ options! {
         /// Hadoop client settings that win over the files, such as `dfs.client.use.datanode.hostname`.
         pub settings: Vec<(String, String)> = Vec::new(),
         /// Fewest copies with which an object may be written while DataNodes fail; the full number is asked
-        /// for right after. None: one.
+        /// for right after. None: one. A node with a spool sets two.
         pub least_replication: Option<u32> = None,
     }
 }

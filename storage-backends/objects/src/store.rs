@@ -121,7 +121,7 @@ impl Store {
         let written = inner
             .attempts
             .run(call, |before: Before| async move {
-                match inner.backend.put_new(key, parts, before.attempts).await {
+                match inner.backend.put_new(key, parts, before.failed_transfers).await {
                     // Perhaps it was ourselves, in an attempt whose answer got lost.
                     Err(failure) if failure.kind == ErrorKind::AlreadyExists && before.unknown => {
                         Err(Failure { effect: Effect::Unknown, ..failure })

@@ -39,7 +39,7 @@ impl Upload {
         let call = Call { operation: Operation::Upload, key, bytes: 0, repeat: Repeat::Idempotent };
         store.checked(call, key::check(key))?;
         let inner = &store.inner;
-        let begin = |before: Before| inner.backend.begin(key, expected_bytes, before.attempts);
+        let begin = |before: Before| inner.backend.begin(key, expected_bytes, before.failed_transfers);
         let session = inner.attempts.run(call, begin).await?;
         Ok(Self {
             session,

@@ -1,5 +1,6 @@
 mod client;
 mod failure;
+mod replication;
 mod site;
 mod ticket;
 
@@ -25,13 +26,10 @@ use crate::options::HdfsOptions;
 use crate::store::ObjectInfo;
 use client::{Clients, Connected};
 use failure::failure;
+use replication::{MINIMUM_FROM, REDUCED_FROM, Reduced};
 
 /// The NameNode's default lower limit of a block size, and the step in which we size blocks.
 const MIB: u64 = 1 << 20;
-/// Attempts with the full number of copies before a write becomes more modest.
-const FULL_ATTEMPTS: u32 = 2;
-/// Then this many attempts with one copy less, before the least number is tried.
-const REDUCED_ATTEMPTS: u32 = 3;
 
 /// A directory in HDFS. A file is written and closed below `.uploads/`, under a name that is new for
 /// each attempt, and renamed to its place, which fails if that exists. So nobody ever reads an open file,
@@ -100,36 +98,43 @@ impl Files {
         path.strip_prefix(&self.root)?.strip_prefix('/').map(str::to_owned)
     }
 
-    /// How many copies the `attempt`th try asks for; None is the cluster's default. A DataNode that is
-    /// dead but not yet known to be fails every pipeline that includes it: fewer copies miss it sooner.
-    fn copies(&self, attempt: u32) -> Option<u32> {
-        // Without a configured number HDFS's own default is the best guess to go down from.
-        const DEFAULT_COPIES: u32 = 3;
-        let full = self.replication.unwrap_or(DEFAULT_COPIES);
-        match attempt {
-            0..FULL_ATTEMPTS => self.replication,
-            _ if attempt < FULL_ATTEMPTS + REDUCED_ATTEMPTS => Some((full - 1).max(self.least_replication)),
-            _ => Some(self.least_replication.min(full)),
-        }
-    }
-
+    /// Creates a staged file, with fewer replicas after this many failed transfers.
     async fn create(
         &self,
         hdfs: &Connected,
         staged: &str,
-        attempt: u32,
+        failed_transfers: u32,
         bytes: u64,
-    ) -> Result<FileWriter, HdfsError> {
+    ) -> Result<(FileWriter, Option<Reduced>), HdfsError> {
+        let reduced = match failed_transfers {
+            ..REDUCED_FROM => None,
+            _ => {
+                let full = self.full_replication(hdfs, staged).await?;
+                replication::reduce(failed_transfers, full, self.least_replication)
+            }
+        };
         let block_size = self.block_size.unwrap_or_else(|| one_block(bytes));
         let mut options = WriteOptions::default().block_size(block_size);
-        if let Some(copies) = self.copies(attempt) {
-            options = options.replication(copies);
+        options.replication = reduced.map(|reduced| reduced.written).or(self.replication);
+        Ok((hdfs.answer(hdfs.client.create(staged, options)).await?, reduced))
+    }
+
+    /// The configured replication factor, or else the cluster's default. The client does not expose that, so it is read from an empty
+    /// file, which needs no DataNode.
+    async fn full_replication(&self, hdfs: &Connected, staged: &str) -> Result<u32, HdfsError> {
+        if let Some(configured) = self.replication {
+            return Ok(configured);
         }
-        hdfs.answer(hdfs.client.create(staged, options)).await
+        let sample = format!("{staged}-empty");
+        let mut writer = hdfs.answer(hdfs.client.create(&sample, WriteOptions::default())).await?;
+        hdfs.answer(Box::pin(writer.close())).await?;
+        let status = hdfs.answer(hdfs.client.get_file_info(&sample)).await?;
+        hdfs.answer(hdfs.client.delete(&sample, false)).await?;
+        Ok(status.replication.unwrap_or(1))
     }
 
     /// Gives the closed file its name, unless that is taken.
-    async fn publish(&self, staged: &str, key: &str, attempt: u32) -> Result<(), Failure> {
+    async fn publish(&self, staged: &str, key: &str, reduced: Option<Reduced>) -> Result<(), Failure> {
         let (hdfs, path) = (self.clients.get(), self.path(key));
         let rename = || hdfs.answer(hdfs.client.rename(staged, &path, false));
         match rename().await {
@@ -143,31 +148,23 @@ impl Files {
             }
             Err(error) => return Err(failure(&error)),
         }
-        if attempt >= FULL_ATTEMPTS {
-            self.restore_copies(&hdfs, &path, attempt).await;
+        if let Some(reduced) = reduced {
+            self.restore_copies(&hdfs, &path, reduced).await;
         }
         Ok(())
     }
 
     /// Asks for the full number of copies again; the NameNode makes them when it has the DataNodes.
-    async fn restore_copies(&self, hdfs: &Connected, path: &str, attempt: u32) {
+    async fn restore_copies(&self, hdfs: &Connected, path: &str, Reduced { written, full }: Reduced) {
         self.metrics.reduced_write();
-        let full = match self.replication {
-            Some(full) => full,
-            // The staging directory holds no file of the default replication to ask; HDFS's own default.
-            None => self.copies(FULL_ATTEMPTS).map_or(1, |reduced| reduced + 1),
-        };
-        let written = self.copies(attempt);
         match hdfs.answer(hdfs.client.set_replication(path, full)).await {
             Ok(_) => warn!(
                 path,
-                ?written,
-                full,
-                "written with fewer copies after attempts that failed; asked for all"
+                written, full, "written with fewer copies after attempts that failed; asked for all"
             ),
             Err(error) => warn!(
                 path,
-                ?written,
+                written,
                 full,
                 error = failure(&error).detail,
                 "written with fewer copies after attempts that failed; ask for all: hdfs dfs -setrep",
@@ -222,31 +219,34 @@ fn before_rename(error: &HdfsError) -> Failure {
     failure
 }
 
+/// The same for the transfer of a file's data. The NameNode takes part in it, and its rejections say nothing about DataNodes.
+fn in_transfer(error: &HdfsError) -> Failure {
+    let in_transfer = !matches!(error, HdfsError::RPCError(..) | HdfsError::FatalRPCError(..));
+    Failure { in_transfer, ..before_rename(error) }
+}
+
 #[async_trait]
 impl Backend for HdfsBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), Failure> {
         let (files, staged) = (&self.files, self.staged(key));
         let hdfs = files.clients.get();
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
+        // A taken key is cheaper to find before the data is sent than after.
+        match hdfs.answer(hdfs.client.get_file_info(&files.path(key))).await {
+            Ok(_) => return Err(Failure::none(ErrorKind::AlreadyExists, "")),
+            Err(HdfsError::FileNotFound(_)) => {}
+            Err(error) => return Err(before_rename(&error)),
+        }
         let write = async {
-            // A taken key is cheaper to find before the data is sent than after.
-            match hdfs.answer(hdfs.client.get_file_info(&files.path(key))).await {
-                Ok(_) => return Ok(false),
-                Err(HdfsError::FileNotFound(_)) => {}
-                Err(error) => return Err(error),
-            }
-            let mut writer = files.create(&hdfs, &staged, attempt, bytes).await?;
+            let created = Box::pin(files.create(&hdfs, &staged, attempt, bytes)).await;
+            let (mut writer, reduced) = created.map_err(|error| before_rename(&error))?;
             for part in parts {
-                Box::pin(writer.write_bytes(part.clone())).await?;
+                Box::pin(writer.write_bytes(part.clone())).await.map_err(|error| in_transfer(&error))?;
             }
-            Box::pin(writer.close()).await?;
-            Ok(true)
+            Box::pin(writer.close()).await.map_err(|error| in_transfer(&error))?;
+            files.publish(&staged, key, reduced).await
         };
-        let written = match write.await.map_err(|error| before_rename(&error)) {
-            Ok(true) => files.publish(&staged, key, attempt).await,
-            Ok(false) => return Err(Failure::none(ErrorKind::AlreadyExists, "")),
-            Err(failure) => Err(failure),
-        };
+        let written = write.await;
         if let Err(error) = &written
             && error.effect == crate::Effect::None
         {
@@ -261,14 +261,16 @@ impl Backend for HdfsBackend {
         let hdfs = files.clients.get();
         let attempt = attempt.max(files.failed_streams.load(Ordering::Relaxed));
         // A little more than expected still has one block.
-        let writer = files.create(&hdfs, &staged, attempt, expected_bytes.saturating_add(MIB)).await;
-        let writer = writer.map_err(|error| before_rename(&error))?;
+        let created =
+            Box::pin(files.create(&hdfs, &staged, attempt, expected_bytes.saturating_add(MIB))).await;
+        let (writer, reduced) = created.map_err(|error| before_rename(&error))?;
         Ok(Arc::new(HdfsSession {
             files,
             _hdfs: hdfs,
             staged,
             key: key.to_owned(),
-            attempt,
+            reduced,
+            rejected: AtomicBool::new(false),
             writer: Mutex::new(Some(writer)),
             closed: AtomicBool::new(false),
         }))
@@ -355,7 +357,9 @@ struct HdfsSession {
     _hdfs: Arc<Connected>,
     staged: String,
     key: String,
-    attempt: u32,
+    reduced: Option<Reduced>,
+    /// The NameNode ended the upload, so it does not count as a failed transfer.
+    rejected: AtomicBool,
     /// Taken while a part is written; it stays away if that fails or is given up, because a writer that
     /// lost its pipeline cannot be trusted with another byte.
     writer: Mutex<Option<FileWriter>>,
@@ -363,6 +367,12 @@ struct HdfsSession {
 }
 
 impl HdfsSession {
+    fn failed(&self, error: &HdfsError) -> Failure {
+        let failure = in_transfer(error);
+        self.rejected.store(!failure.in_transfer, Ordering::Relaxed);
+        failure
+    }
+
     fn take(&self) -> Option<FileWriter> {
         self.writer.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -372,9 +382,9 @@ impl Drop for HdfsSession {
     /// A stream that ends before its file is closed has failed: by an error, or by a call that never
     /// returned and was given up.
     fn drop(&mut self) {
-        if !*self.closed.get_mut() {
+        if !*self.closed.get_mut() && !*self.rejected.get_mut() {
             // More than the last step has no meaning.
-            let more = |failed: u32| (failed < FULL_ATTEMPTS + REDUCED_ATTEMPTS).then_some(failed + 1);
+            let more = |failed: u32| (failed < MINIMUM_FROM).then_some(failed + 1);
             let _ = self.files.failed_streams.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
         }
     }
@@ -396,7 +406,7 @@ impl Session for HdfsSession {
         let mut writer =
             self.take().ok_or_else(|| Failure::none(ErrorKind::Invalid, "this upload has failed before"))?;
         for piece in pieces {
-            Box::pin(writer.write_bytes(piece.clone())).await.map_err(|error| before_rename(&error))?;
+            Box::pin(writer.write_bytes(piece.clone())).await.map_err(|error| self.failed(&error))?;
         }
         *self.writer.lock().unwrap_or_else(PoisonError::into_inner) = Some(writer);
         Ok(())
@@ -404,7 +414,7 @@ impl Session for HdfsSession {
 
     async fn complete(&self) -> Result<(), Failure> {
         if let Some(mut writer) = self.take() {
-            Box::pin(writer.close()).await.map_err(|error| before_rename(&error))?;
+            Box::pin(writer.close()).await.map_err(|error| self.failed(&error))?;
             self.closed.store(true, Ordering::Release);
             // One step back towards all copies; from there a stream has two failures again.
             let less = |failed: u32| failed.checked_sub(1);
@@ -418,7 +428,7 @@ impl Session for HdfsSession {
                 "the file could not be closed: start the upload again",
             ));
         }
-        self.files.publish(&self.staged, &self.key, self.attempt).await
+        self.files.publish(&self.staged, &self.key, self.reduced).await
     }
 
     async fn abort(&self) -> Result<(), Failure> {

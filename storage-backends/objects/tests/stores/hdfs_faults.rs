@@ -74,6 +74,29 @@ async fn objects_are_written_and_read_while_a_datanode_is_dead() {
     assert_eq!(store.sweep(Duration::ZERO, |_| true).await.expect("it sweeps").failed, 0);
 }
 
+/// The cluster's default factor is 2 here, and `store.hdfs.replication` is not set.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_failing_datanodes_lower_the_replication_and_the_clusters_default_is_restored() {
+    let Some(mut hdfs) = or_skip(Hdfs::start(2).await) else { return };
+    let retry =
+        RetryLimits { attempts: 1_000, longest_wait: Duration::from_millis(200), ..RetryLimits::default() };
+    let store = open_hdfs(&hdfs, &StoreOptions { retry, ..options() }).await;
+    hdfs.set_safe_mode(true).expect("entered");
+    let leave = async {
+        while store.metrics().retries < 6 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        hdfs.set_safe_mode(false).expect("left");
+    };
+    let (written, ()) = tokio::join!(store.put_new("after-safe-mode", vec![pattern(0, MIB)]), leave);
+    written.expect("written");
+    assert_eq!(store.metrics().reduced_writes, 0);
+
+    hdfs.kill_datanode(0);
+    store.put_new("reduced", vec![pattern(1, MIB)]).await.expect("with one replica");
+    assert_eq!((store.metrics().reduced_writes, hdfs.replication("/aquifer/reduced").await), (1, Some(2)));
+}
+
 /// The host of a DataNode loses its power, or its disk hangs: connections stand, and nobody answers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_datanode_holds_up_neither_reads_nor_writes() {

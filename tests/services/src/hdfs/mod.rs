@@ -125,6 +125,23 @@ impl Hdfs {
         self.site.run("the directory's quota", limit)
     }
 
+    /// Enters or leaves safe mode, in which the NameNode rejects all changes.
+    ///
+    /// # Errors
+    /// If the NameNode refuses.
+    pub fn set_safe_mode(&self, on: bool) -> Result<(), ServiceError> {
+        let mut set = self.site.java("-Xmx96m", "org.apache.hadoop.hdfs.tools.DFSAdmin");
+        set.args(["-safemode", if on { "enter" } else { "leave" }]);
+        self.site.run("the change of safe mode", set)
+    }
+
+    /// The replication factor of a file.
+    pub async fn replication(&self, path: &str) -> Option<u32> {
+        let (_, status) =
+            http::get(self.http_port, &format!("/webhdfs/v1{path}?op=GETFILESTATUS")).await.ok()?;
+        status.split("\"replication\":").nth(1)?.split([',', '}']).next()?.parse().ok()
+    }
+
     /// Whether there is such a file or directory.
     pub async fn has(&self, path: &str) -> bool {
         let status = http::get(self.http_port, &format!("/webhdfs/v1{path}?op=GETFILESTATUS")).await;

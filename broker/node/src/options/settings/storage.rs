@@ -137,16 +137,21 @@ fn settings(
             ..streams
         },
     };
+    let (mut store, spool) = (store?, spool?);
+    // Spool copies are deleted as soon as the store has an object, and waiting in the spool is safer than a single replica.
+    if mode != WalMode::Object && spool.size_bytes != Some(0) {
+        store.hdfs.least_replication = Some(2);
+    }
     Some(StorageSettings {
         url: url?,
-        store: store?,
+        store,
         wal_dir: wal_dir?,
         mode,
         min_copies: options.min_copies,
         engine: engine?,
         wal: wal?,
         mirror,
-        spool: spool?,
+        spool,
         streams,
     })
 }
