@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 pub(crate) use apart::Apart;
 pub(crate) use file::FileBackend;
@@ -32,7 +33,7 @@ use crate::store::ObjectInfo;
 /// leaves behind is never listed or read; [`Backend::discard`] and [`Backend::orphans`] find it.
 #[async_trait]
 pub(crate) trait Backend: Debug + Send + Sync {
-    /// Creates an object of all `parts`. `attempt` counts from 0; a backend may become more modest.
+    /// Creates an object of all `parts`. `attempt` counts the earlier attempts that failed in their transfer: HDFS lowers the replication.
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), Failure>;
 
     /// Starts a streaming upload of about `expected_bytes`.
@@ -66,6 +67,11 @@ pub(crate) trait Backend: Debug + Send + Sync {
     /// if this kind of store has no such thing.
     async fn deletes_conditionally(&self, _key: &str) -> Result<Option<bool>, Failure> {
         Ok(None)
+    }
+
+    /// Whether deleted objects stay as old versions; None if this kind of store has no versioning.
+    fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, Failure>>> {
+        None
     }
 
     /// When what was given to log in with ends and is not renewed from here, in ms since 1970; None if it does not.

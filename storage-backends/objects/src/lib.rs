@@ -39,5 +39,5 @@ pub use open::{check_url, open};
 pub use options::{HdfsOptions, RetryLimits, S3Options, StoreOptions};
 pub use probe::{Check, Measurement, Outcome, ProbeReport, probe, try_out};
 pub use simulated::{SimulatedStore, StoreFaults};
-pub use store::{ObjectInfo, Store, Swept};
+pub use store::{ObjectInfo, Store, Swept, VERSIONING_ADVICE};
 pub use upload::Upload;

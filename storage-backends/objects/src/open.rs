@@ -39,7 +39,7 @@ pub async fn open(
     let backend: Box<dyn Backend> = match parsed.scheme() {
         "memory" => Box::new(MemoryBackend::default()),
         "file" => Box::new(open_file(&parsed, random.clone()).await?),
-        "s3" => Box::new(S3Backend::open(&parsed, &options.s3).map_err(option)?),
+        "s3" => Box::new(S3Backend::open(&parsed, &options.s3, clock.clone()).map_err(option)?),
         "hdfs" => {
             let threads = Pool::start("aquifer-hdfs").map_err(|error| OpenError::Unusable {
                 url: shown(&parsed).to_string(),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::error::{ErrorKind, StoreError};
 use crate::metrics::StoreSnapshot;
-use crate::store::Store;
+use crate::store::{Store, VERSIONING_ADVICE};
 
 /// What the keys of a probe begin with; a random number follows.
 const PREFIX: &str = "aquifer-probe-";
@@ -20,6 +20,9 @@ const LISTED: usize = 12;
 /// Checks that are made in any case.
 const ONCE: &str = "create once: a second writer is refused";
 const DELETE: &str = "delete: at once, and of what is absent";
+/// Why a store without a conditional PUT is usable.
+const NAMES_ARE_UNIQUE: &str =
+    "Aquifer does not rely on it, because it never writes different objects under one name";
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 /// What is measured: name, size of an object, how many, how many at once.
@@ -129,6 +132,7 @@ pub async fn probe(store: &Store) -> ProbeReport {
         check(checks, "ranges: exact, and an error past the end", probe.ranges()).await;
         check(checks, "listing: whole and in order", probe.listing()).await;
         check(checks, DELETE, probe.delete()).await;
+        probe.versioning(checks).await;
         check(checks, "streaming upload: appears at the end, replaces nothing", probe.upload()).await;
         check(checks, "left-overs of crashed uploads: can be found", probe.orphans()).await;
         check(checks, "conditional delete (not used)", probe.conditional_delete()).await;
@@ -157,6 +161,7 @@ pub async fn try_out(store: &Store) -> ProbeReport {
         let checks = &mut report.checks;
         check(checks, ONCE, probe.create_once()).await;
         check(checks, DELETE, probe.delete()).await;
+        probe.versioning(checks).await;
     }
     probe.tidy_up(&mut report).await;
     report
@@ -299,7 +304,7 @@ impl<'a> Probe<'a> {
         match self.put("once", b"second").await {
             Err(error) if error.kind == ErrorKind::AlreadyExists => {}
             Err(error) => return Err(text(error)),
-            Ok(()) => return Err("the store ignores If-None-Match: objects could be overwritten".to_owned()),
+            Ok(()) => return Ok(Some(format!("the store ignores If-None-Match. {NAMES_ARE_UNIQUE}"))),
         }
         let read = self.store.get(&self.key("once")).await.map_err(text)?;
         ensure(&read[..] == b"first", "the object was replaced")
@@ -310,7 +315,27 @@ impl<'a> Probe<'a> {
         let writers = (0..RACERS).map(|i| self.store.put_new(&key, vec![Bytes::from(vec![i as u8; 1000])]));
         let outcomes = join_all(writers).await;
         let winners = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
-        ensure(winners == 1, &format!("{winners} of {RACERS} writers were told they created the object"))
+        let found = format!("{winners} of {RACERS} writers were told they created the object");
+        match winners {
+            0 => Err(found),
+            1 => Ok(None),
+            _ => Ok(Some(format!("{found}. {NAMES_ARE_UNIQUE}"))),
+        }
+    }
+
+    /// Adds a check if this kind of store has versioning.
+    async fn versioning(&self, checks: &mut Vec<Check>) {
+        let outcome = match self.store.keeps_versions().await {
+            None => return,
+            Some(Ok(false)) => Outcome::Works,
+            Some(Ok(true)) => Outcome::Limited(VERSIONING_ADVICE.to_owned()),
+            Some(Err(error)) => Outcome::Limited(format!(
+                "could not find out whether the bucket has versioning, which needs s3:GetBucketVersioning ({} {})",
+                error.kind.label(),
+                error.detail
+            )),
+        };
+        checks.push(Check { name: "delete: frees the space", outcome });
     }
 
     async fn ranges(&self) -> Finding {

@@ -21,6 +21,10 @@ pub struct StoreFaults {
     pub latency_ms: u64,
     /// Nobody answers; what is under way arrives.
     pub down: bool,
+    /// Every request is rejected, as with expired credentials.
+    pub denied: bool,
+    /// Every new object is rejected for lack of space.
+    pub full: bool,
     /// Of 1000 requests, so many are refused.
     pub refused_per_mille: u64,
     /// Of 1000 requests, so many take effect and are not answered.
@@ -43,6 +47,8 @@ struct State {
     random: Random,
     clock: Clock,
     objects: BTreeMap<String, (Bytes, i64)>,
+    /// The real objects while a substitute answers in the place of the store.
+    hidden: Option<BTreeMap<String, (Bytes, i64)>>,
     /// Writes on their way, by when they arrive and in which order they left.
     writes: BTreeMap<(Instant, u64), (Write, Slot)>,
     issued: u64,
@@ -52,7 +58,7 @@ struct State {
 
 /// What becomes of a request.
 pub(crate) enum Fate {
-    Refused,
+    Refused(ErrorKind),
     /// It never arrives, and is not answered.
     Silent,
     Arrives {
@@ -78,6 +84,7 @@ impl SimulatedStore {
             random: Random::seeded(seed),
             clock,
             objects: BTreeMap::new(),
+            hidden: None,
             writes: BTreeMap::new(),
             issued: 0,
             processes: 0,
@@ -111,9 +118,28 @@ impl SimulatedStore {
         self.state().faults.clone()
     }
 
-    /// Keys and sizes of all objects, as the store itself knows them.
+    /// Keys and sizes of all objects, as the store itself knows them. Those of a [substitute](Self::substitute) do not count.
     pub fn objects(&self) -> BTreeMap<String, u64> {
-        self.settled().objects.iter().map(|(key, (bytes, _))| (key.clone(), bytes.len() as u64)).collect()
+        let state = self.settled();
+        let real = state.hidden.as_ref().unwrap_or(&state.objects);
+        real.iter().map(|(key, (bytes, _))| (key.clone(), bytes.len() as u64)).collect()
+    }
+
+    /// Lets another store answer at the same address, with copies of the objects whose keys `has` accepts.
+    pub fn substitute(&self, has: impl Fn(&str) -> bool) {
+        self.end_substitute();
+        let mut state = self.settled();
+        let mut copy = state.objects.clone();
+        copy.retain(|key, _| has(key));
+        state.hidden = Some(std::mem::replace(&mut state.objects, copy));
+    }
+
+    /// Brings the real store back, and discards the substitute. Returns the keys that only the substitute had.
+    pub fn end_substitute(&self) -> Vec<String> {
+        let mut state = self.settled();
+        let Some(real) = state.hidden.take() else { return Vec::new() };
+        let substitute = std::mem::replace(&mut state.objects, real);
+        substitute.into_keys().filter(|key| !state.objects.contains_key(key)).collect()
     }
 
     /// Whether writes are still on their way.
@@ -132,8 +158,11 @@ impl SimulatedStore {
             return Fate::Silent;
         }
         let faults = &state.faults;
+        if faults.denied {
+            return Fate::Refused(ErrorKind::Denied);
+        }
         if state.random.below(1000) < faults.refused_per_mille {
-            return Fate::Refused;
+            return Fate::Refused(ErrorKind::Unavailable);
         }
         let answered = state.random.below(1000) >= faults.unanswered_per_mille;
         let latency = Duration::from_millis(state.random.below(faults.latency_ms + 1));
@@ -202,6 +231,7 @@ impl State {
             Write::Put { key, .. } if self.objects.contains_key(&key) => {
                 Err(Failure::none(ErrorKind::AlreadyExists, ""))
             }
+            Write::Put { .. } if self.faults.full => Err(Failure::none(ErrorKind::Full, "simulated quota")),
             Write::Put { .. } if self.random.below(1000) < self.faults.lost_per_mille => Ok(()),
             Write::Put { key, mut bytes } => {
                 if !bytes.is_empty() && self.random.below(1000) < self.faults.damaged_per_mille {

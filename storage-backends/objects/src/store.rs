@@ -21,6 +21,12 @@ use crate::{key, metrics, probe};
 const COMPARE_BYTES: u64 = 8 << 20;
 /// Who is refused tries again within seconds: if none came for so long, there is nothing left to write.
 const REFUSAL_LASTS: Duration = Duration::from_secs(60);
+/// How long the store may take to say whether it keeps versions.
+const VERSIONING_LIMIT: Duration = Duration::from_secs(10);
+
+/// What an operator needs to know if [`Store::keeps_versions`].
+pub const VERSIONING_ADVICE: &str = "the bucket has versioning enabled, so deleted objects keep their space: suspend versioning, or add a \
+     lifecycle rule that expires noncurrent versions and delete markers";
 
 /// A store; cheap to clone. See [`open`](crate::open()).
 #[derive(Clone, Debug)]
@@ -200,6 +206,41 @@ impl Store {
         self.get_range(key, 0..size).await
     }
 
+    /// Reads a small object whole, in one request without retries.
+    ///
+    /// # Errors
+    /// As [`get`](Self::get).
+    pub async fn get_once(&self, key: &str) -> Result<Bytes, StoreError> {
+        let call = Call { operation: Operation::Get, key, bytes: 0, repeat: Repeat::Never };
+        self.checked(call, key::check(key))?;
+        let read = |_| async move {
+            let read = self.inner.backend.read(key, None).await?;
+            whole(read.bytes, read.object_size, None)
+        };
+        self.inner
+            .attempts
+            .run(call, read)
+            .await
+            .map_err(|error| StoreError { effect: Effect::None, ..error })
+    }
+
+    /// Creates an empty object unless it exists, in one request without retries. A full store may accept it, so it has no effect on
+    /// [`refusal`](Self::refusal).
+    ///
+    /// # Errors
+    /// The object may exist all the same; the call can be repeated.
+    pub async fn create_empty(&self, key: &str) -> Result<(), StoreError> {
+        let call = Call { operation: Operation::PutNew, key, bytes: 0, repeat: Repeat::Never };
+        self.checked(call, key::check(key))?;
+        let create = |_| async move {
+            match self.inner.backend.put_new(key, &[], 0).await {
+                Err(failure) if failure.kind == ErrorKind::AlreadyExists => Ok(()),
+                created => created,
+            }
+        };
+        self.inner.attempts.run(call, create).await
+    }
+
     /// Size and time of an object.
     ///
     /// # Errors
@@ -318,6 +359,15 @@ impl Store {
             );
         }
         Ok(swept)
+    }
+
+    /// Whether the bucket has versioning enabled, so that deletions free no space. `None` if this kind of store has no versioning, and
+    /// an error if the store does not say. A denial is common, so the request is neither retried nor counted in the metrics.
+    pub async fn keeps_versions(&self) -> Option<Result<bool, StoreError>> {
+        let answer = tokio::time::timeout(VERSIONING_LIMIT, self.inner.backend.keeps_versions()?).await;
+        let answer = answer.unwrap_or_else(|_| Err(Failure::none(ErrorKind::Timeout, "")));
+        let call = Call { operation: Operation::Get, key: "?versioning", bytes: 0, repeat: Repeat::Never };
+        Some(answer.map_err(|failure| self.inner.attempts.error(call, 1, failure.of_read())))
     }
 
     /// Counters since the store was opened.

@@ -7,8 +7,10 @@ use std::env;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use aquifer_runtime::Clock;
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, S3ConditionalPut};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody, HttpResponse};
 use object_store::multipart::{MultipartStore, PartId};
@@ -20,8 +22,8 @@ use crate::error::{ErrorKind, Failure};
 use crate::options::S3Options;
 use crate::store::ObjectInfo;
 use access::Access;
-use http::S3Http;
-use unfinished::{Listing, UnfinishedUpload};
+use http::{S3Http, element};
+use unfinished::{FirstSeen, Listing, UnfinishedUpload};
 
 /// Parts of one upload on their way at once; measured, more are slower.
 const PARALLEL_PARTS: usize = 4;
@@ -35,11 +37,13 @@ pub(crate) struct S3Backend {
     /// The bucket's own URL, for requests that `object_store` does not have.
     bucket_url: String,
     region: String,
+    clock: Clock,
+    first_seen: Mutex<FirstSeen>,
 }
 
 impl S3Backend {
     /// Does not contact the store. An error names the option that is wrong.
-    pub(crate) fn open(url: &Url, options: &S3Options) -> Result<Self, (&'static str, String)> {
+    pub(crate) fn open(url: &Url, options: &S3Options, clock: Clock) -> Result<Self, (&'static str, String)> {
         let bucket = url.host_str().unwrap_or_default();
         let prefix = match url.path().trim_matches('/') {
             "" => String::new(),
@@ -81,6 +85,8 @@ impl S3Backend {
             http: HttpClient::new(http),
             bucket_url,
             region: access.region,
+            clock,
+            first_seen: Mutex::default(),
         })
     }
 
@@ -184,9 +190,16 @@ impl Backend for S3Backend {
         if uploads.is_empty() && key.is_none() && !prefix.is_empty() {
             uploads = self.unfinished("").await?;
         }
+        uploads.retain(|upload| upload.key.starts_with(&self.prefix));
+        if key.is_none() {
+            self.first_seen
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .date(&mut uploads, self.clock.wall_ms());
+        }
         Ok(uploads
             .into_iter()
-            .filter(|upload| upload.initiated_ms < before_ms)
+            .filter(|upload| upload.initiated_ms.unwrap_or_else(|| self.clock.wall_ms()) < before_ms)
             .filter_map(|upload| Some(Orphan { key: self.own(&upload.key)?, handle: upload.id }))
             .filter(|orphan| key.is_none_or(|key| orphan.key == key))
             .collect())
@@ -194,6 +207,18 @@ impl Backend for S3Backend {
 
     async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), Failure> {
         abort(&self.bucket, &object::path(&self.full(&orphan.key)), &orphan.handle).await
+    }
+
+    fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, Failure>>> {
+        Some(Box::pin(async {
+            let request = HttpRequest::new(HttpRequestBody::empty());
+            let response = self.send(request, "", &[("versioning", String::new())]).await?;
+            if !response.status().is_success() {
+                return Err(Failure::none(ErrorKind::NotFound, response.status().to_string()));
+            }
+            let page = response.into_body().bytes().await.map_err(|error| object::http_error(&error))?;
+            Ok(element(&String::from_utf8_lossy(&page), "Status") == Some("Enabled"))
+        }))
     }
 
     async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, Failure> {

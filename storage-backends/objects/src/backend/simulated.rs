@@ -32,7 +32,7 @@ impl SimulatedBackend {
     /// A request that only reads: waits as long as the answer takes.
     async fn ask(&self) -> Result<(), Failure> {
         match self.store.request(self.process) {
-            Fate::Refused => Err(Failure::none(ErrorKind::Unavailable, "simulated refusal")),
+            Fate::Refused(kind) => Err(Failure::none(kind, "simulated refusal")),
             Fate::Silent => pending().await,
             Fate::Arrives { at, answered } => {
                 sleep_until(at).await;
@@ -43,7 +43,7 @@ impl SimulatedBackend {
 
     async fn write(&self, write: Write) -> Result<(), Failure> {
         match self.store.request(self.process) {
-            Fate::Refused => Err(Failure::none(ErrorKind::Unavailable, "simulated refusal")),
+            Fate::Refused(kind) => Err(Failure::none(kind, "simulated refusal")),
             Fate::Silent => pending().await,
             Fate::Arrives { at, answered } => {
                 // From here on it happens, whether or not somebody waits for it.

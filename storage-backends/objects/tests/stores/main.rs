@@ -4,6 +4,7 @@ mod conformance;
 mod hdfs_faults;
 mod hdfs_ha;
 mod probe;
+mod s3_dialects;
 mod s3_faults;
 mod simulated;
 mod suite;

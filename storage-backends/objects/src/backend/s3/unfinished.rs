@@ -1,5 +1,6 @@
 //! The listing of multi-part uploads that nobody has finished, which `object_store` does not have.
 
+use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
 use url::form_urlencoded;
@@ -13,7 +14,24 @@ const MOST_PAGES: usize = 1000;
 pub(super) struct UnfinishedUpload {
     pub(super) key: String,
     pub(super) id: String,
-    pub(super) initiated_ms: i64,
+    /// SeaweedFS does not report it.
+    pub(super) initiated_ms: Option<i64>,
+}
+
+/// When this process first listed each upload that has no start time. An upload is at least as old as that.
+#[derive(Debug, Default)]
+pub(super) struct FirstSeen(BTreeMap<String, i64>);
+
+impl FirstSeen {
+    /// Gives every upload of a complete listing a start time, and forgets the uploads that are gone.
+    pub(super) fn date(&mut self, uploads: &mut [UnfinishedUpload], now_ms: i64) {
+        let known = std::mem::take(&mut self.0);
+        for upload in uploads.iter_mut().filter(|upload| upload.initiated_ms.is_none()) {
+            let seen_ms = known.get(&upload.id).copied().unwrap_or(now_ms);
+            self.0.insert(upload.id.clone(), seen_ms);
+            upload.initiated_ms = Some(seen_ms);
+        }
+    }
 }
 
 /// A listing page by page: [`next_page`](Self::next_page) says what to ask for, and
@@ -58,13 +76,13 @@ impl<'a> Listing<'a> {
 }
 
 fn unfinished(upload: &str, encoded: bool) -> Option<UnfinishedUpload> {
-    let initiated = humantime::parse_rfc3339(element(upload, "Initiated")?).ok()?;
-    let since = initiated.duration_since(UNIX_EPOCH).ok()?;
+    let initiated = element(upload, "Initiated").and_then(|time| humantime::parse_rfc3339(time).ok());
+    let since = initiated.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     element(upload, "Key")?;
     Some(UnfinishedUpload {
         key: text(upload, "Key", encoded),
         id: element(upload, "UploadId")?.to_owned(),
-        initiated_ms: i64::try_from(since.as_millis()).ok()?,
+        initiated_ms: since.and_then(|since| i64::try_from(since.as_millis()).ok()),
     })
 }
 
@@ -91,13 +109,28 @@ mod tests {
             <IsTruncated>true</IsTruncated>\
             <Upload><Key>p/a%3D1</Key><UploadId>id-1</UploadId><Initiated>1970-01-01T00:00:01.500Z</Initiated></Upload>\
             <Upload><Key>p/b%26</Key></Upload></ListMultipartUploadsResult>";
-        let expected = UnfinishedUpload { key: "p/a=1".into(), id: "id-1".into(), initiated_ms: 1500 };
+        let expected = UnfinishedUpload { key: "p/a=1".into(), id: "id-1".into(), initiated_ms: Some(1500) };
         assert_eq!(listing.take_page(first), [expected]);
         let query = listing.next_page().expect("there is more");
         assert!(query.contains(&("key-marker", "p/b&".to_owned())), "{query:?}");
         assert!(query.contains(&("upload-id-marker", "id-2".to_owned())), "{query:?}");
         listing.take_page(first);
         assert_eq!(listing.next_page(), None, "it repeats itself");
+    }
+
+    #[test]
+    fn an_upload_without_a_start_time_ages_from_its_first_listing() {
+        let mut first_seen = FirstSeen::default();
+        let mut list = |ids: &[&str], now_ms| {
+            let upload = |id| format!("<Upload><Key>k</Key><UploadId>{id}</UploadId></Upload>");
+            let mut uploads = Listing::begin("").take_page(&ids.iter().map(upload).collect::<String>());
+            first_seen.date(&mut uploads, now_ms);
+            uploads.iter().map(|upload| upload.initiated_ms).collect::<Vec<_>>()
+        };
+        assert_eq!(list(&["a"], 10), [Some(10)]);
+        assert_eq!(list(&["a", "b"], 20), [Some(10), Some(20)]);
+        assert_eq!(list(&["b"], 30), [Some(20)]);
+        assert_eq!(first_seen.0.len(), 1);
     }
 
     #[test]

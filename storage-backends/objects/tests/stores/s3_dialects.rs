@@ -1,0 +1,85 @@
+//! S3 services that differ from MinIO, played by a small server that keeps its objects in memory.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+
+use aquifer_objects::{Outcome, ProbeReport, S3Options, Secret, StoreOptions, VERSIONING_ADVICE, try_out};
+
+use crate::suite::{open_store, options};
+
+type Answer = (u16, &'static str);
+
+/// Answers one request. Like Garage, it ignores `If-None-Match`. Returns false for a connection without a request.
+fn serve(mut socket: &TcpStream, objects: &mut BTreeMap<String, String>, versioning: Answer) -> bool {
+    let mut reader = BufReader::new(socket);
+    let head: Vec<_> =
+        (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let Some((method, rest)) = head.first().and_then(|line| line.split_once(' ')) else { return false };
+    let target = rest.split(' ').next().expect("a target").to_owned();
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    let mut body = String::new();
+    reader.take(length.unwrap_or(0)).read_to_string(&mut body).expect("text");
+    let (status, text) = match (method, objects.get(&target).cloned()) {
+        _ if target.contains("?versioning") => (versioning.0, versioning.1.to_owned()),
+        _ if target.contains("list-type") => (200, "<ListBucketResult></ListBucketResult>".to_owned()),
+        ("PUT", _) => (200, objects.insert(target, body).map(|_| String::new()).unwrap_or_default()),
+        ("DELETE", _) => (204, objects.remove(&target).map(|_| String::new()).unwrap_or_default()),
+        ("GET", Some(text)) => (206, text),
+        (_, Some(text)) => (200, text),
+        (_, None) => (404, String::new()),
+    };
+    let (size, text) = (text.len(), if method == "HEAD" { "" } else { &text });
+    let answer = format!(
+        "HTTP/1.1 {status} X\r\nconnection: close\r\netag: \"0\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\
+         content-range: bytes 0-{}/{size}\r\ncontent-length: {size}\r\n\r\n{text}",
+        size.saturating_sub(1)
+    );
+    socket.write_all(answer.as_bytes()).is_ok()
+}
+
+async fn report(versioning: Answer) -> ProbeReport {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("it is bound");
+    let server = tokio::task::spawn_blocking(move || {
+        let mut objects = BTreeMap::new();
+        while serve(&listener.accept().expect("a connection").0, &mut objects, versioning) {}
+    });
+    let s3 = S3Options {
+        endpoint: Some(format!("http://{address}")),
+        access_key: Some("a".to_owned()),
+        secret_key: Some(Secret::new("s")),
+        ..S3Options::default()
+    };
+    let report = try_out(&open_store("s3://bucket", &StoreOptions { s3, ..options() }).await).await;
+    drop(TcpStream::connect(address));
+    server.await.expect("it ends");
+    report
+}
+
+fn limit<'a>(report: &'a ProbeReport, name: &str) -> Option<&'a str> {
+    assert!(report.usable(), "{report}");
+    match &report.checks.iter().find(|check| check.name.contains(name)).expect("it is checked").outcome {
+        Outcome::Limited(limit) => Some(limit),
+        Outcome::Works | Outcome::Fails(_) => None,
+    }
+}
+
+#[tokio::test]
+async fn a_store_without_a_conditional_put_is_usable() {
+    let report = report((200, "<VersioningConfiguration/>")).await;
+    assert!(limit(&report, "create once").is_some_and(|limit| limit.contains("If-None-Match")), "{report}");
+    assert_eq!(limit(&report, "frees the space"), None);
+}
+
+#[tokio::test]
+async fn versioning_is_reported_and_so_is_a_store_that_does_not_say() {
+    let enabled =
+        report((200, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")).await;
+    assert_eq!(limit(&enabled, "frees the space"), Some(VERSIONING_ADVICE));
+    let denied = report((403, "<Error><Code>AccessDenied</Code></Error>")).await;
+    assert!(
+        limit(&denied, "frees the space").is_some_and(|limit| limit.contains("AccessDenied")),
+        "{denied}"
+    );
+}
