@@ -57,8 +57,10 @@ impl Level {
     pub const TRANSACTIONS: Self = Self(4);
     /// Objects that are parked on brokers' disks while the store is away.
     pub const SPOOL: Self = Self(5);
+    /// Generations of the object store.
+    pub const GENERATIONS: Self = Self(6);
     /// The last one above: what new clusters begin with.
-    pub const NEWEST: Self = Self::SPOOL;
+    pub const NEWEST: Self = Self::GENERATIONS;
 }
 
 impl Command {
@@ -104,6 +106,7 @@ impl Command {
             }
             Self::MarkCompacted(_) => Level::TRANSACTIONS,
             Self::ParkObject(_) | Self::DropCopies(_) | Self::MarkStored(_) => Level::SPOOL,
+            Self::ReserveGeneration(_) | Self::ConfirmGeneration(_) => Level::GENERATIONS,
         }
     }
 

@@ -14,6 +14,7 @@ use crate::entities::{
     Broker, CommittedRange, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic,
     is_default,
 };
+use crate::generations::Generations;
 use crate::security::Security;
 
 /// Configs of one resource, by name.
@@ -50,6 +51,7 @@ pub struct Image {
     pub(crate) security: Security,
     /// The object store that its brokers use; `None` before one of them has said so.
     pub(crate) store: Option<StoreId>,
+    pub(crate) generations: Generations,
     pub(crate) changed: Changed,
     pub(crate) next_stream: u64,
     pub(crate) next_object: u64,

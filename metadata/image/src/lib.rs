@@ -26,6 +26,7 @@ mod command;
 mod diff;
 mod entities;
 pub mod features;
+mod generations;
 mod image;
 mod limits;
 mod names;
@@ -45,6 +46,7 @@ pub use entities::{
     SecurityProtocol, Segment, SegmentMember, SegmentState, Stream, StreamKind, Topic,
 };
 pub use features::Level;
+pub use generations::{ConfirmGeneration, Generation, Generations, ReserveGeneration};
 pub use image::{Changed, Configs, Image};
 pub use limits::*;
 pub use names::{INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, check_topic_name};

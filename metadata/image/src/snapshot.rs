@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::ConfigResource;
 use crate::entities::{
-    Broker, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic,
+    Broker, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic, is_default,
 };
+use crate::generations::Generations;
 use crate::image::{Changed, Configs, Image};
 use crate::security::Security;
 
@@ -25,6 +26,8 @@ pub(crate) struct SnapshotWritten<'a> {
     security: &'a Security,
     #[serde(skip_serializing_if = "Option::is_none")]
     store: Option<StoreId>,
+    #[serde(skip_serializing_if = "is_default")]
+    generations: Generations,
     changed: Changed,
     next_stream: u64,
     next_object: u64,
@@ -57,6 +60,8 @@ pub(crate) struct SnapshotRead {
     security: Security,
     #[serde(default)]
     store: Option<StoreId>,
+    #[serde(default)]
+    generations: Generations,
     changed: Changed,
     next_stream: u64,
     next_object: u64,
@@ -87,6 +92,7 @@ impl<'a> SnapshotWritten<'a> {
             features: &image.features,
             security: &image.security,
             store: image.store,
+            generations: image.generations,
             changed: image.changed,
             next_stream: image.next_stream,
             next_object: image.next_object,
@@ -116,6 +122,7 @@ impl SnapshotRead {
             features: self.features,
             security: self.security,
             store: self.store,
+            generations: self.generations,
             changed: self.changed,
             next_stream: self.next_stream,
             next_object: self.next_object,

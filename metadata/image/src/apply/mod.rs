@@ -4,6 +4,7 @@
 //! one changes nothing.
 
 mod features;
+mod generations;
 mod leaving;
 mod merges;
 mod moves;
@@ -76,6 +77,8 @@ impl Image {
             Command::ParkObject(command) => spool::park(self, command),
             Command::DropCopies(command) => spool::drop_copies(self, command),
             Command::MarkStored(command) => spool::mark_stored(self, command),
+            Command::ReserveGeneration(command) => generations::reserve(self, command),
+            Command::ConfirmGeneration(command) => generations::confirm(self, command),
         }
     }
 

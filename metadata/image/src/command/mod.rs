@@ -18,6 +18,7 @@ pub use self::security::*;
 pub use self::spool::*;
 use crate::entities::{Endpoint, SegmentMember};
 use crate::features::newest_levels;
+use crate::generations::{ConfirmGeneration, ReserveGeneration};
 pub use crate::outcome::Outcome;
 use crate::supported::Supported;
 
@@ -98,6 +99,10 @@ pub enum Command {
     DropCopies(DropCopies),
     /// The store has a parked object now: its copies may be deleted.
     MarkStored(MarkStored),
+    /// Announces the next generation of the object store, before it is written there.
+    ReserveGeneration(ReserveGeneration),
+    /// Records that the store has the announced generation.
+    ConfirmGeneration(ConfirmGeneration),
 }
 
 /// See [`Command::Bootstrap`].
@@ -582,4 +587,6 @@ into_command!(
     ParkObject,
     DropCopies,
     MarkStored,
+    ReserveGeneration,
+    ConfirmGeneration,
 );

@@ -148,6 +148,16 @@ fn one_of_each_of_spools() -> Vec<Command> {
     ]
 }
 
+/// The same for store generations.
+fn one_of_each_of_generations() -> Vec<Command> {
+    let (node, broker_epoch) = (NODE, BrokerEpoch(2));
+    let generation = Generation { number: 7, token: Uuid::from_u128(9) };
+    vec![
+        ReserveGeneration { node, broker_epoch, number: 7 }.into(),
+        ConfirmGeneration { node, broker_epoch, generation }.into(),
+    ]
+}
+
 fn alter(resource: ConfigResource) -> Command {
     let changes = vec![("retention.ms".to_owned(), Some("1".to_owned())), ("segment.ms".to_owned(), None)];
     AlterConfigs { resource, changes, expected: Vec::new() }.into()
@@ -270,6 +280,7 @@ const GOLDEN_FEATURES: &str = include_str!("../golden/commands-v1-features.txt")
 const GOLDEN_SECURITY: &str = include_str!("../golden/commands-v1-security.txt");
 const GOLDEN_COMPACTION: &str = include_str!("../golden/commands-v1-compaction.txt");
 const GOLDEN_SPOOL: &str = include_str!("../golden/commands-v1-spool.txt");
+const GOLDEN_GENERATIONS: &str = include_str!("../golden/commands-v1-generations.txt");
 const GOLDEN_SNAPSHOT: &str = include_str!("../golden/snapshot-v1.txt");
 const GOLDEN_REASSIGNMENTS: &str = include_str!("../golden/snapshot-v1-reassignments.txt");
 
@@ -300,6 +311,7 @@ fn commands_of_later_releases_stay_as_they_are() {
         (one_of_each_of_security(), GOLDEN_SECURITY),
         (one_of_each_of_compaction(), GOLDEN_COMPACTION),
         (one_of_each_of_spools(), GOLDEN_SPOOL),
+        (one_of_each_of_generations(), GOLDEN_GENERATIONS),
     ];
     for (added, golden) in releases {
         let written: String =

@@ -4,6 +4,7 @@ mod brokers;
 mod features;
 mod fixture;
 mod format;
+mod generations;
 mod histories;
 mod leaving;
 mod merges;
