@@ -63,7 +63,9 @@ impl GrowingHealth {
             return Vec::new();
         };
         let status = streams.spool_status().unwrap_or_default();
-        spool_concerns(streams.outage().is_some(), status.room_bytes, status.unreadable_objects)
+        let concerns =
+            spool_concerns(streams.outage().is_some(), status.room_bytes, status.unreadable_objects);
+        concerns.into_iter().chain(streams.store_mismatch()).collect()
     }
 
     /// The other brokers that serve.

@@ -286,6 +286,7 @@ impl Registered {
         let Self { joined, store, spool, disk_id, epoch, beating, wal } = self;
         let Ground { settings, clock, storing, tell_takeovers, .. } = ground;
         let (storage, metadata) = (ground.storage(), &joined.metadata);
+        aquifer_stream::accept_store_state(&storage.streams, &store, metadata, (settings.node, epoch)).await;
         let accepts_loss = storage.streams.accept_blank_wal;
         let spool = Spool::start(SpoolParts {
             files: spool,

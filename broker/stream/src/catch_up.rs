@@ -19,8 +19,9 @@ use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
+use crate::fence::{self, WriteGuard};
 use crate::shared::{Shared, object_key};
-use crate::{marker, outage, replace};
+use crate::{outage, replace};
 
 /// Interval between two looks for work, and at a store that is away.
 const LOOK: Duration = Duration::from_millis(500);
@@ -111,7 +112,10 @@ impl CatchUp<'_> {
             if due.is_empty() {
                 // There is nothing here to try the store with. It takes objects if others get on, or nothing waits anywhere.
                 let is_taking = oldest.is_none() || (before.is_some() && before < oldest);
-                if is_taking && outage.lasts().is_some_and(|lasts| lasts >= SHORTEST_OUTAGE) {
+                if is_taking
+                    && outage.lasts().is_some_and(|lasts| lasts >= SHORTEST_OUTAGE)
+                    && fence::check(self.shared).await.is_ok()
+                {
                     outage.end();
                 }
                 sleep(LOOK).await;
@@ -198,7 +202,7 @@ async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u6
     };
     tokio::select! {
         biased;
-        put = put(shared, spool, object, size_bytes) => put?,
+        put = Box::pin(put(shared, spool, object, size_bytes)) => put?,
         () = watch => {}
     }
     outage.end();
@@ -209,7 +213,17 @@ async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u6
 }
 
 async fn put(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), Failed> {
-    marker::ensure_ours(shared).await.map_err(Failed::Store)?;
+    fence::ensure_ours(shared).await.map_err(Failed::Store)?;
+    let (key, guard) = (object_key(object), WriteGuard::new(&shared.store));
+    let written = write(shared, spool, object, size_bytes).await;
+    // A key that is taken in the wrong store is no reason to renumber the object.
+    if matches!(written, Ok(()) | Err(Failed::Taken)) {
+        guard.confirm(shared, &key).await.map_err(Failed::Store)?;
+    }
+    written
+}
+
+async fn write(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), Failed> {
     let key = object_key(object);
     if size_bytes <= SINGLE_PUT_BYTES {
         let parts = spool.load(object, size_bytes).await.map_err(Failed::Object)?;
@@ -240,7 +254,11 @@ async fn report(shared: &Shared, spool: &Spool) {
             Some(lasts) if lasts.min(told_away.elapsed()) >= AWAY_INTERVAL => {
                 told_away = Instant::now();
                 let (away_s, full_in_s) = (lasts.as_secs(), full_in.map(|time| time.as_secs()));
-                warn!(away_s, objects, bytes, room_bytes, full_in_s, "the object store is still away");
+                let reason = shared.outage.reason();
+                warn!(
+                    away_s,
+                    reason, objects, bytes, room_bytes, full_in_s, "the object store is still away"
+                );
             }
             None if objects > 0 && looks > 0 => {
                 let left_s = stored_in.map(|time| time.as_secs());

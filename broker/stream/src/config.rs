@@ -25,7 +25,7 @@ options! {
         pub upload_age: Duration =
             ours("store.offload.interval.ms", Kind::Int { min: 100, max: 3_600_000 }).default("30000"),
         /// How long a start waits for a store that does not answer if `wal.dir` is new or `wal.mode=object`; then it ends
-        /// with an error. A broker with a spool starts as soon as others' records wait in theirs. Wrong credentials, a missing bucket or another cluster's store end any start at once.
+        /// with an error. A broker with a spool starts as soon as others' records wait in theirs. Wrong credentials or a missing bucket end such a start immediately, and another cluster's store ends any start.
         pub store_wait: Duration =
             ours("store.start.wait.ms", Kind::Int { min: 1_000, max: 86_400_000 }).default("60000"),
         /// An object that nobody needs any more is deleted after this delay, so that reads that began before can end.
@@ -46,6 +46,10 @@ options! {
         /// For one start: go on although the WAL directory is empty and the lost one had records that are nowhere else, in
         /// the log or in the spool. They are given up.
         pub accept_blank_wal: bool = ours("wal.accept.blank", Kind::Bool).default("false"),
+        /// For one start: use the store although it is older or newer than the metadata, as after a restore of either
+        /// from a backup. The error that refuses the store names the value. Records in objects that the store lacks are lost, and
+        /// any other cluster that uses the store exits.
+        pub accept_store_state: Option<String> = ours("store.accept.state", Kind::Text),
         /// Memory that keeps the newest records for consumers near the tail, in bytes; what waits for upload is kept in any
         /// case, and counts.
         pub tail_cache_bytes: u64 =
@@ -65,7 +69,7 @@ options! {
         pub index_cache_bytes: u64 = 8 << 20,
         /// Minimum number of adjacent small ranges of a stream that are merged into one.
         pub merge_from: usize = 16,
-        /// Interval between two searches for unreferenced objects and for ranges to merge.
+        /// Interval between two searches for unreferenced objects and for ranges to merge, and between two store generations.
         pub sweep_interval: Duration = Duration::from_secs(10),
         /// Interval between two searches of the store for objects and unfinished uploads that the metadata does not know, and
         /// of the metadata for mostly unused objects.

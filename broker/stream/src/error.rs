@@ -157,6 +157,36 @@ pub enum OpenError {
         /// Our cluster.
         cluster: String,
     },
+    /// The store is an outdated copy of the cluster's store, or has lost its newest objects.
+    #[error(
+        "the store '{store}' is older than the cluster's metadata: {reason}. Point store.url to the current store, or copy what is \
+         missing. If the missing objects are lost permanently, start once with store.accept.state={state}"
+    )]
+    StaleStore {
+        /// The store's URL.
+        store: String,
+        /// What it lacks.
+        reason: String,
+        /// The value of `store.accept.state` that accepts it.
+        state: String,
+    },
+    /// A cluster with other metadata has used the store since this metadata did.
+    #[error(
+        "the store '{store}' has generation {found}, which this cluster did not write (its metadata is at generation {known}): \
+         metadata.dir is a copy or a backup, or a copy of it has taken over the store. Two clusters on one store delete each other's \
+         objects. To try out a backup, give it a copy of the store. To restore one, stop all nodes of the other cluster permanently, \
+         then start once with store.accept.state={state}"
+    )]
+    Superseded {
+        /// The store's URL.
+        store: String,
+        /// The newest generation in the store.
+        found: u64,
+        /// The confirmed generation in the metadata.
+        known: u64,
+        /// The value of `store.accept.state` that accepts it.
+        state: String,
+    },
     /// The cluster is new, its store is not.
     #[error(
         "the store '{store}' has objects of this cluster, such as '{key}', but the metadata are new and know of none: they would be \

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use crate::cold::{Place, read_whole};
 use crate::replace::{first_runs, replace};
 use crate::shared::{Shared, object_key};
-use crate::{Batch, Streams, marker};
+use crate::{Batch, Streams, fence};
 
 /// How long the store may take to say whether it has an object.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -108,7 +108,7 @@ async fn find_stored(shared: &Shared, whose: LostSpool) -> Result<(), String> {
     let (Some(spool), image) = (&shared.spool, shared.metadata.image()) else { return Ok(()) };
     for object in lost(shared, &image, whose) {
         let size = async {
-            marker::ensure_ours(shared).await.ok()?;
+            fence::ensure_ours(shared).await.ok()?;
             match shared.store.head(&object_key(object)).await {
                 Ok(found) => Some(Some(found.size)),
                 Err(error) => (error.kind == ErrorKind::NotFound).then_some(None),

@@ -1,18 +1,17 @@
 //! The marker: an object that says which cluster a store belongs to.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_client::MetadataClient;
+use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{AdoptStore, Image, ObjectState, Outcome};
-use aquifer_objects::{ErrorKind, Store, StoreError};
+use aquifer_objects::{Effect, ErrorKind, Operation, Store, StoreError};
 use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, StoreId};
 use bytes::Bytes;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::OpenError;
-use crate::shared::{Shared, object_of};
+use crate::shared::object_of;
+use crate::{OpenError, generation};
 
 /// Key of the marker.
 pub(crate) const MARKER: &str = "cluster";
@@ -27,38 +26,68 @@ const FIRST_OBJECT: ObjectId = ObjectId(1);
 
 /// How long a broker with a WAL waits for the store at its start. It can serve without the store.
 const RESTART_WAIT: Duration = Duration::from_secs(1);
+/// How long the rest of that check may take once the store has answered.
+const ANSWERED_WAIT: Duration = Duration::from_secs(5);
+/// How long a new broker waits for the marker that another founder of the cluster is writing, and how often it looks.
+const FOUNDER_WAIT: Duration = Duration::from_secs(10);
+const FOUNDER_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause between two requests to a store that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the log says that the start waits for the store.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The result of a check at the start.
+/// Why the store is checked. It decides how much is checked, and what the check may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ownership {
-    /// The store belongs to this cluster.
-    Checked,
-    /// The store did not answer. It must be checked before anything is written to it.
-    Unknown,
+pub(crate) enum Occasion {
+    /// This process has not verified a store yet. A cluster without records may adopt a new one.
+    Start,
+    /// The store has failed requests, and may have restarted.
+    Outage,
+    /// The store answers, but seems outdated. Other brokers may be using a copy of it.
+    Suspicion,
+    /// Nothing has failed since the last check.
+    Routine,
 }
 
-/// Why a store is not known to belong to this cluster.
+impl Occasion {
+    /// Whether a store that lacks only its newest generations gets a new one. If a suspicion allowed that, brokers on two copies of a
+    /// store would take turns at making theirs the current one.
+    pub(crate) fn may_repair(self) -> bool {
+        matches!(self, Self::Start | Self::Outage)
+    }
+}
+
+/// Why a store is not known to be this cluster's current one.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum CheckError {
     /// A request to it failed.
-    Store(StoreError),
-    /// It does not.
-    NotOurs(OpenError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// It is not.
+    #[error(transparent)]
+    NotOurs(#[from] OpenError),
+    /// The metadata to compare it with is unavailable.
+    #[error(transparent)]
+    Metadata(#[from] ProposeError),
 }
 
-impl From<StoreError> for CheckError {
-    fn from(error: StoreError) -> Self {
-        CheckError::Store(error)
-    }
-}
-
-impl From<OpenError> for CheckError {
-    fn from(error: OpenError) -> Self {
-        CheckError::NotOurs(error)
-    }
+/// Limits the time of a check.
+pub(crate) async fn within<T>(
+    limit: Duration,
+    store: &Store,
+    check: impl Future<Output = Result<T, CheckError>>,
+) -> Result<T, CheckError> {
+    tokio::time::timeout(limit, Box::pin(check)).await.unwrap_or_else(|_| {
+        Err(CheckError::Store(StoreError {
+            kind: ErrorKind::Timeout,
+            effect: Effect::None,
+            operation: Operation::Get,
+            store: store.url().into(),
+            key: MARKER.to_owned(),
+            attempts: 1,
+            detail: format!("{limit:?}"),
+        }))
+    })
 }
 
 /// Waits until the store answers anything, for a broker without a WAL. To be done before its registration: from then on it gets partitions.
@@ -136,43 +165,89 @@ pub(crate) struct StoreCheck<'a> {
 }
 
 impl StoreCheck<'_> {
-    /// Checks at the start that the store belongs to this cluster, and that all brokers use the same one. Definite errors (another
-    /// cluster's store, a missing bucket, wrong credentials) are returned at once. If the store does not answer, a node that `needs` it
-    /// waits up to `limit`. Others wait only [`RESTART_WAIT`], and check before the first upload or deletion.
-    pub(crate) async fn check(self, needs: bool, limit: Duration) -> Result<Ownership, OpenError> {
-        let time_limit = if needs { limit } else { limit.min(RESTART_WAIT) };
+    /// Checks the store at the start of a broker. The inner error says why a broker that starts all the same could not verify the store.
+    ///
+    /// A broker that `needs` the store waits up to `limit` for it. Others wait only [`RESTART_WAIT`]. One that `can_park` also starts
+    /// if the store rejects its requests: an outage may show as 403, as a proxy's 404 or as an expired certificate. It starts on an empty
+    /// store only while objects wait in the spools, because a wrong `store.url` is more likely otherwise.
+    pub(crate) async fn check_at_start(
+        self,
+        needs: bool,
+        can_park: bool,
+        limit: Duration,
+    ) -> Result<Result<(), CheckError>, OpenError> {
         if needs {
             until_answered(self.store, limit).await?;
         }
-        let reason = match tokio::time::timeout(time_limit, self.find()).await {
-            Ok(Ok(found)) => return self.compare(found).await.map(|()| Ownership::Checked),
-            Ok(Err(CheckError::NotOurs(error))) => return Err(error),
-            Ok(Err(CheckError::Store(error))) if !error.kind.is_transient() => {
+        let limits =
+            if needs { [limit; 2] } else { [RESTART_WAIT, ANSWERED_WAIT].map(|wait| wait.min(limit)) };
+        let checked = async {
+            let found = within(limits[0], self.store, self.find_at_start(needs, limit)).await?;
+            self.compare(found, Occasion::Start).await?;
+            within(limits[1], self.store, self.check_age(Occasion::Start)).await
+        };
+        let Err(error) = checked.await else { return Ok(Ok(())) };
+        let (store, spools) = (self.store.url(), can_park && !needs);
+        let is_outage = self.metadata.image().backlog().next().is_some();
+        match error {
+            CheckError::NotOurs(OpenError::BlankStore { .. }) if spools && is_outage => {}
+            CheckError::NotOurs(error) => return Err(error),
+            CheckError::Store(error) if !error.kind.is_transient() && !spools => {
                 return Err(OpenError::Store(error.to_string()));
             }
-            Ok(Err(CheckError::Store(error))) => error.to_string(),
-            Err(_) => format!("no answer within {time_limit:?}"),
-        };
-        let store = self.store.url();
-        if needs {
-            return Err(OpenError::SilentStore { store: store.to_owned(), waited: limit, reason });
+            CheckError::Store(error) if needs => {
+                let (store, reason) = (store.to_owned(), error.to_string());
+                return Err(OpenError::SilentStore { store, waited: limit, reason });
+            }
+            CheckError::Store(_) | CheckError::Metadata(_) => {}
         }
-        warn!(store, reason, "the store does not answer; it is checked before the first upload or deletion");
-        Ok(Ownership::Unknown)
+        warn!(store, %error, "starting without the object store; it is checked before the first upload or deletion");
+        Ok(Err(error))
     }
 
-    /// The same with a single attempt.
+    /// Checks that the store is this cluster's current one, in a process that may not have verified a store yet.
     pub(crate) async fn check_once(self) -> Result<(), CheckError> {
-        let found = self.find().await?;
-        Ok(self.compare(found).await?)
+        self.verify(Occasion::Start).await
+    }
+
+    /// Checks that the store is this cluster's current one.
+    pub(crate) async fn verify(self, occasion: Occasion) -> Result<(), CheckError> {
+        let found = self.find(occasion).await?;
+        self.compare(found, occasion).await?;
+        Box::pin(self.check_age(occasion)).await
+    }
+
+    /// Checks that an object that was just written is in this cluster's current store.
+    pub(crate) async fn check_written(self, key: &str) -> Result<(), CheckError> {
+        self.verify(Occasion::Suspicion).await?;
+        Ok(self.store.head(key).await.map(drop)?)
+    }
+
+    /// Reads the marker. A `new` broker waits for one that another founder is about to write.
+    async fn find_at_start(self, new: bool, limit: Duration) -> Result<Found, CheckError> {
+        let deadline = Instant::now() + FOUNDER_WAIT.min(limit / 2);
+        loop {
+            match self.find(Occasion::Start).await {
+                Err(CheckError::NotOurs(OpenError::BlankStore { objects: 0, .. }))
+                    if new && Instant::now() < deadline =>
+                {
+                    tokio::time::sleep(FOUNDER_INTERVAL).await;
+                }
+                found => return found,
+            }
+        }
     }
 
     /// Reads the marker. A blank store gets one if the cluster has no store yet.
-    async fn find(self) -> Result<Found, CheckError> {
+    async fn find(self, occasion: Occasion) -> Result<Found, CheckError> {
         let image = self.metadata.image();
         let cluster = image.cluster_id().expect("a broker is registered in a cluster that was formed");
         let content = match self.store.get(MARKER).await {
-            Err(error) if error.kind == ErrorKind::NotFound => self.mark(&image, cluster).await?,
+            Err(error) if error.kind == ErrorKind::NotFound => {
+                // A proxy without a backend answers 404 too, but only a store answers a listing.
+                self.store.list(generation::FOLDER).await?;
+                self.mark(&image, cluster, occasion).await?
+            }
             content => content?,
         };
         let text = String::from_utf8_lossy(&content);
@@ -191,15 +266,21 @@ impl StoreCheck<'_> {
         })
     }
 
-    /// Writes the marker into a blank store, and gives the store's marker: another node may have written one first.
-    async fn mark(self, image: &Image, cluster: ClusterId) -> Result<Bytes, CheckError> {
-        if image.is_store_settled(self.node) {
-            let committed = |state: &ObjectState| matches!(state, ObjectState::Committed { .. });
-            let objects = image.objects().filter(|(_, state)| committed(state)).count() as u64;
-            let (store, cluster) = (self.store.url().to_owned(), cluster.to_string());
-            return Err(OpenError::BlankStore { store, marker: MARKER, cluster, objects }.into());
-        }
-        let id = StoreId(image.broker(self.node).expect("this broker is registered").incarnation);
+    /// Writes the marker into a blank store, and gives the store's marker: an earlier process may have written one first.
+    ///
+    /// The quorum chooses the one broker that writes it, because not every store has a conditional PUT.
+    async fn mark(self, image: &Image, cluster: ClusterId, occasion: Occasion) -> Result<Bytes, CheckError> {
+        let may_mark = occasion == Occasion::Start && !image.is_store_settled(self.node);
+        let id = image.broker(self.node).map(|broker| StoreId(broker.incarnation));
+        let id = match id.filter(|_| may_mark) {
+            Some(id) if self.adopt(id).await? == id => id,
+            _ => {
+                let committed = |state: &ObjectState| matches!(state, ObjectState::Committed { .. });
+                let objects = image.objects().filter(|(_, state)| committed(state)).count() as u64;
+                let (store, cluster) = (self.store.url().to_owned(), cluster.to_string());
+                return Err(OpenError::BlankStore { store, marker: MARKER, cluster, objects }.into());
+            }
+        };
         let content = Bytes::from(format!("{TITLE}\n{CLUSTER_ID}{cluster}\n{STORE_ID}{id}\n"));
         match self.store.put_new(MARKER, vec![content.clone()]).await {
             Ok(()) => {
@@ -212,11 +293,13 @@ impl StoreCheck<'_> {
     }
 
     /// Compares the store with the one that the metadata names.
-    async fn compare(self, found: Found) -> Result<(), OpenError> {
+    async fn compare(self, found: Found, occasion: Occasion) -> Result<(), OpenError> {
         let said = self.metadata.image().broker(self.node).and_then(|broker| broker.store);
+        // A process keeps the store that it has verified, even while nothing is in it.
+        let is_replaced = |seen| occasion != Occasion::Start && said.is_some_and(|said| said != seen);
         if let Some(seen) = found.store
             && (said != Some(seen) || found.object.is_some())
-            && self.adopt(seen).await? != seen
+            && (is_replaced(seen) || self.adopt(seen).await? != seen)
         {
             let cluster = self.metadata.image().cluster_id().unwrap_or_default().to_string();
             return Err(OpenError::OtherStore {
@@ -253,17 +336,23 @@ fn value_of<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim)
 }
 
-/// Makes sure that the store belongs to this cluster, before anything is written or deleted. Checks only if the start could not.
-pub(crate) async fn ensure_ours(shared: &Shared) -> Result<(), String> {
-    if shared.store_checked.load(Ordering::Acquire) {
-        return Ok(());
+/// Whether the store is the cluster's current one, as far as a single request without retries shows.
+pub(crate) async fn is_current(store: &Store, image: &Image) -> Result<bool, StoreError> {
+    let Some(generation) = image.generations().confirmed else { return names_cluster(store, image).await };
+    match store.head_once(&generation::key(generation)).await {
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(false),
+        found => found.map(|_| true),
     }
-    let Shared { store, metadata, node, broker_epoch, .. } = shared;
-    let check = StoreCheck { store, metadata, node: *node, broker_epoch: *broker_epoch };
-    check.check_once().await.map_err(|error| match error {
-        CheckError::Store(error) => error.to_string(),
-        CheckError::NotOurs(error) => error.to_string(),
-    })?;
-    shared.store_checked.store(true, Ordering::Release);
-    Ok(())
+}
+
+/// Whether the store has the marker of this cluster and of its store. A single request without retries.
+pub(crate) async fn names_cluster(store: &Store, image: &Image) -> Result<bool, StoreError> {
+    let content = match store.get_once(MARKER).await {
+        Err(error) if error.kind == ErrorKind::NotFound => return Ok(false),
+        content => content?,
+    };
+    let text = String::from_utf8_lossy(&content);
+    let cluster = value_of(&text, CLUSTER_ID).and_then(|id| id.parse().ok());
+    let id: Option<StoreId> = value_of(&text, STORE_ID).and_then(|id| id.parse().ok());
+    Ok(cluster == image.cluster_id() && id.is_none_or(|id| Some(id) == image.store_id()))
 }

@@ -12,11 +12,13 @@ use aquifer_spool::Spool;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use aquifer_wal::{Ensemble, Recovered, RecoveredSegment};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::cold::ColdReader;
+use crate::fence::{self, Fence};
 use crate::lock::lock;
-use crate::marker::{Ownership, StoreCheck, until_answered_or_missed};
+use crate::marker::{StoreCheck, until_answered_or_missed};
 use crate::mirroring::{self, Mirroring, Roller};
 use crate::outage::Outage;
 use crate::recovery::{self, Gaps, Tails};
@@ -84,7 +86,8 @@ impl Streams {
         let can_park = spool.as_ref().is_some_and(Spool::is_on);
         let needs_store = wal.blank
             && (!can_park || until_answered_or_missed(&store, &metadata, config.store_wait).await?);
-        let ownership = check.check(needs_store, config.store_wait).await?;
+        let checked_at = Instant::now();
+        let checked = Box::pin(check.check_at_start(needs_store, can_park, config.store_wait)).await?;
         if let Err(missing) = check_wal_is_there(&image, node, wal.blank) {
             if !config.accept_blank_wal {
                 return Err(missing);
@@ -146,7 +149,7 @@ impl Streams {
             cluster,
             segments: Segments::new(segment, members.len() + 1),
             closed: AtomicBool::new(false),
-            store_checked: AtomicBool::new(ownership == Ownership::Checked),
+            fence: Fence::new(),
             streams: Mutex::new(HashMap::new()),
             dirty: Mutex::new(BTreeMap::new()),
             renewing: Mutex::new(BTreeMap::new()),
@@ -164,13 +167,12 @@ impl Streams {
             #[cfg(test)]
             faults: Default::default(),
         });
-        if can_park && ownership == Ownership::Unknown {
-            shared.outage.begin("it did not answer at the start");
-        }
+        fence::record(&shared, checked_at, &checked);
         restore(&shared, &image, tails);
         let uploader = Uploader::new(Arc::clone(&shared), old_segments);
         let uploader = async move { uploader.run().await };
         shared.tasks.spawn("uploader", OnEnd::StopGroup, uploader);
+        shared.tasks.spawn("store-fence", OnEnd::StopGroup, fence::run(Arc::clone(&shared)));
         shared.tasks.spawn("sweeper", OnEnd::StopGroup, sweep::run(Arc::clone(&shared)));
         shared.tasks.spawn("merger", OnEnd::StopGroup, merge::run(Arc::clone(&shared)));
         if let Some(spool) = &shared.spool {

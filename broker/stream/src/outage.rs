@@ -17,9 +17,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
+use crate::fence::{self, WriteGuard};
 use crate::lock::lock;
-use crate::marker::MARKER;
-use crate::shared::Shared;
+use crate::marker::{MARKER, Occasion};
+use crate::shared::{Shared, object_key};
 use crate::upload::{Draft, PutError, Written};
 
 /// While a PUT is under way, the store is asked at this interval whether it answers.
@@ -38,6 +39,8 @@ const PARKED_AT_ONCE: usize = 2;
 pub(crate) struct Outage {
     /// Since when it is away.
     since: watch::Sender<Option<Instant>>,
+    /// The latest reason for that.
+    reason: Mutex<String>,
     /// When it last took an object.
     last_upload: Mutex<Instant>,
     parking: Semaphore,
@@ -46,12 +49,17 @@ pub(crate) struct Outage {
 impl Outage {
     pub(crate) fn new() -> Self {
         let (last_upload, parking) = (Mutex::new(Instant::now()), Semaphore::new(PARKED_AT_ONCE));
-        Self { since: watch::Sender::new(None), last_upload, parking }
+        Self { since: watch::Sender::new(None), reason: Mutex::default(), last_upload, parking }
     }
 
     /// For how long the store has been away; `None` if it is not.
     pub(crate) fn lasts(&self) -> Option<Duration> {
         self.since.borrow().map(|since| since.elapsed())
+    }
+
+    /// Why the store is unavailable; `None` if it is not.
+    pub(crate) fn reason(&self) -> Option<String> {
+        self.is_on().then(|| lock(&self.reason).clone())
     }
 
     pub(crate) fn is_on(&self) -> bool {
@@ -60,6 +68,7 @@ impl Outage {
 
     /// Notes that the store is away.
     pub(crate) fn begin(&self, reason: &str) {
+        reason.clone_into(&mut lock(&self.reason));
         if self.since.send_if_modified(|since| since.is_none() && since.replace(Instant::now()).is_none()) {
             warn!(reason, "the object store is away: objects wait in the spool until it is back");
         }
@@ -126,12 +135,18 @@ fn failed_writes(store: &Store) -> u64 {
     writes.flat_map(|of| of.failures).map(|(_, count)| count).sum()
 }
 
+/// Writes an object to the store, and checks that the store is the cluster's current one.
+pub(crate) async fn put_checked(shared: &Shared, draft: &Draft<'_>) -> Result<Written, PutError> {
+    fence::ensure_ours(shared).await.map_err(PutError::Unchecked)?;
+    let guard = WriteGuard::new(&shared.store);
+    let written = draft.put().await.inspect_err(|_| shared.fence.distrust(Occasion::Outage))?;
+    guard.confirm(shared, &object_key(draft.target.object())).await.map_err(PutError::Unchecked)?;
+    Ok(written)
+}
+
 /// Writes an object to the store, or to the spool while the store is away. With a full spool it waits for whichever takes it first.
 pub(crate) async fn put_or_park(shared: &Shared, draft: &Draft<'_>) -> Result<Written, PutError> {
-    let put = async {
-        crate::marker::ensure_ours(shared).await.map_err(PutError::Unchecked)?;
-        Ok(draft.put().await?)
-    };
+    let put = Box::pin(put_checked(shared, draft));
     if !shared.can_park() {
         return put.await;
     }

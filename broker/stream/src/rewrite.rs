@@ -17,10 +17,11 @@ use aquifer_types::{ObjectId, StreamId};
 use tracing::debug;
 
 use crate::cold::Scan;
+use crate::fence::{self, WriteGuard};
 use crate::format::StreamKind;
-use crate::shared::Shared;
+use crate::shared::{Shared, object_key};
 use crate::upload::{NewObject, Target, Written, prepare_object};
-use crate::{Batch, ReadError, Stream, marker, merge};
+use crate::{Batch, ReadError, Stream, merge};
 
 /// Larger objects are uploaded in parts, so that none is in memory as a whole.
 const SINGLE_PUT_BYTES: u64 = 16 << 20;
@@ -47,6 +48,7 @@ pub struct Rewrite {
     /// The [`objects_read`].
     read: u64,
     new: NewObject,
+    guard: WriteGuard,
 }
 
 impl fmt::Debug for Rewrite {
@@ -87,12 +89,13 @@ impl Scan {
     /// It can be tried again.
     pub async fn rewrite(&self) -> Result<Rewrite, RewriteError> {
         let (shared, ranges) = (&self.shared, &self.ranges);
-        marker::ensure_ours(shared).await.map_err(RewriteError::Marker)?;
+        fence::ensure_ours(shared).await.map_err(RewriteError::Marker)?;
         let object = prepare_object(shared).await?;
         let bytes = ranges.iter().map(|range| range.bytes).sum();
+        let guard = WriteGuard::new(&shared.store);
         let new = Target::new(shared, object).begin(bytes, SINGLE_PUT_BYTES, &[]).await?;
         let read = objects_read(ranges.iter().map(|range| range.object));
-        Ok(Rewrite { shared: Arc::clone(shared), stream: ranges[0].stream, object, read, new })
+        Ok(Rewrite { shared: Arc::clone(shared), stream: ranges[0].stream, object, read, new, guard })
     }
 }
 
@@ -118,8 +121,9 @@ impl Rewrite {
     /// # Errors
     /// As for [`commit`](Self::commit).
     pub async fn commit_if(self, is_wanted: impl FnOnce() -> bool) -> Result<bool, RewriteError> {
-        let Self { shared, stream, object, read, new } = self;
+        let Self { shared, stream, object, read, new, guard } = self;
         let Written { object_bytes, ranges } = new.finish().await?;
+        guard.confirm(&shared, &object_key(object)).await.map_err(RewriteError::Marker)?;
         if !is_wanted() {
             return Ok(false);
         }

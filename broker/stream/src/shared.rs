@@ -15,6 +15,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::cold::ColdReader;
+use crate::fence::Fence;
 use crate::lock::lock;
 use crate::outage::Outage;
 use crate::segment::Segments;
@@ -50,8 +51,8 @@ pub(crate) struct Shared {
     pub(crate) cold: ColdReader,
     /// Refuses appends.
     pub(crate) closed: AtomicBool,
-    /// Whether the store is known to be this cluster's, see [`crate::marker::ensure_ours`].
-    pub(crate) store_checked: AtomicBool,
+    /// Whether the store is known to be this cluster's current one.
+    pub(crate) fence: Fence,
     pub(crate) streams: Mutex<HashMap<StreamId, Arc<StreamInner>>>,
     /// Streams with batches that are not offloaded. May be locked while a stream's lock is held, never the other way round.
     pub(crate) dirty: Mutex<BTreeMap<StreamId, Arc<StreamInner>>>,

@@ -178,9 +178,19 @@ impl Streams {
         self.0.is_store_busy()
     }
 
-    /// For how long this broker has parked its objects, as the store is away. `None` while it does not.
+    /// For how long the store has been unavailable to this broker, or has not been the cluster's current store. `None` otherwise.
     pub fn outage(&self) -> Option<Duration> {
-        self.0.outage.lasts()
+        self.0.outage.lasts().or_else(|| self.0.fence.mismatch().map(|(lasts, _)| lasts))
+    }
+
+    /// The reason for the [outage](Self::outage), with its remedy.
+    pub fn outage_reason(&self) -> Option<String> {
+        self.store_mismatch().or_else(|| self.0.outage.reason())
+    }
+
+    /// Why the store that answers is not the cluster's current store: it is empty, outdated or another cluster's.
+    pub fn store_mismatch(&self) -> Option<String> {
+        self.0.fence.mismatch().map(|(_, reason)| reason)
     }
 
     /// The numbers of the spool, if there is one.

@@ -9,15 +9,15 @@ use std::sync::atomic::Ordering;
 
 use aquifer_controller::{Duty, Policy, due};
 use aquifer_image::{Command, Image, ObjectState};
-use aquifer_objects::StoreError;
+use aquifer_objects::{StoreError, VERSIONING_ADVICE};
 use aquifer_types::ObjectId;
 use futures::StreamExt;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::lock::lock;
-use crate::marker;
 use crate::shared::{OBJECTS_PER_FOLDER, Shared, object_folder, object_key, object_of};
+use crate::{fence, generation, marker};
 
 /// Deletions in flight at once.
 const DELETES_IN_FLIGHT: usize = 8;
@@ -34,23 +34,23 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
     let sweeping = async {
         let mut next_leftovers = Instant::now() + shared.config.leftover_interval;
         let mut below = None;
+        let mut keeps_versions = warn_of_versioning(&shared, false).await;
         loop {
             sleep(shared.config.sweep_interval).await;
-            if shared.outage.is_on() {
+            // An outage is no reason to skip deletions: a full store rejects writes until something is deleted.
+            if !shared.fence.allows_deletion() {
                 expire(&shared).await;
-                continue;
-            }
-            // In another cluster's store our object ids would name its objects.
-            if let Err(reason) = marker::ensure_ours(&shared).await {
-                warn!(reason, "nothing is deleted before the store is known to be ours");
                 continue;
             }
             round(&shared).await;
             renew_checkpoints(&shared);
             if Instant::now() >= next_leftovers {
                 next_leftovers = Instant::now() + shared.config.leftover_interval;
+                keeps_versions = warn_of_versioning(&shared, keeps_versions).await;
                 // No upload in progress is older than the time limit of a prepared object.
-                let is_ours = |key: &str| key == marker::MARKER || object_of(key).is_some();
+                let is_ours = |key: &str| {
+                    key == marker::MARKER || key.starts_with(generation::FOLDER) || object_of(key).is_some()
+                };
                 if let Err(error) = shared.store.sweep(shared.config.prepared_limit, is_ours).await {
                     warn!(%error, "left-overs of uploads stay for now");
                 }
@@ -63,6 +63,15 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
     };
     stop.run_until_cancelled(sweeping).await;
     Ok(())
+}
+
+/// Warns if the bucket keeps deleted objects as versions, unless it `kept` them at the last check. Returns whether it does.
+async fn warn_of_versioning(shared: &Shared, kept: bool) -> bool {
+    let keeps = shared.store.keeps_versions().await.and_then(Result::ok).unwrap_or(kept);
+    if keeps && !kept {
+        warn!(store = shared.store.url(), "{VERSIONING_ADVICE}");
+    }
+    keeps
 }
 
 /// Gives up objects that were prepared and never committed, which needs no store. Their copies in the spool are deleted then.
@@ -158,8 +167,15 @@ pub(crate) fn is_mostly_unused(image: &Image, object: ObjectId, below_percent: u
     }
 }
 
+/// Deletes objects from a store that has just passed a check: in any other store, these ids may name objects that are needed. Returns
+/// the objects that are gone.
 async fn delete(shared: &Shared, objects: Vec<ObjectId>) -> Vec<ObjectId> {
-    let deletions = objects.into_iter().map(|object| async move {
+    if let Err(error) = fence::check(shared).await {
+        debug!(%error, "deletions wait until the store is verified");
+        return Vec::new();
+    }
+    let allowed = objects.into_iter().take_while(|_| shared.fence.allows_deletion());
+    let deletions = allowed.map(|object| async move {
         let key = object_key(object);
         match shared.store.discard(&key).await {
             Ok(()) => {
@@ -174,7 +190,12 @@ async fn delete(shared: &Shared, objects: Vec<ObjectId>) -> Vec<ObjectId> {
         }
     });
     let deletions = futures::stream::iter(deletions).buffer_unordered(DELETES_IN_FLIGHT);
-    deletions.filter_map(|deleted| async move { deleted }).collect().await
+    let deleted = deletions.filter_map(|deleted| async move { deleted }).collect().await;
+    // If the store was replaced meanwhile, the real one still has them.
+    match marker::is_current(&shared.store, &shared.metadata.image()).await {
+        Ok(true) => deleted,
+        Ok(false) | Err(_) => Vec::new(),
+    }
 }
 
 async fn propose(shared: &Shared, command: Command) {

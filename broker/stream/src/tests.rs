@@ -15,5 +15,6 @@ mod rewriting;
 mod sweeping;
 mod takeover;
 mod world;
+mod wrong_stores;
 
 pub(crate) use faults::{Faults, Stage};

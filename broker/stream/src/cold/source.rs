@@ -15,7 +15,7 @@ use super::indexes::index;
 use super::{ColdReader, Place};
 use crate::format::{Footer, IndexEntry, ObjectIndex, StreamKind};
 use crate::shared::{Shared, object_key};
-use crate::{ReadError, excerpts};
+use crate::{ReadError, excerpts, marker};
 
 /// How long brokers may take to send a part of an excerpt before the store is asked too.
 const HEAD_START: Duration = Duration::from_millis(200);
@@ -39,7 +39,21 @@ impl ColdReader {
     }
 
     async fn get_stored(&self, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {
-        self.store.get_range(&object_key(place.object), range).await.map_err(|error| place.store_error(error))
+        let error = match self.store.get_range(&object_key(place.object), range).await {
+            Ok(bytes) => return Ok(bytes),
+            Err(error) => place.store_error(error),
+        };
+        // An object that the wrong store lacks is not lost, so readers retry.
+        let image = self.metadata.image();
+        if error.is_missing()
+            && image.is_stored(place.object)
+            && !marker::is_current(&self.store, &image).await.unwrap_or(false)
+        {
+            let reason =
+                format!("'{}' is not verified as the cluster's current store, and {error}", self.store.url());
+            return Err(ReadError::Store { stream: place.stream, reason });
+        }
+        Err(error)
     }
 
     async fn get_with(&self, spool: &Spool, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {

@@ -26,10 +26,11 @@ use self::plan::Rule;
 use crate::cold::{Place, read_whole};
 use crate::format::{StreamKind, WrittenRange};
 use crate::lock::lock;
+use crate::outage::put_checked;
 use crate::shared::{Shared, object_of};
 use crate::sweep::is_mostly_unused;
 use crate::upload::{Draft, STREAMS_PER_OBJECT, prepare_object};
-use crate::{Batch, ReadError, marker};
+use crate::{Batch, ReadError, fence};
 
 /// Number of a stream's newest ranges that are considered. A stream with more ranges is merged whatever its timestamps are.
 const LOOKED_AT: usize = 1_000;
@@ -111,7 +112,7 @@ impl Merger {
         if self.shared.outage.is_on() {
             return Ok(());
         }
-        marker::ensure_ours(&self.shared).await?;
+        fence::ensure_ours(&self.shared).await?;
         let mut streams: Vec<_> = lock(&self.shared.streams).keys().copied().collect();
         // In the order of streams in objects, so that reads of an object are adjacent.
         streams.sort_unstable();
@@ -204,7 +205,8 @@ impl Merger {
             }
         };
         let object = prepare_object(shared).await.map_err(|error| error.to_string())?;
-        let written = Draft::new(shared, object, batches).put().await.map_err(|error| error.to_string())?;
+        let draft = Draft::new(shared, object, batches);
+        let written = put_checked(shared, &draft).await.map_err(|error| error.to_string())?;
         // Where nothing is compacted, an older release may have to read the command.
         let is_named = image.level() >= Level::TRANSACTIONS;
         let read = |run: &Run| (run[0].stream, objects_read(run.iter().map(|range| range.object)));

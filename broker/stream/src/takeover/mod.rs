@@ -32,6 +32,7 @@ pub use self::report::{Blocked, GivenUp, TakeOverError};
 use crate::format::{Origin, StreamKind};
 use crate::marker::StoreCheck;
 use crate::recovery::{self, Gaps, Tails};
+use crate::shared::object_key;
 use crate::upload::{Draft, Target, commit_ranges};
 use crate::{Describe, excerpts};
 
@@ -229,13 +230,18 @@ impl<C: Copies> Recoverer<C> {
             batches: batches.collect(),
             replayed,
         };
+        let put_checked = Box::pin(async {
+            let written = draft.put().await?;
+            check.check_written(&object_key(object)).await?;
+            Ok::<_, TakeOverError>(written)
+        });
         let written = match draft.park().await {
             Ok(written) => written,
-            Err(_) if spool.is_none() => draft.put().await?,
+            Err(_) if spool.is_none() => put_checked.await?,
             Err(_) => {
                 let put = async {
                     check.check_once().await?;
-                    Ok::<_, TakeOverError>(draft.put().await?)
+                    put_checked.await
                 };
                 tokio::select! {
                     biased;

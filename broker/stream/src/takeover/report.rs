@@ -52,6 +52,7 @@ impl From<CheckError> for TakeOverError {
         match error {
             CheckError::Store(error) => Self::Store(error),
             CheckError::NotOurs(error) => Self::NotOurs(error),
+            CheckError::Metadata(error) => Self::Metadata(error),
         }
     }
 }

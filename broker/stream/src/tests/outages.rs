@@ -15,11 +15,11 @@ use crate::{AppendError, Batch, LostRecords, LostSpool, ReadError, ReadRequest};
 
 const MIB: u64 = 1 << 20;
 const SOON: Duration = Duration::from_secs(3);
-const SILENT: fn() -> StoreFaults = || StoreFaults { down: true, ..StoreFaults::default() };
+pub(super) const SILENT: fn() -> StoreFaults = || StoreFaults { down: true, ..StoreFaults::default() };
 const REFUSING: fn() -> StoreFaults = || StoreFaults { refused_per_mille: 1_000, ..StoreFaults::default() };
 
 /// The WAL bridges 1 MiB.
-async fn world(seed: u64, spool_bytes: u64) -> (World, SimulatedStore) {
+pub(super) async fn world(seed: u64, spool_bytes: u64) -> (World, SimulatedStore) {
     let mut world = World::new(seed).await;
     let store = SimulatedStore::new(seed, StoreFaults::default(), world.clock.clone());
     (world.store, _) = store.attach(&StoreOptions::default(), world.clock.clone(), Random::seeded(seed));
@@ -29,7 +29,7 @@ async fn world(seed: u64, spool_bytes: u64) -> (World, SimulatedStore) {
 }
 
 /// Writes 200 kB a second, as long as nothing holds it up.
-async fn produce(node: &Node, owner: &Owner, seconds: u64) {
+pub(super) async fn produce(node: &Node, owner: &Owner, seconds: u64) {
     for _ in 0..seconds * 10 {
         assert!(node.streams.stats().unoffloaded_bytes < MIB * 7 / 10, "producers would be slowed down");
         owner.write(10, 20_000).await;
@@ -37,7 +37,7 @@ async fn produce(node: &Node, owner: &Owner, seconds: u64) {
     }
 }
 
-fn parked(node: &Node) -> usize {
+pub(super) fn parked(node: &Node) -> usize {
     node.metadata.image().backlog().count()
 }
 
@@ -51,7 +51,7 @@ fn whole_copies(world: &World) -> Vec<String> {
         .collect()
 }
 
-async fn until_stored(world: &World, node: &Node) {
+pub(super) async fn until_stored(world: &World, node: &Node) {
     node.streams.flush().await.expect("flushed");
     let stored = async {
         while parked(node) > 0 || !whole_copies(world).is_empty() {
@@ -62,7 +62,7 @@ async fn until_stored(world: &World, node: &Node) {
 }
 
 /// A node with one partition, of which the store has 100 records.
-async fn begun(world: &World) -> (Node, aquifer_types::TopicId, Arc<Owner>) {
+pub(super) async fn begun(world: &World) -> (Node, aquifer_types::TopicId, Arc<Owner>) {
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;
     let owner = node.open(topic, 0).await;
@@ -201,7 +201,7 @@ async fn a_put_whose_answer_was_lost_is_not_in_the_way_of_its_parked_object() {
     world.stop(node).await;
 }
 
-fn stored_objects(store: &SimulatedStore) -> usize {
+pub(super) fn stored_objects(store: &SimulatedStore) -> usize {
     store.objects().keys().filter(|key| key.starts_with("data/")).count()
 }
 

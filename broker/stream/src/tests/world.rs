@@ -5,8 +5,9 @@ use std::time::Duration;
 use aquifer_checksum::{Checksum, SummedBytes};
 use aquifer_client::{ClientConfig, MetadataClient};
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_image::features::AQUIFER_VERSION;
 use aquifer_image::{
-    CreateTopic, DeleteTopic, Endpoint, OfferMirror, Outcome, RegisterBroker, SecurityProtocol,
+    CreateTopic, DeleteTopic, Endpoint, Level, OfferMirror, Outcome, RegisterBroker, SecurityProtocol,
 };
 use aquifer_objects::{Store, StoreOptions};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
@@ -44,6 +45,8 @@ pub(super) struct World {
     /// `None`: the node has no spool.
     pub(super) spool: Option<SpoolConfig>,
     pub(super) spool_disk: SimulatedDisk,
+    /// The level of `aquifer.version` at which the cluster is founded.
+    pub(super) level: Level,
     disk_id: DiskId,
 }
 
@@ -84,6 +87,7 @@ impl World {
             mirroring: None,
             spool: None,
             spool_disk: SimulatedDisk::new(seed, SimulatedFaults::default()),
+            level: Level::NEWEST,
             disk_id: DiskId(random.uuid()),
             random,
         }
@@ -96,7 +100,9 @@ impl World {
     pub(super) async fn try_start(&self) -> Result<Node, OpenError> {
         let tasks = TaskGroup::new();
         let formation = Formation::Bootstrap(BTreeMap::from([(NODE, String::new())]));
-        let config = QuorumConfig::new(NODE, Storage::Memory(self.storage.clone()), formation);
+        let mut config = QuorumConfig::new(NODE, Storage::Memory(self.storage.clone()), formation);
+        config.features.retain(|(feature, _)| feature != AQUIFER_VERSION);
+        config.features.push((AQUIFER_VERSION.to_owned(), self.level.0));
         let router = Router::new(self.random.clone());
         // As in a node: its end stops nothing else.
         let deciding = TaskGroup::new();
@@ -113,6 +119,7 @@ impl World {
                 metadata.propose(offer).await.expect("taken");
             }
         }
+        crate::accept_store_state(&self.config, &self.store, &metadata, (NODE, epoch)).await;
         let disk = self.disk.attach().expect("nobody else has the disk");
         let identity = Identity { cluster: 7, disk: self.disk_id.get().as_u128(), owner: NODE.get() };
         let wal = WalConfig { needed: crate::not_offloaded(&metadata.image()), ..self.wal.clone() };

@@ -19,7 +19,7 @@ use crate::format::StreamKind;
 use crate::outage::put_or_park;
 use crate::shared::Shared;
 use crate::stream::Cut;
-use crate::{Batch, marker};
+use crate::{Batch, fence};
 
 /// Pause after the first failed attempt. It doubles up to [`LONGEST_PAUSE`]. The store has done its own retries before.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -189,7 +189,7 @@ async fn store_object(
     let mut prepared = None;
     loop {
         if !shared.can_park()
-            && let Err(reason) = marker::ensure_ours(shared).await
+            && let Err(reason) = fence::ensure_ours(shared).await
         {
             warn!(reason, "uploads wait until the store is known to belong to this cluster");
             pause.after_failure(shared).await;

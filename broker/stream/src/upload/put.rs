@@ -40,7 +40,7 @@ pub(crate) struct Written {
 /// Why an object is not in the store.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PutError {
-    /// Nothing was written.
+    /// Nothing was written, or the object may have gone to the wrong store.
     #[error("the store is not known to belong to this cluster: {0}")]
     Unchecked(String),
     #[error(transparent)]

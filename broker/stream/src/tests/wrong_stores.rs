@@ -1,0 +1,251 @@
+//! A store that comes back empty, outdated, full or rejecting requests, and metadata that is a copy.
+
+use std::time::Duration;
+
+use aquifer_image::{Generation, Level};
+use aquifer_objects::{SimulatedStore, StoreFaults};
+use aquifer_types::TopicId;
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::outages::{SILENT, begun, parked, produce, stored_objects, until_stored, world};
+use super::world::{Node, OTHERS, World};
+use crate::marker::{MARKER, StoreCheck};
+use crate::{OpenError, ReadError, generation};
+
+const SPOOL_BYTES: u64 = 64 << 20;
+const MINUTE: Duration = Duration::from_secs(60);
+/// The level of a cluster that was upgraded and can still roll back, and that of a new cluster.
+const LEVELS: [Level; 2] = [Level::SPOOL, Level::GENERATIONS];
+
+async fn world_at(level: Level, seed: u64) -> (World, SimulatedStore) {
+    let (mut world, store) = world(seed, SPOOL_BYTES).await;
+    world.level = level;
+    (world, store)
+}
+
+/// Waits until the store has everything, restarts the node, and reads the partition from the store.
+async fn check_nothing_is_lost(world: &World, node: Node, topic: TopicId, end: u64) {
+    until_stored(world, &node).await;
+    sleep(MINUTE).await;
+    assert_eq!(node.streams.outage_reason(), None);
+    world.stop(node).await;
+    let node = world.start().await;
+    let owner = node.open(topic, 0).await;
+    assert_eq!(owner.stream.end(), end);
+    owner.check_all(100_000).await;
+    world.stop(node).await;
+}
+
+fn generations(store: &SimulatedStore) -> Vec<String> {
+    store.objects().into_keys().filter(|key| key.starts_with(generation::FOLDER)).collect()
+}
+
+/// Does what a cluster with a copy of the metadata does.
+async fn write_foreign_generation(world: &World, number: u64) {
+    let key = generation::key(Generation { number, token: Uuid::from_u128(1) });
+    world.store.create_empty(&key).await.expect("written");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_comes_back_empty_does_not_receive_the_spool() {
+    for level in LEVELS {
+        let (world, store) = world_at(level, 200).await;
+        let (node, topic, owner) = begun(&world).await;
+        store.set_faults(SILENT());
+        produce(&node, &owner, 5).await;
+        store.substitute(|_| false);
+        store.set_faults(StoreFaults::default());
+        sleep(MINUTE).await;
+        let reason = node.streams.outage_reason().expect("the outage continues");
+        assert!(reason.contains("has no 'cluster' object") && parked(&node) > 0, "{reason}");
+        node.empty_caches();
+        let error = owner.read_from(0, 100_000).await.expect_err("only the real store has these records");
+        assert!(matches!(error, ReadError::Store { .. }), "readers retry: {error}");
+
+        world.kill(node).await;
+        let node = world.start().await;
+        produce(&node, &*node.open(topic, 0).await, 5).await;
+        assert_eq!(store.end_substitute(), [""; 0]);
+        check_nothing_is_lost(&world, node, topic, 1_100).await;
+        assert_eq!(generations(&store).is_empty(), level < Level::GENERATIONS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_is_replaced_without_a_failed_request_is_noticed_before_the_commit() {
+    for (level, has_spool) in LEVELS.into_iter().flat_map(|level| [(level, true), (level, false)]) {
+        let (mut world, store) = world_at(level, 201).await;
+        world.spool = world.spool.filter(|_| has_spool);
+        let (node, topic, owner) = begun(&world).await;
+        store.substitute(|_| false);
+        produce(&node, &owner, 1).await;
+        assert!(node.streams.outage().is_some() && node.streams.store_mismatch().is_some());
+        store.end_substitute();
+        check_nothing_is_lost(&world, node, topic, 200).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_comes_back_without_its_newest_objects_does_not_receive_the_spool() {
+    for level in LEVELS {
+        let (world, store) = world_at(level, 202).await;
+        let (node, topic, owner) = begun(&world).await;
+        let backup = store.objects();
+        produce(&node, &owner, 1).await;
+        store.set_faults(SILENT());
+        produce(&node, &owner, 4).await;
+        store.substitute(|key| backup.contains_key(key));
+        store.set_faults(StoreFaults::default());
+        sleep(MINUTE).await;
+        let reason = node.streams.outage_reason().expect("the outage continues");
+        assert!(reason.contains("is older than the cluster's metadata"), "{reason}");
+        assert_eq!(store.end_substitute(), [""; 0]);
+        check_nothing_is_lost(&world, node, topic, 600).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_copy_of_the_store_is_refused_until_its_state_is_accepted() {
+    for level in LEVELS {
+        let (mut world, store) = world_at(level, 203).await;
+        let (node, topic, owner) = begun(&world).await;
+        let copy = store.objects();
+        produce(&node, &owner, 1).await;
+        world.stop(node).await;
+        store.substitute(|key| copy.contains_key(key));
+        world.config.accept_store_state = Some("99-0".to_owned());
+        let error = world.try_start().await.err().expect("refused");
+        let OpenError::StaleStore { state, .. } = error else { panic!("{error}") };
+
+        world.config.accept_store_state = Some(state);
+        world.stop(world.start().await).await;
+        world.config.accept_store_state = None;
+        let node = world.start().await;
+        let owner = node.open(topic, 0).await;
+        owner.write(10, 1_000).await;
+        until_stored(&world, &node).await;
+        assert_eq!(node.streams.outage_reason(), None);
+        let lost = owner.read_from(100, 100_000).await;
+        assert!(matches!(lost, Err(ReadError::Missing { .. })), "{lost:?}");
+        world.stop(node).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_may_lose_its_last_generations_in_a_power_cut_but_no_more() {
+    for (lost, starts) in [(2, true), (5, false)] {
+        let (world, store) = world(204, SPOOL_BYTES).await;
+        let (node, ..) = begun(&world).await;
+        sleep(5 * MINUTE + Duration::from_secs(5)).await;
+        world.kill(node).await;
+        let kept = generations(&store);
+        assert_eq!(kept.len(), 8, "older ones are deleted");
+        kept.iter().rev().take(lost).for_each(|key| store.remove(key));
+        match world.try_start().await {
+            Ok(node) if starts => world.stop(node).await,
+            Err(OpenError::StaleStore { .. }) if !starts => {}
+            other => panic!("{lost} lost: {:?}", other.err()),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn metadata_that_is_behind_the_store_is_refused_until_the_state_is_accepted() {
+    let (mut world, _) = world(205, SPOOL_BYTES).await;
+    let (node, topic, _) = begun(&world).await;
+    world.stop(node).await;
+    write_foreign_generation(&world, 50).await;
+    let error = world.try_start().await.err().expect("refused");
+    let OpenError::Superseded { found: 50, state, .. } = error else { panic!("{error}") };
+
+    world.config.accept_store_state = Some(state);
+    let node = world.start().await;
+    assert!(node.metadata.image().generations().confirmed_number() > 51);
+    check_nothing_is_lost(&world, node, topic, 100).await;
+    // The option was left in the configuration.
+    write_foreign_generation(&world, 500).await;
+    assert!(matches!(world.try_start().await.err(), Some(OpenError::Superseded { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_whose_store_was_taken_over_deletes_nothing_and_exits() {
+    let (world, store) = world(206, SPOOL_BYTES).await;
+    let (node, topic, _) = begun(&world).await;
+    node.delete_topic(topic, 0).await;
+    write_foreign_generation(&world, 50).await;
+    crate::sweep::round(&node.streams.0).await;
+    sleep(MINUTE).await;
+    let failure = node.tasks.failure().expect("the broker exits");
+    assert!(failure.reason.contains("generation 50"), "{failure}");
+    assert_eq!(stored_objects(&store), 1);
+    world.kill(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_store_is_emptied_during_its_outage() {
+    let (world, store) = world(207, SPOOL_BYTES).await;
+    let (node, old, _) = begun(&world).await;
+    let topic = node.create_topic("new", 1).await;
+    store.set_faults(StoreFaults { full: true, ..StoreFaults::default() });
+    produce(&node, &*node.open(topic, 0).await, 3).await;
+    node.delete_topic(old, 0).await;
+    sleep(MINUTE).await;
+    assert!(node.streams.outage().is_some());
+    assert_eq!(stored_objects(&store), 0);
+    store.set_faults(StoreFaults::default());
+    check_nothing_is_lost(&world, node, topic, 300).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_broker_with_a_wal_starts_while_the_store_denies_access() {
+    let (world, store) = world(208, SPOOL_BYTES).await;
+    let denied = || StoreFaults { denied: true, ..StoreFaults::default() };
+    store.set_faults(denied());
+    assert!(matches!(world.try_start().await.err(), Some(OpenError::Store(_))));
+    store.set_faults(StoreFaults::default());
+    let (node, topic, _) = begun(&world).await;
+    world.stop(node).await;
+
+    store.set_faults(denied());
+    let node = world.start().await;
+    sleep(MINUTE).await;
+    let reason = node.streams.outage_reason().expect("the outage lasts although nothing is written");
+    assert!(reason.contains("access denied"), "{reason}");
+    produce(&node, &*node.open(topic, 0).await, 10).await;
+    store.set_faults(StoreFaults::default());
+    check_nothing_is_lost(&world, node, topic, 1_100).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_one_of_several_founders_writes_the_marker() {
+    let (world, store) = world(209, SPOOL_BYTES).await;
+    let node = world.start().await;
+    let mut founders = Vec::new();
+    for other in OTHERS {
+        let broker_epoch = world.register(&node.metadata, other).await;
+        founders.push(StoreCheck {
+            store: &world.store,
+            metadata: &node.metadata,
+            node: other,
+            broker_epoch,
+        });
+    }
+    // A new registration of the first node has seen no store, so the cluster has none.
+    node.streams.0.stop.cancel();
+    world.register(&node.metadata, node.streams.registration().0).await;
+    store.substitute(|_| false);
+    store.set_faults(StoreFaults { latency_ms: 50, ..StoreFaults::default() });
+    let checks = founders.into_iter().map(|founder| founder.check_at_start(true, true, MINUTE));
+    for checked in futures::future::join_all(checks).await {
+        assert!(matches!(checked, Ok(Ok(()))), "{checked:?}");
+    }
+    let marker = world.store.get(MARKER).await.expect("written");
+    let id = node.metadata.image().store_id().expect("adopted");
+    assert!(String::from_utf8_lossy(&marker).contains(&id.to_string()));
+    let operations = world.store.metrics().operations;
+    let conflicts = operations.iter().flat_map(|operation| operation.failures);
+    let conflicts = conflicts.filter(|(kind, _)| *kind == aquifer_objects::ErrorKind::AlreadyExists);
+    assert_eq!(conflicts.map(|(_, count)| count).sum::<u64>(), 0, "nothing relied on a conditional PUT");
+    world.kill(node).await;
+}
