@@ -30,6 +30,7 @@ mod release;
 mod scenario;
 mod simulation;
 mod spools;
+mod substitute;
 mod supervisor;
 mod trace;
 mod upgrade;

@@ -72,6 +72,8 @@ pub(crate) fn store_faults(world: &World) -> StoreFaults {
     let away = world.scenario.outage.filter(|_| world.outage().is_on());
     StoreFaults {
         down: away == Some(Away::Hanging),
+        denied: away == Some(Away::Denying),
+        full: away == Some(Away::Full),
         latency_ms: world.scenario.store_latency_ms,
         refused_per_mille: if away == Some(Away::Refusing) { 1_000 } else { 0 },
         unanswered_per_mille: 0,

@@ -20,6 +20,7 @@ use crate::event;
 use crate::machine::Order;
 use crate::nemesis::{self, a_while};
 use crate::operator::{self, until, until_ok};
+use crate::substitute;
 use crate::world::World;
 
 /// The rule that is checked here.
@@ -100,6 +101,7 @@ pub(crate) async fn run(world: &Arc<World>) {
     set_away(world, true);
     for _ in 0..CALM_MOMENTS {
         sleep(act).await;
+        substitute::sometimes(world).await;
         // With a full spool producers wait for the store.
         if !world.scenario.has_small_spools() {
             calm_moment(world).await;

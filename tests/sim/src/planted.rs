@@ -16,6 +16,8 @@ pub enum Planted {
     LosingStore,
     /// The store damages objects.
     RottingStore,
+    /// A store that passes every check receives the spool, and is then discarded.
+    UndetectedSubstitute,
     /// A mirror's disk is replaced by a blank one that keeps its id.
     BlankMirror,
     /// Produce is answered before the records are durable.
@@ -60,11 +62,12 @@ pub enum Planted {
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 24] = [
+    pub const ALL: [Planted; 25] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
         Planted::RottingStore,
+        Planted::UndetectedSubstitute,
         Planted::BlankMirror,
         Planted::EarlyAnswer,
         Planted::EagerSweeper,
@@ -91,7 +94,12 @@ impl Planted {
     pub(crate) fn needs_outage(self) -> bool {
         matches!(
             self,
-            Self::LyingSpool | Self::SingleCopy | Self::NoSpool | Self::ErasedExcerpts | Self::HastyMark
+            Self::LyingSpool
+                | Self::SingleCopy
+                | Self::NoSpool
+                | Self::ErasedExcerpts
+                | Self::HastyMark
+                | Self::UndetectedSubstitute
         )
     }
 
@@ -102,6 +110,7 @@ impl Planted {
             Self::ForgetfulLog => "forgetful-log",
             Self::LosingStore => "losing-store",
             Self::RottingStore => "rotting-store",
+            Self::UndetectedSubstitute => "undetected-substitute",
             Self::BlankMirror => "blank-mirror",
             Self::EarlyAnswer => "early-answer",
             Self::EagerSweeper => "eager-sweeper",

@@ -131,6 +131,10 @@ pub enum Away {
     Refusing,
     /// It answers none.
     Hanging,
+    /// It answers every request with 403.
+    Denying,
+    /// It accepts no new objects, and serves all other requests.
+    Full,
 }
 
 /// `wal.mode`
@@ -297,7 +301,8 @@ impl Scenario {
         // A quarter of the runs with mirrors: a fifth of them are upgrades, whose first release has no spool.
         let is_drawn = random.below(16) < 5 || needs_outage;
         if is_drawn && self.wal_mode.copies_and_needed().is_some() && !self.upgrade {
-            self.outage = Some(if random.below(2) == 0 { Away::Refusing } else { Away::Hanging });
+            self.outage =
+                Some([Away::Refusing, Away::Hanging, Away::Denying, Away::Full][random.below(4) as usize]);
             self.faults.retain(|fault| !fault.is_of_store());
             self.faults.extend(Fault::IN_OUTAGE);
             self.late = self.late.or((random.below(3) == 0).then_some(false));

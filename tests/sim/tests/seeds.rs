@@ -46,6 +46,7 @@ fn planted_bugs_are_found() {
     for planted in [
         Planted::EarlyAnswer,
         Planted::LosingStore,
+        Planted::UndetectedSubstitute,
         Planted::SharedProducerId,
         Planted::IdleController,
         Planted::CarelessAssignor,
