@@ -2,7 +2,8 @@
 
 use regex::Regex;
 
-use crate::tls_names::{Case, RuleError, fill, whole};
+use crate::java_regex::{anywhere, whole};
+use crate::tls_names::{Case, RuleError, fill};
 
 /// Rules that are tried in turn; the first one that fits decides.
 #[derive(Clone, Debug)]
@@ -13,7 +14,7 @@ pub struct KerberosNames {
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The first component, of principals of the broker's own realm.
+    /// The first component, of principals of the default realm.
     Default,
     Build {
         components: usize,
@@ -35,7 +36,7 @@ struct Substitution {
 const FORM: &str = "DEFAULT or RULE:[components:format](pattern)s/from/to/g with /L or /U behind it";
 
 impl KerberosNames {
-    /// Reads the rules. The realm is the broker's own.
+    /// Reads the rules. `realm` is the one whose principals `DEFAULT` accepts.
     ///
     /// # Errors
     /// The first rule that is wrong.
@@ -106,8 +107,7 @@ fn parse_rule(rule: &str) -> Result<Rule, RuleError> {
     if let Some(behind) = rest.strip_prefix("s/") {
         let (from, behind) = behind.split_once('/').ok_or_else(malformed)?;
         let (to, behind) = behind.split_once('/').ok_or_else(malformed)?;
-        let pattern = Regex::new(from)
-            .map_err(|error| RuleError::Pattern { pattern: from.to_owned(), reason: error.to_string() })?;
+        let pattern = anywhere(from)?;
         let everywhere = behind.starts_with('g');
         substitution = Some(Substitution { pattern, replacement: to.to_owned(), everywhere });
         rest = behind.strip_prefix('g').unwrap_or(behind);
@@ -161,5 +161,12 @@ mod tests {
             let rules = KerberosNames::parse("R", [wrong]);
             assert!(matches!(rules, Err(RuleError::Malformed { .. })), "{wrong}: {rules:?}");
         }
+    }
+
+    #[test]
+    fn rules_use_java_syntax() {
+        let rules = [r"RULE:[1:$1@$0](.*@\QAD.EXAMPLE\E$)s/@\QAD.EXAMPLE\E$//", "DEFAULT"];
+        assert_eq!(short(&rules, "ann@AD.EXAMPLE").as_deref(), Some("ann"));
+        assert_eq!(short(&rules, "ann@AD-EXAMPLE"), None);
     }
 }

@@ -11,6 +11,7 @@
 mod authorizer;
 mod bucket;
 mod jaas;
+mod java_regex;
 mod kerberos_names;
 mod new_user;
 mod operation;

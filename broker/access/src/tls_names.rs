@@ -2,6 +2,8 @@
 
 use regex::{Captures, Regex};
 
+use crate::java_regex::whole;
+
 /// Rules that are tried in turn; the first one that fits the whole name decides.
 #[derive(Clone, Debug)]
 pub struct TlsNames {
@@ -96,13 +98,13 @@ impl TlsNames {
 
     /// The short name of a certificate's subject; `None` if no rule fits.
     pub fn short_name(&self, subject: &str) -> Option<String> {
-        self.rules.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { pattern, replacement, case } => {
-                let found = pattern.captures(subject)?;
-                Some(case.apply(fill(replacement, &found)))
+        for rule in &self.rules {
+            let Rule::Replace { pattern, replacement, case } = rule else { return Some(subject.to_owned()) };
+            if let Some(found) = pattern.captures(subject) {
+                return Some(case.apply(fill(replacement, &found)));
             }
-        })
+        }
+        None
     }
 }
 
@@ -120,15 +122,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// An expression that must fit the whole text.
-pub(crate) fn whole(pattern: &str) -> Result<Regex, RuleError> {
-    // A slash needs a backslash in rules and none in an expression.
-    let plain = pattern.replace("\\/", "/");
-    Regex::new(&format!("^(?:{plain})$"))
-        .map_err(|error| RuleError::Pattern { pattern: pattern.to_owned(), reason: error.to_string() })
-}
-
-/// Puts groups in for `$1` and so on. As in Kafka, of a number without such a group fewer digits count, and without any group it is text.
+/// Puts groups in for `$1`, `${name}` and so on. As in Kafka, of a number without such a group fewer digits count, and without any group it is text.
 pub(crate) fn fill(replacement: &str, found: &Captures<'_>) -> String {
     let mut text = String::new();
     let mut rest = replacement;
@@ -139,6 +133,12 @@ pub(crate) fn fill(replacement: &str, found: &Captures<'_>) -> String {
             let escaped = behind.chars().next();
             text.extend(escaped);
             rest = &behind[escaped.map_or(0, char::len_utf8)..];
+            continue;
+        }
+        let named = behind.strip_prefix('{').and_then(|behind| behind.split_once('}'));
+        if let Some((group, after)) = named.and_then(|(name, after)| Some((found.name(name)?, after))) {
+            text.push_str(group.as_str());
+            rest = after;
             continue;
         }
         let most = behind.bytes().take_while(u8::is_ascii_digit).count();
@@ -194,7 +194,13 @@ mod tests {
             let error = TlsNames::parse(wrong).expect_err(wrong).to_string();
             assert!(error.contains("is no rule"), "{error}");
         }
-        let error = TlsNames::parse("RULE:(?=x)/b/").expect_err("no look-around").to_string();
-        assert!(error.contains("(?=x)"), "{error}");
+        let error = TlsNames::parse("RULE:(?=x/b/").expect_err("unclosed group").to_string();
+        assert!(error.contains("(?=x"), "{error}");
+    }
+
+    #[test]
+    fn rules_use_java_syntax() {
+        let rules = r"RULE:^CN=(?<user>[\w-.]+),.*$/${user}/,DEFAULT";
+        assert_eq!(short(rules, "CN=app-1.eu,O=Shop").as_deref(), Some("app-1.eu"));
     }
 }
