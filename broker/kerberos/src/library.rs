@@ -79,6 +79,7 @@ macro_rules! functions {
 functions! {
     gss_import_name(*mut u32, *const Buffer, *const Oid, *mut Handle);
     gss_display_name(*mut u32, Handle, *mut Buffer, *mut *const Oid);
+    gss_canonicalize_name(*mut u32, Handle, *const Oid, *mut Handle);
     gss_release_name(*mut u32, *mut Handle);
     gss_acquire_cred_from(
         *mut u32, Handle, u32, *const c_void, c_int, *const Store, *mut Handle, *mut Handle, *mut u32
@@ -124,15 +125,9 @@ impl Gss {
         let file = CString::new(keytab.as_os_str().as_encoded_bytes()).unwrap_or_default();
         let entry = StoreEntry { key: c"keytab".as_ptr(), value: file.as_ptr() };
         let store = Store { count: 1, entries: &raw const entry };
-        let kind = oid(KERBEROS_NAME);
-        let mut name = Name { gss: self.clone(), handle: null_mut() };
-        let text = input(principal.as_bytes());
-        // SAFETY: the pointers lead to locals that outlive the call, and the name is released on drop.
-        self.check(|minor| unsafe {
-            (self.0.gss_import_name)(minor, &raw const text, &raw const kind, &raw mut name.handle)
-        })?;
+        let name = self.import_name(principal)?;
         let mut credential = Credential { gss: self.clone(), handle: null_mut() };
-        // SAFETY: as above; null asks for the default, or says that an answer is not wanted.
+        // SAFETY: the pointers lead to locals that outlive the call; null asks for the default, or says that an answer is not wanted.
         self.check(|minor| unsafe {
             (self.0.gss_acquire_cred_from)(
                 minor,
@@ -147,6 +142,29 @@ impl Gss {
             )
         })?;
         Ok(credential)
+    }
+
+    /// The `default_realm` of krb5.conf, if there is one.
+    pub(crate) fn default_realm(&self) -> Option<String> {
+        // The library completes a name that has no realm with the default one.
+        let (short, mechanism) = (self.import_name("anyone").ok()?, oid(KERBEROS));
+        let mut full = Name { gss: self.clone(), handle: null_mut() };
+        // SAFETY: the pointers lead to locals that outlive the call, and the name is released on drop.
+        let completed = self.check(|minor| unsafe {
+            (self.0.gss_canonicalize_name)(minor, short.handle, &raw const mechanism, &raw mut full.handle)
+        });
+        let text = completed.and_then(|_| full.text()).ok()?;
+        text.rsplit_once('@').map(|(_, realm)| realm.to_owned()).filter(|realm| !realm.is_empty())
+    }
+
+    fn import_name(&self, principal: &str) -> Result<Name, GssError> {
+        let (text, kind) = (input(principal.as_bytes()), oid(KERBEROS_NAME));
+        let mut name = Name { gss: self.clone(), handle: null_mut() };
+        // SAFETY: the pointers lead to locals that outlive the call, and the name is released on drop.
+        self.check(|minor| unsafe {
+            (self.0.gss_import_name)(minor, &raw const text, &raw const kind, &raw mut name.handle)
+        })?;
+        Ok(name)
     }
 
     /// Calls a function; gives its status, or what it says is wrong.
@@ -229,6 +247,17 @@ struct Name {
     handle: Handle,
 }
 
+impl Name {
+    fn text(&self) -> Result<String, GssError> {
+        let mut text = self.gss.output();
+        // SAFETY: the library made the name, and the text is released on drop.
+        self.gss.check(|minor| unsafe {
+            (self.gss.0.gss_display_name)(minor, self.handle, &raw mut text.buffer, null_mut())
+        })?;
+        Ok(String::from_utf8_lossy(&text.to_vec()).into_owned())
+    }
+}
+
 impl Drop for Name {
     fn drop(&mut self) {
         if !self.handle.is_null() {
@@ -308,13 +337,7 @@ impl Context {
         if status & CONTINUE_NEEDED != 0 {
             return Ok(Accepted { reply: reply.to_vec(), client: None });
         }
-        let mut name = gss.output();
-        // SAFETY: the library made the client's name, and the text is released on drop.
-        gss.check(|minor| unsafe {
-            (gss.0.gss_display_name)(minor, client.handle, &raw mut name.buffer, null_mut())
-        })?;
-        let client = Some(String::from_utf8_lossy(&name.to_vec()).into_owned());
-        Ok(Accepted { reply: reply.to_vec(), client })
+        Ok(Accepted { reply: reply.to_vec(), client: Some(client.text()?) })
     }
 
     /// Signs a message for the client.

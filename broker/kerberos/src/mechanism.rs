@@ -91,7 +91,15 @@ impl Gssapi {
             }
         }
         let (name, realm) = key.principal.rsplit_once('@').unwrap_or((&key.principal, ""));
-        let names = KerberosNames::parse(realm, options.names.iter().map(String::as_str))?;
+        // As in Kafka, DEFAULT covers the default realm of krb5.conf. The keytab's realm only stands in for a missing one.
+        let default_realm = gss.default_realm().unwrap_or_else(|| realm.to_owned());
+        if default_realm != realm && options.names.iter().any(|rule| rule == "DEFAULT") {
+            warn!(
+                "the rule DEFAULT of sasl.kerberos.principal.to.local.rules accepts users of {default_realm}, the default_realm of \
+                 krb5.conf; users of the keytab's realm {realm} need a rule of their own"
+            );
+        }
+        let names = KerberosNames::parse(&default_realm, options.names.iter().map(String::as_str))?;
         if let Some(service) = &options.service
             && name.split('/').next() != Some(service)
         {
@@ -118,5 +126,49 @@ impl Gssapi {
 impl Mechanism for Gssapi {
     fn begin(self: Arc<Self>) -> Box<dyn Negotiation> {
         Box::new(GssapiLogin::new(self))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+    use std::process::Command;
+
+    use super::*;
+
+    /// Names the keytab for the process that this test starts.
+    const KEYTAB: &str = "AQUIFER_TEST_KEYTAB";
+
+    /// The library takes its configuration from the environment, so the test runs itself in a second process.
+    #[test]
+    fn the_default_rule_follows_the_default_realm() {
+        if let Some(keytab) = std::env::var_os(KEYTAB) {
+            let key = ServiceKey { keytab: keytab.into(), principal: "kafka/host@SERVICES.TEST".to_owned() };
+            let gssapi = Gssapi::open(&KerberosOptions::default(), key).expect("the keytab has the key");
+            assert_eq!(gssapi.short_name("ann@USERS.TEST").as_deref(), Some("ann"));
+            assert_eq!(gssapi.short_name("ann@SERVICES.TEST"), None);
+            return;
+        }
+        if let Err(error) = Gss::load() {
+            writeln!(std::io::stderr(), "skipped: MIT's Kerberos library is missing: {error}")
+                .expect("written");
+            return;
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let (config, keytab) = (dir.path().join("krb5.conf"), dir.path().join("kafka.keytab"));
+        std::fs::write(&config, "[libdefaults]\ndefault_realm = USERS.TEST\ndns_lookup_realm = false\n")
+            .expect("written");
+        let sized = |bytes: &[u8]| [&(bytes.len() as u16).to_be_bytes(), bytes].concat();
+        let name = [vec![0, 2], sized(b"SERVICES.TEST"), sized(b"kafka"), sized(b"host")].concat();
+        // Name type, time, key version, AES-256, key.
+        let entry = [name, vec![0, 0, 0, 1, 0, 0, 0, 0, 1, 0, 18], sized(&[7; 32])].concat();
+        std::fs::write(&keytab, [&[5, 2, 0, 0], &sized(&entry)[..]].concat()).expect("written");
+        let done = Command::new(std::env::current_exe().expect("the test's binary"))
+            .arg("the_default_rule_follows_the_default_realm")
+            .envs([("KRB5_CONFIG", &config), (KEYTAB, &keytab)])
+            .output()
+            .expect("it runs");
+        let output = String::from_utf8_lossy(&done.stdout);
+        assert!(done.status.success() && output.contains("1 passed"), "{output}");
     }
 }

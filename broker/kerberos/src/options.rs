@@ -10,7 +10,7 @@ options! {
         /// The first part of the broker's principal, which clients are given under the same name: `kafka` of `kafka/host@REALM`.
         pub service: Option<String> = kafka("sasl.kerberos.service.name", Kind::Text).per_listener(),
         /// Rules in Kafka's form that make a user's name of a Kerberos principal; the first that fits decides. `DEFAULT` takes the first part
-        /// of principals of the broker's own realm.
+        /// of principals of the `default_realm` in krb5.conf.
         pub names: Vec<String> =
             kafka("sasl.kerberos.principal.to.local.rules", Kind::List).default("DEFAULT").per_listener(),
     }
