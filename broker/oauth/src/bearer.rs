@@ -103,6 +103,12 @@ impl OAuthBearer {
 
     async fn read(&self) -> Result<(), ReadError> {
         let keys = Arc::new(self.source.read().await?);
+        if keys.is_empty() && self.loaded().is_none_or(|before| !before.keys.is_empty()) {
+            warn!(
+                "the JWKS at {} has no key that can verify a signature: every OAUTHBEARER token is rejected until it has one",
+                self.source.place()
+            );
+        }
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) =
             Some(Loaded { keys, at: Instant::now() });
         Ok(())
@@ -255,5 +261,25 @@ mod tests {
         let error = login.step(b"\x01").expect_err("it is over");
         assert_eq!(error.to_string(), INVALID);
         assert!(error.why().contains("it ended 3540 s ago"), "{}", error.why());
+    }
+
+    #[tokio::test]
+    async fn an_emptied_jwks_withdraws_its_keys_and_a_damaged_one_does_not() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = dir.path().join("jwks.json");
+        let provider = Provider::new("one");
+        std::fs::write(&file, provider.jwks()).expect("the directory is writable");
+        let url = Url::from_file_path(&file).expect("an absolute path").to_string();
+        let (clock, _) = Clock::simulated(NOW_MS);
+        let bearer = OAuthBearer::open(options(url), &TlsOptions::default(), clock).await.expect("it opens");
+        let is_accepted =
+            || matches!(bearer.clone().begin().step(&message(&provider, "")), Ok(Step::Done { .. }));
+
+        std::fs::write(&file, r#"{"keys": ["#).expect("the directory is writable");
+        bearer.read().await.expect_err("half a file");
+        assert!(is_accepted());
+        std::fs::write(&file, r#"{"keys": []}"#).expect("the directory is writable");
+        bearer.read().await.expect("a valid JWKS");
+        assert!(!is_accepted());
     }
 }
