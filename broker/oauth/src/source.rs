@@ -1,10 +1,8 @@
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::blocking;
-use aquifer_tls::{TlsOptions, authorities};
-use rustls::{ClientConfig, RootCertStore};
+use aquifer_tls::{TlsOptions, https_client_config};
 use url::Url;
 
 use crate::WrongOption;
@@ -76,20 +74,7 @@ impl KeySource {
         if let Ok(path) = url.to_file_path() {
             return Ok(Self::File(path));
         }
-        let has_own = trust.truststore.is_some() || trust.authorities.is_some();
-        let roots = match has_own {
-            true => authorities(trust).map_err(|error| error.to_string())?,
-            false => {
-                let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-                Arc::new(roots)
-            }
-        };
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls = https_client_config(trust).map_err(|error| error.to_string())?;
         let client = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
             // A site's own provider is not behind the proxy that the environment may name for the internet.

@@ -2,6 +2,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use aquifer_access::RuleError;
+use aquifer_pki::KeyError;
 
 use crate::store::StoreError;
 
@@ -49,8 +50,8 @@ pub enum TlsError {
         "ssl.truststore.location is missing, and the operating system has no CAs: name the CA of the brokers"
     )]
     NoAuthorities,
-    /// A protocol or cipher suite that is not there.
-    #[error("{option} names '{name}', which is not served; {known}")]
+    /// A protocol, cipher suite or type of store that is not supported.
+    #[error("{option} names '{name}', which is not supported; {known}")]
     Unknown {
         /// The option.
         option: &'static str,
@@ -66,36 +67,16 @@ pub enum TlsError {
     #[error("ssl.principal.mapping.rules: {0}")]
     Rules(#[from] RuleError),
     /// The key cannot be used with its certificate.
-    #[error("{place}: {reason}")]
+    #[error("{place}: {error}")]
     Key {
         /// Where it is named.
         place: Place,
         /// What is wrong, and what to do.
-        reason: String,
+        error: KeyError,
     },
-    /// The CAs cannot be used.
-    #[error("{place}: its certificates cannot be trusted: {reason}; they must be X.509 version 3")]
-    Authorities {
-        /// Where they are named.
-        place: Place,
-        /// What is wrong with them.
-        reason: String,
-    },
-}
-
-impl TlsError {
-    /// What TLS says of a key with its certificates.
-    pub(crate) fn key(place: &Place, error: &rustls::Error) -> Self {
-        let reason = match error {
-            rustls::Error::InconsistentKeys(_) => {
-                "the private key does not belong to the first certificate: put the broker's own certificate first, \
-                 and the key that it was requested with"
-                    .to_owned()
-            }
-            other => format!("the key or its certificate cannot be used: {other}; certificates must be X.509 version 3"),
-        };
-        Self::Key { place: place.clone(), reason }
-    }
+    /// A replacement certificate is outside its validity period.
+    #[error(transparent)]
+    Validity(#[from] Concern),
 }
 
 /// What is wrong with the time of a certificate. Clients look at it, so the listener goes on with it.
@@ -137,7 +118,7 @@ pub enum Concern {
 
 impl Concern {
     /// Of a certificate that is good between two times, at another one; all in seconds since 1970.
-    pub(crate) fn of(place: &Place, (from, until): (i64, i64), now: i64) -> Option<Self> {
+    pub fn of(place: &Place, (from, until): (i64, i64), now: i64) -> Option<Self> {
         let place = place.clone();
         if now > until {
             Some(Self::Ended { place, days: (now - until) / DAY })

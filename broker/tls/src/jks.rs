@@ -10,32 +10,40 @@
 
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-use crate::store::{KeyChain, StoreError};
+use crate::store::StoreError;
 
 const MAGIC: u32 = 0xFEED_FEED;
 const DIGEST_BYTES: usize = 20;
 
 /// Keys with their chains, and certificates that are trusted.
-#[derive(Debug, Default)]
-pub(crate) struct Jks {
-    pub(crate) keys: Vec<KeyChain>,
+#[derive(Default)]
+pub(crate) struct Jks<'a> {
+    pub(crate) keys: Vec<KeyEntry<'a>>,
     pub(crate) trusted: Vec<Vec<u8>>,
 }
 
-/// Reads a keystore. A key may have a password of its own.
-pub(crate) fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Jks, StoreError> {
+pub(crate) struct KeyEntry<'a> {
+    /// For [`decrypt`]: each key may have a password of its own.
+    pub(crate) encrypted_key: &'a [u8],
+    pub(crate) chain: Vec<Vec<u8>>,
+}
+
+/// Reads a keystore. The password only protects its integrity; as in Java, that check is skipped without one.
+pub(crate) fn read<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Jks<'a>, StoreError> {
     let (body, digest) =
         bytes.split_at_checked(bytes.len().saturating_sub(DIGEST_BYTES)).ok_or(StoreError::Malformed)?;
     let mut rest = Reader(body);
     if rest.u32()? != MAGIC {
         return Err(StoreError::OtherFormat { expected: "JKS" });
     }
-    let mut expected = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
-    expected.update(&utf16(password));
-    expected.update(b"Mighty Aphrodite");
-    expected.update(body);
-    if expected.finish().as_ref() != digest {
-        return Err(StoreError::Password);
+    if let Some(password) = password {
+        let mut expected = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
+        expected.update(&utf16(password));
+        expected.update(b"Mighty Aphrodite");
+        expected.update(body);
+        if expected.finish().as_ref() != digest {
+            return Err(StoreError::Password);
+        }
     }
     let version = rest.u32()?;
     let mut store = Jks::default();
@@ -47,10 +55,10 @@ pub(crate) fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<J
         match tag {
             1 => {
                 let key_bytes = rest.u32()?;
-                let key = decrypt(rest.take(key_bytes as usize)?, key_password)?;
+                let encrypted_key = rest.take(key_bytes as usize)?;
                 let certificates = rest.u32()?;
                 let chain = (0..certificates).map(|_| rest.certificate(version)).collect::<Result<_, _>>()?;
-                store.keys.push(KeyChain { key, chain });
+                store.keys.push(KeyEntry { encrypted_key, chain });
             }
             2 => store.trusted.push(rest.certificate(version)?),
             _ => return Err(StoreError::Malformed),
@@ -60,7 +68,7 @@ pub(crate) fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<J
 }
 
 /// The key of an EncryptedPrivateKeyInfo with Sun's own algorithm.
-fn decrypt(info: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
+pub(crate) fn decrypt(info: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
     let mut outer = Reader(Reader(info).der(0x30)?);
     outer.der(0x30)?;
     let protected = outer.der(0x04)?;

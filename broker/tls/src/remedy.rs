@@ -3,20 +3,16 @@ use std::io;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
 /// What a client may do about a connection that TLS ended; `None` if it was ended by something else, or nothing is known to help.
+///
+/// A [`RejectedCertificate`](crate::RejectedCertificate) states its own remedy.
 pub fn remedy(error: &io::Error) -> Option<&'static str> {
     use CertificateError as Certificate;
     match error.get_ref()?.downcast_ref::<Error>()? {
-        Error::InvalidCertificate(Certificate::UnknownIssuer) => {
-            Some("name the CA that signed the broker's certificate in ssl.truststore.location")
-        }
         Error::InvalidCertificate(
             Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
         ) => Some(
             "connect to a name that the certificate has, or accept every name: ssl.endpoint.identification.algorithm=",
         ),
-        Error::InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. }) => {
-            Some("the broker needs a new certificate (its ssl.keystore.location)")
-        }
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             Some("that port speaks no TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT")
         }
@@ -39,8 +35,8 @@ mod tests {
     fn errors_of_tls_name_the_option_that_helps() {
         let of =
             |error: Error| remedy(&io::Error::new(io::ErrorKind::InvalidData, error)).unwrap_or_default();
-        let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
-        assert!(of(unknown).contains("ssl.truststore.location"));
+        let other_host = Error::InvalidCertificate(CertificateError::NotValidForName);
+        assert!(of(other_host).contains("ssl.endpoint.identification.algorithm"));
         assert!(
             of(Error::AlertReceived(AlertDescription::CertificateRequired)).contains("ssl.keystore.location")
         );

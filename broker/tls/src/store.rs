@@ -1,19 +1,44 @@
 //! Keystores and truststores, in each format that operators have.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 
 use aquifer_options::Secret;
+use aquifer_pki::UnusableEntry;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
-use pkcs8::EncryptedPrivateKeyInfoRef;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::PrivateKeyDer;
 
-use crate::jks;
+use crate::{TlsError, jks, pem};
 
-/// A private key in PKCS #8, with its certificates, the own one first.
-#[derive(Clone)]
+/// Largest store that is read. A bundle of all public CAs has a few hundred KiB.
+const MAX_BYTES: u64 = 64 << 20;
+
+/// What `ssl.keystore.type` or `ssl.truststore.type` names.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Format {
+    Pem,
+    /// JKS or PKCS #12: Java reads either, whichever of the two the type says.
+    Java,
+}
+
+impl Format {
+    pub(crate) fn named(option: &'static str, name: &str) -> Result<Self, TlsError> {
+        match name.to_ascii_uppercase().as_str() {
+            "PEM" => Ok(Self::Pem),
+            "JKS" | "PKCS12" => Ok(Self::Java),
+            _ => {
+                let known =
+                    "use JKS, PKCS12 or PEM; `keytool -importkeystore` converts other types".to_owned();
+                Err(TlsError::Unknown { option, name: name.to_owned(), known })
+            }
+        }
+    }
+}
+
+/// A private key with its certificates, the own one first.
 pub(crate) struct KeyChain {
-    pub(crate) key: Vec<u8>,
+    pub(crate) key: PrivateKeyDer<'static>,
     pub(crate) chain: Vec<Vec<u8>>,
 }
 
@@ -46,6 +71,20 @@ pub enum StoreError {
     /// The password does not open the key.
     #[error("has a key that its password does not open: set ssl.key.password")]
     KeyPassword,
+    /// The key is in a form that cannot be read.
+    #[error(
+        "has a key that uses {0}: convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD -out NEW`"
+    )]
+    KeyFormat(String),
+    /// It is a directory, a pipe or a device.
+    #[error("is not a regular file: correct the option")]
+    NotAFile,
+    /// It exceeds the size limit.
+    #[error("is larger than {MAX_BYTES} bytes: correct the option")]
+    TooLarge,
+    /// One of the trusted certificates cannot be parsed.
+    #[error(transparent)]
+    Entry(#[from] UnusableEntry),
     /// There is no key.
     #[error("has no private key with a certificate: put both into it, the broker's own certificate first")]
     NoKey,
@@ -70,25 +109,24 @@ fn unreadable(error: &std::io::Error) -> &'static str {
 /// The first key of a file, with its certificates.
 pub(crate) fn key_chain(
     path: &Path,
-    format: &str,
+    format: Format,
     password: Option<&Secret>,
     key_password: Option<&Secret>,
 ) -> Result<KeyChain, StoreError> {
-    let bytes = std::fs::read(path)?;
+    let bytes = read(path)?;
     let password = password.map_or("", Secret::reveal);
     let key_password = key_password.map_or(password, Secret::reveal);
-    match format {
-        "PEM" => {
-            let text =
-                std::str::from_utf8(&bytes).map_err(|_| StoreError::OtherFormat { expected: "PEM" })?;
-            pem_key_chain(text, text, key_password)
+    let (key, chain) = match format {
+        Format::Pem => {
+            let text = pem_text(&bytes)?;
+            return pem::key_chain(&text, &text, key_password);
         }
-        // Java writes either format whatever the type says, and reads both.
-        _ if is_jks(&bytes) => {
-            let keys = jks::read(&bytes, password, key_password)?.keys;
-            keys.into_iter().find(|found| !found.chain.is_empty()).ok_or(StoreError::NoKey)
+        Format::Java if is_jks(&bytes) => {
+            let keys = jks::read(&bytes, Some(password))?.keys;
+            let found = keys.into_iter().find(|found| !found.chain.is_empty()).ok_or(StoreError::NoKey)?;
+            (jks::decrypt(found.encrypted_key, key_password)?, found.chain)
         }
-        _ => {
+        Format::Java => {
             let store = pkcs12(&bytes, password)?;
             let mut entries = store.entries();
             let found = entries.find_map(|(_, entry)| match entry {
@@ -97,72 +135,52 @@ pub(crate) fn key_chain(
             });
             let found = found.ok_or(StoreError::NoKey)?;
             let chain = found.certs().iter().map(|certificate| certificate.as_der().to_vec()).collect();
-            Ok(KeyChain { key: found.key().as_der().to_vec(), chain })
+            (found.key().as_der().to_vec(), chain)
         }
-    }
+    };
+    Ok(KeyChain { key: PrivateKeyDer::Pkcs8(key.into()), chain })
 }
 
-/// The certificates that a file says to trust.
-pub(crate) fn authorities(
+/// The certificates that a file says to trust. As in Java, a key entry contributes its own certificate and not the rest of its chain.
+pub(crate) fn trusted(
     path: &Path,
-    format: &str,
+    format: Format,
     password: Option<&Secret>,
 ) -> Result<Vec<Vec<u8>>, StoreError> {
-    let bytes = std::fs::read(path)?;
-    let password = password.map_or("", Secret::reveal);
-    let found = match format {
-        "PEM" => pem_certificates(&bytes)?,
-        _ if is_jks(&bytes) => jks::read(&bytes, password, password)?.trusted,
-        _ => {
-            let store = pkcs12(&bytes, password)?;
+    let bytes = read(path)?;
+    let password = password.map(Secret::reveal);
+    match format {
+        Format::Pem => pem::certificates(&pem_text(&bytes)?),
+        Format::Java if is_jks(&bytes) => {
+            let store = jks::read(&bytes, password)?;
+            let own = store.keys.into_iter().filter_map(|entry| entry.chain.into_iter().next());
+            Ok(store.trusted.into_iter().chain(own).collect())
+        }
+        Format::Java => {
+            let store = pkcs12(&bytes, password.unwrap_or_default())?;
             let trusted = store.entries().filter_map(|(_, entry)| match entry {
-                KeyStoreEntry::Certificate(certificate) => Some(certificate.as_der().to_vec()),
-                _ => None,
+                KeyStoreEntry::Certificate(certificate) => Some(certificate),
+                KeyStoreEntry::PrivateKeyChain(key) => key.certs().first(),
+                KeyStoreEntry::Secret(_) => None,
             });
-            trusted.collect()
+            Ok(trusted.map(|certificate| certificate.as_der().to_vec()).collect())
         }
-    };
-    if found.is_empty() { Err(StoreError::NoAuthority) } else { Ok(found) }
-}
-
-/// A key and its certificates in PEM. An encrypted key needs its password.
-pub(crate) fn pem_key_chain(key: &str, chain: &str, password: &str) -> Result<KeyChain, StoreError> {
-    let chain = pem_certificates(chain.as_bytes())?;
-    if chain.is_empty() {
-        return Err(StoreError::NoKey);
     }
-    let key = match encrypted(key) {
-        Some(info) => {
-            let info =
-                EncryptedPrivateKeyInfoRef::try_from(info.as_slice()).map_err(|_| StoreError::Malformed)?;
-            info.decrypt(password).map_err(|_| StoreError::KeyPassword)?.as_bytes().to_vec()
-        }
-        None => match PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| StoreError::NoKey)? {
-            PrivateKeyDer::Pkcs8(key) => key.secret_pkcs8_der().to_vec(),
-            _ => {
-                return Err(StoreError::OtherFormat {
-                    expected: "PEM (PKCS #8, -----BEGIN PRIVATE KEY-----)",
-                });
-            }
-        },
-    };
-    Ok(KeyChain { key, chain })
 }
 
-pub(crate) fn pem_certificates(text: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
-    let certificates = CertificateDer::pem_slice_iter(text);
-    certificates.map(|found| found.map(|der| der.to_vec()).map_err(|_| StoreError::Malformed)).collect()
+fn read(path: &Path) -> Result<Vec<u8>, StoreError> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_BYTES { Err(StoreError::TooLarge) } else { Ok(bytes) }
 }
 
-/// The key of a PEM text, if it is encrypted.
-fn encrypted(text: &str) -> Option<Vec<u8>> {
-    const LABEL: &str = "ENCRYPTED PRIVATE KEY";
-    let begin = text.find(&format!("-----BEGIN {LABEL}-----"))?;
-    let (label, document) = pkcs8::der::pem::decode_vec(
-        text[begin..].split_inclusive("-----END ENCRYPTED PRIVATE KEY-----").next()?.as_bytes(),
-    )
-    .ok()?;
-    (label == LABEL).then_some(document)
+/// Comments between the sections may be in any encoding.
+fn pem_text(bytes: &[u8]) -> Result<String, StoreError> {
+    let text = String::from_utf8_lossy(bytes);
+    if text.contains(char::REPLACEMENT_CHARACTER) && !text.contains("-----BEGIN ") {
+        return Err(StoreError::OtherFormat { expected: "PEM" });
+    }
+    Ok(text.into_owned())
 }
 
 fn is_jks(bytes: &[u8]) -> bool {

@@ -1,0 +1,79 @@
+//! From options to the key that a port presents and the certificates that it trusts.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use aquifer_pki::{Truststore, certified_key, hosts, validity};
+use rustls::pki_types::CertificateDer;
+use rustls::sign::SingleCertAndKey;
+
+use crate::store::{self, Format, StoreError};
+use crate::{Place, TlsError, TlsOptions, pem};
+
+/// A key with its certificates.
+pub(crate) struct Identity {
+    pub(crate) place: Place,
+    pub(crate) key: Arc<SingleCertAndKey>,
+    /// Start and end of the own certificate, in seconds since 1970.
+    pub(crate) validity: (i64, i64),
+}
+
+pub(crate) fn identity(options: &TlsOptions) -> Result<Identity, TlsError> {
+    let format = Format::named("ssl.keystore.type", &options.keystore_type)?;
+    let key_password = options.key_password.as_ref();
+    let (place, found) = match (&options.key, &options.chain, &options.keystore) {
+        (Some(key), Some(chain), _) => {
+            let password = key_password.map_or("", |password| password.reveal());
+            let place = Place { option: "ssl.keystore.key", path: None };
+            (place, pem::key_chain(key.reveal(), chain.reveal(), password))
+        }
+        (_, _, Some(path)) => {
+            let place = Place { option: "ssl.keystore.location", path: Some(path.clone()) };
+            (place, store::key_chain(path, format, options.keystore_password.as_ref(), key_password))
+        }
+        _ => return Err(TlsError::NoKeystore),
+    };
+    let found = found.map_err(|error| TlsError::Store { place: place.clone(), error })?;
+    let validity = found.chain.first().and_then(|own| validity(own)).unwrap_or((i64::MIN, i64::MAX));
+    match certified_key(found.chain.into_iter().map(CertificateDer::from).collect(), &found.key) {
+        Ok(key) => Ok(Identity { place, key, validity }),
+        Err(error) => Err(TlsError::Key { place, error }),
+    }
+}
+
+/// The truststore that the options name, if they name one.
+pub(crate) fn truststore(options: &TlsOptions) -> Result<Option<Arc<Truststore>>, TlsError> {
+    let format = Format::named("ssl.truststore.type", &options.truststore_type)?;
+    let (place, found) = match (&options.authorities, &options.truststore) {
+        (Some(text), _) => {
+            (Place { option: "ssl.truststore.certificates", path: None }, pem::certificates(text.reveal()))
+        }
+        (None, Some(path)) => {
+            let place = Place { option: "ssl.truststore.location", path: Some(path.clone()) };
+            (place, store::trusted(path, format, options.truststore_password.as_ref()))
+        }
+        (None, None) => return Ok(None),
+    };
+    let store = found.and_then(|found| match found.as_slice() {
+        [] => Err(StoreError::NoAuthority),
+        found => Ok(Truststore::new(found)?),
+    });
+    store.map(|store| Some(Arc::new(store))).map_err(|error| TlsError::Store { place, error })
+}
+
+/// What a certificate says of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Certificate {
+    /// When it ends, in seconds since 1970.
+    pub ends_at: i64,
+    /// The host names and addresses that it is for.
+    pub names: BTreeSet<String>,
+}
+
+/// The first certificate of a PEM file; `None` if it has none. Blocks.
+pub fn first_certificate(path: &Path) -> Option<Certificate> {
+    let certificates = store::trusted(path, Format::Pem, None).ok()?;
+    let first = certificates.first()?;
+    Some(Certificate { ends_at: validity(first)?.1, names: hosts(first) })
+}

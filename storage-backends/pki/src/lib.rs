@@ -1,0 +1,29 @@
+//! X.509 for every TLS port: which certificates are trusted, which keys can sign, and what a certificate says.
+//!
+//! ```text
+//!   truststore entries ──> Truststore ── CAs: trust anchors ────────┬──> verifiers for rustls
+//!                                     └─ all: trusted byte for byte ┘
+//!   key and chain ──> certified_key ──> what a port presents
+//! ```
+//!
+//! `webpki` builds and validates every chain. This crate adds what Java accepts and `webpki` with `ring` does not: version 1
+//! certificates, and trust in single certificates.
+//!
+//! It does not know: options, keystore formats, sockets.
+
+mod algorithms;
+mod file_version;
+mod key;
+mod names;
+mod rejection;
+mod truststore;
+mod verifier;
+mod version1;
+
+pub use algorithms::provider;
+pub use file_version::FileVersion;
+pub use key::{KeyError, certified_key};
+pub use names::{hosts, subject, validity};
+pub use rejection::{Reason, RejectedCertificate};
+pub use truststore::{Truststore, UnusableEntry};
+pub use verifier::{ClientVerifier, ServerVerifier};

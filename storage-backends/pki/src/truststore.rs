@@ -1,0 +1,190 @@
+//! Which certificates are trusted.
+
+use std::collections::BTreeSet;
+
+use rustls::DistinguishedName;
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
+use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
+
+use crate::algorithms::{ALGORITHMS, Algorithm};
+use crate::names::rfc2253;
+use crate::rejection::{Reason, RejectedCertificate};
+use crate::version1::Relabelled;
+
+/// Trusted certificates. Each entry is trusted itself, byte for byte. Only entries that are CAs also vouch for what they sign.
+#[derive(Debug, Default)]
+pub struct Truststore {
+    anchors: Vec<TrustAnchor<'static>>,
+    entries: BTreeSet<Vec<u8>>,
+    /// The encoded subjects of all entries.
+    subjects: BTreeSet<Vec<u8>>,
+}
+
+/// A truststore entry that cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+#[error("certificate {position} is not valid X.509 ({reason}): remove it, or import it again")]
+pub struct UnusableEntry {
+    position: usize,
+    reason: String,
+}
+
+/// The side of a connection that presents a certificate.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Role {
+    Client,
+    Server,
+}
+
+impl Role {
+    fn wrong_purpose(self) -> Reason {
+        Reason::Purpose(match self {
+            Self::Client => "clientAuth",
+            Self::Server => "serverAuth",
+        })
+    }
+}
+
+impl Truststore {
+    /// Trusts these certificates, each in DER.
+    ///
+    /// # Errors
+    /// The first that cannot be parsed.
+    pub fn new(certificates: &[impl AsRef<[u8]>]) -> Result<Self, UnusableEntry> {
+        let mut store = Self::default();
+        for (position, certificate) in (1..).zip(certificates) {
+            store.add(certificate.as_ref()).map_err(|reason| UnusableEntry { position, reason })?;
+        }
+        Ok(store)
+    }
+
+    /// Trusts those of the certificates that can be parsed: for the operating system's bundle, which the operator did not choose.
+    pub fn of_parsable(certificates: &[impl AsRef<[u8]>]) -> Self {
+        let mut store = Self::default();
+        for certificate in certificates {
+            let _ = store.add(certificate.as_ref());
+        }
+        store
+    }
+
+    /// Whether nothing is trusted.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Checks a certificate that is presented both as a client's and as a server's, without a handshake.
+    ///
+    /// # Errors
+    /// Why a handshake would fail.
+    pub fn verify_for_both_roles(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), RejectedCertificate> {
+        [Role::Client, Role::Server]
+            .into_iter()
+            .try_for_each(|role| self.verify((certificate, intermediates), role, ALGORITHMS.all, now))
+            .map_err(|reason| RejectedCertificate::new(certificate, reason))
+    }
+
+    fn add(&mut self, der: &[u8]) -> Result<(), String> {
+        let (_, certificate) = X509Certificate::from_der(der).map_err(|error| error.to_string())?;
+        if is_authority(&certificate) {
+            let der = CertificateDer::from(der);
+            self.anchors.push(anchor_from_trusted_cert(&der).map_err(|error| error.to_string())?.to_owned());
+        }
+        self.subjects.insert(certificate.subject().as_raw().to_vec());
+        self.entries.insert(der.to_vec());
+        Ok(())
+    }
+
+    /// The names by which a client chooses its certificate.
+    pub(crate) fn subjects(&self) -> Vec<DistinguishedName> {
+        self.subjects.iter().cloned().map(DistinguishedName::from).collect()
+    }
+
+    /// Decides whether a peer's certificate is trusted. Host names are not checked here.
+    pub(crate) fn verify(
+        &self,
+        (certificate, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        role: Role,
+        algorithms: &[Algorithm],
+        now: UnixTime,
+    ) -> Result<(), Reason> {
+        if self.entries.contains(certificate.as_ref()) {
+            return verify_entry(certificate, role, now);
+        }
+        let validate = |certificate: &CertificateDer<'_>,
+                        algorithms: &[&dyn SignatureVerificationAlgorithm]| {
+            let usage = match role {
+                Role::Client => KeyUsage::client_auth(),
+                Role::Server => KeyUsage::server_auth(),
+            };
+            let parsed = EndEntityCert::try_from(certificate)?;
+            parsed
+                .verify_for_usage(algorithms, &self.anchors, intermediates, now, usage, None, None)
+                .map(drop)
+        };
+        let validated = match Relabelled::of(certificate) {
+            None => validate(certificate, algorithms),
+            Some(relabelled) => {
+                let adapted: Vec<_> = algorithms.iter().map(|one| relabelled.with_original(*one)).collect();
+                let adapted: Vec<_> =
+                    adapted.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
+                validate(&relabelled.certificate, &adapted)
+            }
+        };
+        validated.map_err(|error| self.reason(&error, certificate, role))
+    }
+
+    fn reason(&self, error: &webpki::Error, certificate: &[u8], role: Role) -> Reason {
+        use webpki::Error;
+        match (error, X509Certificate::from_der(certificate)) {
+            (Error::UnknownIssuer, Ok((_, parsed))) if self.subjects.contains(parsed.issuer().as_raw()) => {
+                Reason::IssuerIsNoCa(rfc2253(parsed.issuer()))
+            }
+            (Error::UnknownIssuer, Ok((_, parsed))) => Reason::UnknownIssuer(rfc2253(parsed.issuer())),
+            (Error::CertExpired { .. }, _) => Reason::Expired,
+            (Error::CertNotValidYet { .. }, _) => Reason::NotYetValid,
+            (Error::RequiredEkuNotFoundContext(_), _) => role.wrong_purpose(),
+            (Error::CaUsedAsEndEntity, _) => Reason::IsCa,
+            (
+                Error::InvalidSignatureForPublicKey
+                | Error::UnsupportedSignatureAlgorithmContext(_)
+                | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_),
+                _,
+            ) => Reason::Signature,
+            (other, _) => Reason::Invalid(other.to_string()),
+        }
+    }
+}
+
+fn is_authority(certificate: &X509Certificate<'_>) -> bool {
+    // Version 1 cannot mark a CA. A self-issued one counts as a root, as in Java and OpenSSL.
+    if certificate.version() == X509Version::V1 {
+        return certificate.subject().as_raw() == certificate.issuer().as_raw();
+    }
+    let may_sign =
+        certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+    certificate.is_ca() && may_sign
+}
+
+/// Checks a certificate that is itself in the truststore. It needs no chain, but its own limits apply.
+fn verify_entry(der: &[u8], role: Role, now: UnixTime) -> Result<(), Reason> {
+    let (_, certificate) =
+        X509Certificate::from_der(der).map_err(|error| Reason::Invalid(error.to_string()))?;
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if now < certificate.validity().not_before.timestamp() {
+        return Err(Reason::NotYetValid);
+    }
+    if now > certificate.validity().not_after.timestamp() {
+        return Err(Reason::Expired);
+    }
+    let usage = certificate.extended_key_usage().map_err(|error| Reason::Invalid(error.to_string()))?;
+    let is_allowed = usage.is_none_or(|usage| match role {
+        Role::Client => usage.value.any || usage.value.client_auth,
+        Role::Server => usage.value.any || usage.value.server_auth,
+    });
+    if is_allowed { Ok(()) } else { Err(role.wrong_purpose()) }
+}
