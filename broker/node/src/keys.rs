@@ -2,9 +2,11 @@
 
 use std::io::ErrorKind;
 
-use aquifer_peer::{Security, SetupError};
+use aquifer_peer::{NodeTls, Security, SetupError};
+use aquifer_tls::Concern;
 use aquifer_types::NodeId;
 
+use crate::internal_certificate;
 use crate::listeners::certificates;
 use crate::logins::Logins;
 use crate::options::{InternalPort, Settings};
@@ -32,13 +34,14 @@ pub(crate) fn look(settings: &Settings) -> Findings {
         .iter()
         .filter_map(|listener| Some((listener.name.as_str(), listener.tls.as_ref()?)));
     for (listener, options) in clients.chain(http) {
-        match certificates(listener, options).map(|tls| tls.concern()) {
+        match certificates(listener, options) {
             Err(error) => findings.problems.push(error.to_string()),
-            Ok(Some(concern)) if concern.is_refused() => {
-                findings.problems.push(format!("listener '{listener}': {concern}"));
+            Ok(tls) => {
+                findings
+                    .notices
+                    .extend(tls.notices().iter().map(|notice| format!("listener '{listener}': {notice}")));
+                findings.add_concern(listener, tls.concern());
             }
-            Ok(Some(concern)) => findings.notices.push(format!("listener '{listener}': {concern}")),
-            Ok(None) => {}
         }
     }
     for listener in &settings.listeners {
@@ -56,10 +59,25 @@ pub(crate) fn look(settings: &Settings) -> Findings {
 }
 
 impl Findings {
+    fn add_concern(&mut self, listener: &str, concern: Option<Concern>) {
+        let Some(concern) = concern else { return };
+        let list = if concern.is_refused() { &mut self.problems } else { &mut self.notices };
+        list.push(format!("listener '{listener}': {concern}"));
+    }
+
     /// Configurations of nodes are checked elsewhere too, before their certificates have come there.
     fn look_at_internal(&mut self, internal: &InternalPort, node: NodeId) {
         let Security::Tls(files) = &internal.security else { return };
-        let Err(error) = files.check(node) else { return };
+        let error = match NodeTls::load(files, node) {
+            Ok(tls) => {
+                let rejected = tls.own_rejection().map(|rejected| {
+                    format!("listener '{}': by this node's own truststore, {rejected}", internal.name)
+                });
+                self.notices.extend(rejected);
+                return self.add_concern(&internal.name, internal_certificate::concern(&tls));
+            }
+            Err(error) => error,
+        };
         let told = format!("listener '{}': {error}", internal.name);
         match error {
             SetupError::File { source, .. } if source.kind() == ErrorKind::NotFound => {
@@ -67,5 +85,43 @@ impl Findings {
             }
             _ => self.problems.push(told),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use aquifer_peer::{TlsFiles, node_uri};
+    use aquifer_runtime::Clock;
+    use rcgen::{CertificateParams, KeyPair, SanType};
+
+    use super::*;
+
+    /// The findings for an internal certificate that ends so many days from now.
+    fn ending_in(days: i64) -> Findings {
+        let mut params = CertificateParams::default();
+        params.subject_alt_names.push(SanType::URI(node_uri(NodeId(1)).try_into().expect("ASCII")));
+        let end = Clock::system().wall_ms() / 1000 + days * 24 * 3600;
+        params.not_after = (UNIX_EPOCH + Duration::from_secs(end.unsigned_abs())).into();
+        let key = KeyPair::generate().expect("a key");
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let pem = key.serialize_pem() + &params.self_signed(&key).expect("a certificate").pem();
+        std::fs::write(&file, pem).expect("written");
+        let path = file.path().to_owned();
+        let security = Security::Tls(TlsFiles { certificate: path.clone(), key: path.clone(), ca: path });
+        let port =
+            InternalPort { name: "CONTROLLER".to_owned(), listen: String::new(), advertised: None, security };
+        let mut findings = Findings::default();
+        findings.look_at_internal(&port, NodeId(1));
+        findings
+    }
+
+    #[test]
+    fn the_expiry_of_the_internal_certificate_is_reported() {
+        let (valid, soon, expired) = (ending_in(400), ending_in(5), ending_in(-2));
+        assert!(valid.problems.is_empty() && valid.notices.is_empty(), "{valid:?}");
+        assert!(soon.problems.is_empty() && soon.notices[0].contains("ends in"), "{soon:?}");
+        assert!(expired.problems[0].contains("ended 2 days ago"), "{expired:?}");
     }
 }

@@ -24,6 +24,7 @@ mod health;
 mod http;
 mod huge_pages;
 mod installed;
+mod internal_certificate;
 mod keys;
 mod lag;
 mod listeners;

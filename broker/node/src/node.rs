@@ -9,11 +9,9 @@ use aquifer_client::{MetadataClient, Source};
 use aquifer_groups::Groups;
 use aquifer_heartbeat::Port;
 use aquifer_partition::Partitions;
-use aquifer_peer::Security;
 use aquifer_quorum::Quorum;
 use aquifer_runtime::{Clock, Failure, Pool, Random, TaskGroup};
 use aquifer_stream::Streams;
-use aquifer_tls::first_certificate;
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, NodeId};
 use tokio::sync::watch;
@@ -122,7 +120,7 @@ impl Node {
         // Sockets first: a port in use should be told before anything was changed.
         let clients = Bound::to(&settings.listeners).await?;
         let http_socket = bind_http(&settings.http).await?;
-        let certificates = certificates(&settings, &clients, http_socket.as_ref().map(|(_, how)| how));
+        let mut certificates = certificates(&clients, http_socket.as_ref().map(|(_, how)| how));
         let metrics = settings.http.metrics.clone();
         let health = Arc::new(GrowingHealth::default());
         let host = ConsoleHost::new(node, clock.clone(), health.clone(), audit.clone());
@@ -130,7 +128,9 @@ impl Node {
         let http = http_socket
             .map(|(socket, protection)| http::serve(socket, health.clone(), console, protection, serving))
             .transpose()?;
-        let port = port::open(&settings, incarnation, deciding).await?;
+        let (port, internal_tls) = port::open(&settings, incarnation, deciding).await?;
+        let internal_name = port.as_ref().map(|port| port.endpoint.listener.clone());
+        certificates.extend(internal_name.zip(internal_tls.map(Certificate::Internal)));
 
         let source = port::start_quorum(&settings, &random, port.as_ref(), deciding);
         let source = told("the metadata log and the other controllers", String::new, source).await?;
@@ -225,20 +225,11 @@ impl Node {
     }
 }
 
-/// The certificates that the node shows, by listener.
-fn certificates(
-    settings: &Settings,
-    clients: &Bound,
-    http: Option<&http::Protection>,
-) -> Vec<(String, Certificate)> {
+/// The certificates that the node presents to clients, by listener.
+fn certificates(clients: &Bound, http: Option<&http::Protection>) -> Vec<(String, Certificate)> {
     let http = http.and_then(|how| Some(("http".to_owned(), how.tls.clone()?)));
-    let internal = settings.cluster.internal.as_ref().and_then(|port| match &port.security {
-        Security::Tls(files) => Some((port.name.clone(), first_certificate(&files.certificate)?.ends_at)),
-        Security::Plain => None,
-    });
-    let fresh = clients.certificates().into_iter().chain(http);
-    let fresh = fresh.map(|(name, tls)| (name, Certificate::Fresh(tls)));
-    fresh.chain(internal.map(|(name, end)| (name, Certificate::Fixed(end)))).collect()
+    let all = clients.certificates().into_iter().chain(http);
+    all.map(|(name, tls)| (name, Certificate::Listener(tls))).collect()
 }
 
 /// Resolves when one of the node's groups stops: why.

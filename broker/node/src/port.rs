@@ -8,7 +8,7 @@ use aquifer_access::SALT_BYTES;
 use aquifer_client::Source;
 use aquifer_heartbeat::{HEARTBEAT, Port, instance};
 use aquifer_image::{Endpoint, SecurityProtocol};
-use aquifer_peer::{Channel, Listener, Peers, Security, TcpTransport};
+use aquifer_peer::{Channel, Listener, NodeTls, Peers, Security, TcpTransport};
 use aquifer_quorum::{
     Formation, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Router, Storage, agree_on_formation,
     stay_joined, succeed_dead_leaders,
@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use crate::admin;
 use crate::console::{HISTORY, LAGS};
+use crate::internal_certificate;
 use crate::lag;
 use crate::options::Settings;
 
@@ -26,14 +27,20 @@ use crate::options::Settings;
 const PROPOSE_LIMIT: Duration = Duration::from_secs(10);
 
 /// Opens the internal port, if the node has one. `incarnation` tells this process from the node's others.
+///
+/// Also returns the port's certificates, which are kept current, if it uses TLS.
 pub(crate) async fn open(
     settings: &Settings,
     incarnation: Uuid,
     tasks: &TaskGroup,
-) -> Result<Option<Port>, Box<dyn Error>> {
-    let Some(internal) = &settings.cluster.internal else { return Ok(None) };
+) -> Result<(Option<Port>, Option<Arc<NodeTls>>), Box<dyn Error>> {
+    let Some(internal) = &settings.cluster.internal else { return Ok((None, None)) };
     let node = settings.node;
     let transport = TcpTransport::bind(&internal.listen, node, &internal.security).await?;
+    let tls = transport.tls();
+    if let Some(tls) = &tls {
+        internal_certificate::watch(tls.clone(), tasks);
+    }
     let bound = transport.local_address()?;
     let (host, port) = internal.advertised.clone().unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
     let channels: Vec<Channel> = aquifer_quorum::CHANNELS
@@ -51,7 +58,7 @@ pub(crate) async fn open(
         Security::Tls(_) => SecurityProtocol::Ssl,
     };
     let endpoint = Endpoint { listener: internal.name.clone(), host, port, security };
-    Ok(Some(Port { peers, listener, endpoint }))
+    Ok((Some(Port { peers, listener, endpoint }), tls))
 }
 
 /// Starts the node's part of the quorum, or its way to it.

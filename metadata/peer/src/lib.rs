@@ -88,5 +88,5 @@ pub use serve::{Caller, Handler, Listener, Serve, StreamHandler};
 pub use simulated::SimulatedNetwork;
 pub use stream::{StreamReceiver, StreamSender};
 pub use tcp::{Reserved, Security, TcpTransport, listen_on, reserve};
-pub use tls::{TlsFiles, node_uri};
+pub use tls::{NodeTls, TlsFiles, node_uri};
 pub use transport::{Arrival, Io, Transport, Wire};

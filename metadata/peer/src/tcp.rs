@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_pki::RejectedCertificate;
 use aquifer_types::NodeId;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -12,10 +13,9 @@ use rustix::net::sockopt;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::{Instant, sleep};
-use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::error::{DialError, SetupError};
-use crate::tls::{self, TlsFiles};
+use crate::tls::{self, NodeTls, TlsFiles};
 use crate::transport::{Arrival, Transport, Wire};
 
 /// A connection over which nothing came for so long is asked whether it is still there.
@@ -108,7 +108,7 @@ pub enum Security {
 /// TCP.
 pub struct TcpTransport {
     listener: TcpListener,
-    tls: Option<(TlsConnector, TlsAcceptor)>,
+    tls: Option<Arc<NodeTls>>,
 }
 
 impl TcpTransport {
@@ -120,10 +120,7 @@ impl TcpTransport {
         let listen = |source| SetupError::Listen { address: address.to_owned(), source };
         let tls = match security {
             Security::Plain => None,
-            Security::Tls(files) => {
-                let (client, server) = tls::load(files, node)?;
-                Some((TlsConnector::from(Arc::new(client)), TlsAcceptor::from(Arc::new(server))))
-            }
+            Security::Tls(files) => Some(Arc::new(NodeTls::load(files, node)?)),
         };
         let resolved: Vec<SocketAddr> = lookup_host(address).await.map_err(listen)?.collect();
         if tls.is_none() && !resolved.iter().all(|address| address.ip().is_loopback()) {
@@ -131,6 +128,11 @@ impl TcpTransport {
         }
         let listener = listen_on(&*resolved).await.map_err(listen)?;
         Ok(Self { listener, tls })
+    }
+
+    /// Its certificates, unless it is plain.
+    pub fn tls(&self) -> Option<Arc<NodeTls>> {
+        self.tls.clone()
     }
 
     /// The port, also if it was asked for as 0.
@@ -152,7 +154,7 @@ impl Transport for TcpTransport {
             let stranger = |reason: String| DialError::Stranger { address: address.to_owned(), reason };
             let socket = TcpStream::connect(address).await.map_err(failed)?;
             prepare(&socket).map_err(failed)?;
-            let Some((connector, _)) = &self.tls else {
+            let Some(tls) = &self.tls else {
                 if !socket.peer_addr().map_err(failed)?.ip().is_loopback() {
                     return Err(stranger("between machines the internal port wants mutual TLS".to_owned()));
                 }
@@ -160,8 +162,8 @@ impl Transport for TcpTransport {
             };
             // Only fills a field of the protocol: the certificate is not looked at for it.
             let name = ServerName::try_from("aquifer").expect("a legal name");
-            let stream = connector.connect(name, socket).await.map_err(|error| match error.kind() {
-                io::ErrorKind::InvalidData => stranger(error.to_string()),
+            let stream = tls.connector().connect(name, socket).await.map_err(|error| match error.kind() {
+                io::ErrorKind::InvalidData => stranger(RejectedCertificate::unwrapped(error).to_string()),
                 _ => failed(error),
             })?;
             let node = proven(stream.get_ref().1.peer_certificates()).map_err(stranger)?;
@@ -173,13 +175,13 @@ impl Transport for TcpTransport {
     fn accept(&self) -> BoxFuture<'_, io::Result<Arrival>> {
         async move {
             let (socket, _) = self.listener.accept().await?;
-            let acceptor = self.tls.as_ref().map(|(_, acceptor)| acceptor.clone());
+            let acceptor = self.tls.as_ref().map(|tls| tls.acceptor());
             Ok(async move {
                 prepare(&socket)?;
                 let Some(acceptor) = acceptor else {
                     return Ok(Wire { io: Box::new(socket), proven: None, sealed: false });
                 };
-                let stream = acceptor.accept(socket).await?;
+                let stream = acceptor.accept(socket).await.map_err(RejectedCertificate::unwrapped)?;
                 let node = proven(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
                 Ok(Wire { io: Box::new(stream), proven: Some(node), sealed: true })
             }

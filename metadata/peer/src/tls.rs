@@ -4,16 +4,17 @@
 //! `aquifer://node/ID`. A certificate of the same CA without it, such as a client's, opens nothing.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use aquifer_pki::{
+    ClientVerifier, FileVersion, RejectedCertificate, ServerVerifier, Truststore, certified_key, provider,
+    validity,
+};
 use aquifer_types::NodeId;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::{ClientConfig, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::error::SetupError;
 
@@ -26,7 +27,7 @@ pub struct TlsFiles {
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// The cluster's CA. Others that it signs are believed to be who their certificate says.
+    /// The cluster's CA, or the nodes' own certificates. Only a CA vouches for the certificates that it signs.
     pub ca: PathBuf,
 }
 
@@ -43,50 +44,117 @@ impl TlsFiles {
     pub fn check(&self, node: NodeId) -> Result<(), SetupError> {
         load(self, node).map(drop)
     }
+
+    fn versions(&self) -> [Option<FileVersion>; 3] {
+        [&self.certificate, &self.key, &self.ca].map(|path| FileVersion::of(path))
+    }
+}
+
+/// The certificates of a node's internal port. Reloaded files apply to new connections.
+#[derive(Debug)]
+pub struct NodeTls {
+    files: TlsFiles,
+    node: NodeId,
+    loaded: Mutex<Arc<Loaded>>,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    client: Arc<ClientConfig>,
+    server: Arc<ServerConfig>,
+    validity: (i64, i64),
+    own_rejection: Option<RejectedCertificate>,
+    versions: [Option<FileVersion>; 3],
+}
+
+impl NodeTls {
+    /// Reads the files of `node`. Blocks.
+    ///
+    /// # Errors
+    /// What is wrong, with what to do.
+    pub fn load(files: &TlsFiles, node: NodeId) -> Result<Self, SetupError> {
+        Ok(Self { files: files.clone(), node, loaded: Mutex::new(Arc::new(load(files, node)?)) })
+    }
+
+    /// Reads the files again if they have changed, and returns whether it did. Blocks.
+    ///
+    /// # Errors
+    /// The changed files cannot be used; the previous certificates stay in use.
+    pub fn reload(&self) -> Result<bool, SetupError> {
+        if self.files.versions() == self.loaded().versions {
+            return Ok(false);
+        }
+        let new = Arc::new(load(&self.files, self.node)?);
+        *self.loaded.lock().unwrap_or_else(PoisonError::into_inner) = new;
+        Ok(true)
+    }
+
+    /// Where the certificates are read from.
+    pub fn files(&self) -> &TlsFiles {
+        &self.files
+    }
+
+    /// Start and end of the node's certificate, in seconds since 1970.
+    pub fn validity(&self) -> (i64, i64) {
+        self.loaded().validity
+    }
+
+    /// Why a node with the same truststore would have rejected this node's certificate when it was loaded.
+    pub fn own_rejection(&self) -> Option<RejectedCertificate> {
+        self.loaded().own_rejection.clone()
+    }
+
+    pub(crate) fn connector(&self) -> TlsConnector {
+        self.loaded().client.clone().into()
+    }
+
+    pub(crate) fn acceptor(&self) -> TlsAcceptor {
+        self.loaded().server.clone().into()
+    }
+
+    fn loaded(&self) -> Arc<Loaded> {
+        self.loaded.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
 }
 
 /// The configurations of both ends, for node `node`.
-pub(crate) fn load(files: &TlsFiles, node: NodeId) -> Result<(ClientConfig, ServerConfig), SetupError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
+    // Before reading, so that a file that is replaced meanwhile is read again.
+    let versions = files.versions();
+    let provider = Arc::new(provider());
     let chain = certificates(&files.certificate)?;
     match node_of(&chain[0]) {
         Ok(found) if found == node => {}
         Ok(found) => return Err(not_this_node(files, format!("is node {found}'s"), node)),
         Err(reason) => return Err(not_this_node(files, reason, node)),
     }
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(&files.ca)? {
-        roots.add(certificate).map_err(|error| unfit_file(&files.ca, error.to_string()))?;
-    }
-    let roots = Arc::new(roots);
-    let key = || {
-        PrivateKeyDer::from_pem_file(&files.key).map_err(|error| match error {
-            pem::Error::Io(source) => SetupError::File { path: files.key.clone(), source },
-            error => unfit_file(&files.key, format!("no private key: {error}")),
-        })
-    };
+    let validity = validity(&chain[0]).unwrap_or((i64::MIN, i64::MAX));
+    let trusted = Truststore::new(&certificates(&files.ca)?);
+    let trusted = Arc::new(trusted.map_err(|error| unfit_file(&files.ca, error.to_string()))?);
+    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| match error {
+        pem::Error::Io(source) => SetupError::File { path: files.key.clone(), source },
+        error => unfit_file(&files.key, format!("no private key: {error}")),
+    })?;
+    let own_rejection = trusted.verify_for_both_roles(&chain[0], &chain[1..], UnixTime::now()).err();
+    let own =
+        certified_key(chain, &key).map_err(|error| unfit_file(&files.certificate, error.to_string()))?;
     let unfit = |error: rustls::Error| unfit_file(&files.certificate, error.to_string());
 
-    let verifier = Arc::new(AnyNode { roots: roots.clone(), provider: provider.clone() });
+    // Nodes are known by id, not by the address under which they were reached: the caller checks the id.
     let client = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unfit)?
         .dangerous()
-        .with_custom_certificate_verifier(verifier)
-        .with_client_auth_cert(chain.clone(), key()?)
-        .map_err(unfit)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
-        .build()
-        .map_err(|error| unfit_file(&files.ca, error.to_string()))?;
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trusted.clone(), false)))
+        .with_client_cert_resolver(own.clone());
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unfit)?
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key()?)
-        .map_err(unfit)?;
+        .with_client_cert_verifier(Arc::new(ClientVerifier::new(trusted, true)))
+        .with_cert_resolver(own);
     // Connections live long: resuming sessions would only keep old proofs alive.
     server.send_tls13_tickets = 0;
-    Ok((client, server))
+    Ok(Loaded { client: Arc::new(client), server: Arc::new(server), validity, own_rejection, versions })
 }
 
 /// Whose certificate this is, or what is wrong with it.
@@ -117,51 +185,4 @@ fn unfit_file(path: &Path, reason: String) -> SetupError {
 
 fn not_this_node(files: &TlsFiles, found: String, node: NodeId) -> SetupError {
     SetupError::NotThisNode { path: files.certificate.clone(), found, node }
-}
-
-/// Verifies that a server's certificate comes from the cluster's CA. Which node it is, the caller checks: nodes
-/// are known by id, not by the address under which they were reached.
-#[derive(Debug)]
-struct AnyNode {
-    roots: Arc<RootCertStore>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for AnyNode {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, algorithms)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("only TLS 1.3 is spoken here".to_owned()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
 }

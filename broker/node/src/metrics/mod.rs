@@ -14,6 +14,7 @@ use aquifer_client::MetadataClient;
 use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_objects::Store;
 use aquifer_partition::Partitions;
+use aquifer_peer::NodeTls;
 use aquifer_quorum::{Quorum, Role};
 use aquifer_server::Server;
 use aquifer_stream::Streams;
@@ -42,17 +43,17 @@ pub(crate) struct Page {
 
 /// A listener's certificate.
 pub(crate) enum Certificate {
-    /// New ones are taken while the node runs.
-    Fresh(Arc<Tls>),
-    /// The one that was there at the start; when it ends, in seconds since 1970.
-    Fixed(i64),
+    /// Of a listener for clients, or of the HTTP port.
+    Listener(Arc<Tls>),
+    /// Of the internal port.
+    Internal(Arc<NodeTls>),
 }
 
 impl Certificate {
     fn ends_at(&self) -> i64 {
         match self {
-            Self::Fresh(tls) => tls.ends_at(),
-            Self::Fixed(end) => *end,
+            Self::Listener(tls) => tls.ends_at(),
+            Self::Internal(tls) => tls.validity().1,
         }
     }
 }

@@ -17,6 +17,21 @@ impl Authority {
     pub(crate) fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self::of(params)
+    }
+
+    /// The self-signed certificate of a node, which is not a CA and signs others all the same; and that node's files.
+    pub(crate) fn self_signed_node(node: u32) -> (Self, TlsFiles) {
+        let mut params = CertificateParams::new(Vec::new()).expect("no names");
+        let uri = node_uri(NodeId(node));
+        params.subject_alt_names.push(SanType::URI(uri.as_str().try_into().expect("ASCII")));
+        let signer = Self::of(params);
+        let (own, key) = (signer.path("ca.pem"), signer.path("ca.key"));
+        fs::write(&key, signer.issuer.key().serialize_pem()).expect("written");
+        (signer, TlsFiles { certificate: own.clone(), key, ca: own })
+    }
+
+    fn of(params: CertificateParams) -> Self {
         let key = KeyPair::generate().expect("a key");
         let issuer = CertifiedIssuer::self_signed(params, key).expect("a certificate");
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,7 +1,7 @@
 //! Who is turned away by certificate or address.
 
 use aquifer_peer::{
-    CallError, DialError, Listener, Peers, Security, SetupError, TcpTransport, TlsFiles, node_uri,
+    CallError, DialError, Listener, Peers, Security, SetupError, TcpTransport, TlsFiles, Transport, node_uri,
 };
 use aquifer_runtime::TaskGroup;
 use aquifer_types::NodeId;
@@ -128,4 +128,67 @@ async fn two_processes_with_one_id_are_told() {
 async fn plain_connections_stay_on_the_machine() {
     let bound = TcpTransport::bind("0.0.0.0:0", NodeId(1), &Security::Plain).await;
     assert!(matches!(bound, Err(SetupError::PlainBeyondLoopback { .. })));
+}
+
+/// Whether the server accepts the client's certificate, and the client the server's.
+async fn handshake(client: &TcpTransport, server: &TcpTransport) -> (Result<(), String>, Result<(), String>) {
+    let address = server.local_address().expect("bound").to_string();
+    let accepting = async { server.accept().await.expect("a connection").await };
+    let (accepted, dialled) = tokio::join!(accepting, client.dial(&address));
+    (
+        accepted.map(drop).map_err(|error| error.to_string()),
+        dialled.map(drop).map_err(|error| error.to_string()),
+    )
+}
+
+#[tokio::test]
+async fn a_trusted_node_certificate_cannot_vouch_for_another_node() {
+    let ((signer, one), (_other, two)) = (Authority::self_signed_node(1), Authority::self_signed_node(2));
+    let dir = tempfile::tempdir().expect("a directory");
+    let ca = dir.path().join("trusted.pem");
+    let forged = signer.node(3);
+    let read = |files: &TlsFiles| std::fs::read_to_string(&files.certificate).expect("written");
+    std::fs::write(&ca, read(&one) + &read(&two)).expect("written");
+    let trusting = async |node, files| bind(node, TlsFiles { ca: ca.clone(), ..files }).await.expect("bound");
+    let (one, two, forged) = (trusting(1, one).await, trusting(2, two).await, trusting(3, forged).await);
+
+    assert_eq!(handshake(&one, &two).await, (Ok(()), Ok(())));
+    let own_rejection = |node: &TcpTransport| node.tls().expect("it uses TLS").own_rejection();
+    assert!(own_rejection(&one).is_none() && own_rejection(&forged).is_some());
+    let as_client = handshake(&forged, &two).await.0.expect_err("node 1 is not a CA");
+    let as_server = handshake(&two, &forged).await.1.expect_err("node 1 is not a CA");
+    assert!(
+        as_client.contains("is not a CA") && as_server.contains("is not a CA"),
+        "{as_client}\n{as_server}"
+    );
+}
+
+#[tokio::test]
+async fn renewed_files_are_used_in_both_directions_and_unusable_ones_are_not() {
+    let (old, new) = (Authority::new(), Authority::new());
+    let files = old.node(1);
+    let one = bind(1, files.clone()).await.expect("bound");
+    let (of_old, of_new) =
+        (bind(2, old.node(2)).await.expect("bound"), bind(2, new.node(2)).await.expect("bound"));
+    let tls = one.tls().expect("it uses TLS");
+    let install = |from: TlsFiles| {
+        for (from, to) in
+            [(from.certificate, &files.certificate), (from.key, &files.key), (from.ca, &files.ca)]
+        {
+            let staged = to.with_extension("new");
+            std::fs::copy(from, &staged).expect("copied");
+            std::fs::rename(staged, to).expect("renamed");
+        }
+    };
+    assert!(!tls.reload().expect("nothing has changed"));
+
+    install(new.node(3));
+    assert!(matches!(tls.reload(), Err(SetupError::NotThisNode { .. })));
+    assert_eq!(handshake(&one, &of_old).await, (Ok(()), Ok(())));
+
+    install(new.node(1));
+    assert!(tls.reload().expect("they fit"));
+    assert_eq!(handshake(&one, &of_new).await, (Ok(()), Ok(())));
+    assert_eq!(handshake(&of_new, &one).await, (Ok(()), Ok(())));
+    assert!(handshake(&of_old, &one).await.0.is_err());
 }

@@ -1,0 +1,54 @@
+//! The certificate of the internal port: reloaded when its files change, and reported before it expires.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use aquifer_peer::NodeTls;
+use aquifer_runtime::{Clock, OnEnd, TaskGroup};
+use aquifer_tls::{Concern, Place, Renewable, keep_current};
+use tracing::{info, warn};
+
+struct InternalCertificate(Arc<NodeTls>);
+
+/// Keeps the certificate current until `tasks` stop.
+pub(crate) fn watch(tls: Arc<NodeTls>, tasks: &TaskGroup) {
+    let stopping = tasks.stopping().child_token();
+    tasks.spawn("internal certificates", OnEnd::Continue, async move {
+        stopping.run_until_cancelled(keep_current(Arc::new(InternalCertificate(tls)))).await;
+        Ok::<_, Infallible>(())
+    });
+}
+
+/// What is wrong with the certificate's validity period, now or soon.
+pub(crate) fn concern(tls: &NodeTls) -> Option<Concern> {
+    Concern::of(&place(tls), tls.validity(), Clock::system().wall_ms() / 1000)
+}
+
+fn place(tls: &NodeTls) -> Place {
+    Place {
+        option: "listener.name.controller.ssl.keystore.location",
+        path: Some(tls.files().certificate.clone()),
+    }
+}
+
+impl Renewable for InternalCertificate {
+    fn renew(&self) -> bool {
+        match self.0.reload() {
+            Ok(false) => false,
+            Ok(true) => {
+                info!(ends_at = self.0.validity().1, "took new TLS certificates: {}", place(&self.0));
+                true
+            }
+            Err(error) => {
+                warn!(
+                    "the changed certificates of the internal port cannot be used, the old ones stay: {error}"
+                );
+                false
+            }
+        }
+    }
+
+    fn expiry_concern(&self) -> Option<Concern> {
+        concern(&self.0)
+    }
+}
