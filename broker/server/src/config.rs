@@ -9,6 +9,7 @@ use aquifer_options::{
     ours,
 };
 use aquifer_partition::config::{BrokerOptions, broker_defaults};
+use aquifer_tls::TlsOptions;
 use aquifer_types::NodeId;
 
 use crate::quotas::QuotaWindows;
@@ -226,7 +227,8 @@ pub struct BrokerOption {
 
 /// What this crate and topics let change while a broker runs.
 fn changeable() -> impl Iterator<Item = Spec> {
-    ConnectionLimits::OPTIONS.iter().copied().chain(broker_defaults())
+    let stores = TlsOptions::OPTIONS.iter().filter(|spec| spec.update != Update::ReadOnly);
+    ConnectionLimits::OPTIONS.iter().chain(stores).copied().chain(broker_defaults())
 }
 
 impl BrokerOption {

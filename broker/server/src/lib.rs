@@ -27,6 +27,7 @@ mod dynamic;
 mod errors;
 mod frame;
 mod handlers;
+mod keystores;
 mod listener;
 mod login;
 mod metrics;

@@ -28,6 +28,7 @@ use crate::connection::{self, ConnectionError};
 use crate::control::{Decommissioner, Loggers};
 use crate::dispatch::Refusal;
 use crate::handlers::metadata::Whole;
+use crate::keystores::Keystores;
 use crate::listener::{self, Listener, Open};
 use crate::login::Arrival;
 use crate::metrics::Metrics;
@@ -92,6 +93,7 @@ pub(crate) struct Context {
     pub(crate) refusals: Refusals,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) tokens: Tokens,
+    pub(crate) keystores: Keystores,
     /// Steps of logins that are worked on.
     pub(crate) logins: Semaphore,
 }
@@ -143,6 +145,7 @@ impl Server {
             refusals: Refusals::default(),
             quotas,
             tokens,
+            keystores: Keystores::default(),
             logins: Semaphore::new(LOGINS_AT_ONCE),
         };
         let (context, tasks) = (Arc::new(context), tasks.clone());
@@ -163,6 +166,8 @@ impl Server {
     /// Serves one more listener until the task group stops.
     pub fn listen(&self, listener: Listener) {
         if let Some(tls) = &listener.tls {
+            let Context { keystores, services, config, .. } = &*self.0.context;
+            keystores.register(&listener.name, tls, &services.metadata, config.node);
             let (current, stopping) = (tls.clone().keep_current(), self.0.tasks.stopping().child_token());
             self.0.tasks.spawn("tls certificates", OnEnd::Continue, async move {
                 tokio::select! {

@@ -207,6 +207,7 @@ async fn carry_out(
             BROKER_LOGGER => return broker_loggers::alter(call, name, &changes, validate_only),
             other => return Err(describe_configs::unsupported(other)),
         };
+        let listeners = call.context.keystores.check(image.configs(&resource), &changes).await?;
         if validate_only || changes.is_empty() {
             return Ok(());
         }
@@ -214,7 +215,11 @@ async fn carry_out(
         match call.context.services.metadata.propose(AlterConfigs { resource, changes, expected }).await {
             // This broker's image has the other change by now.
             Err(ProposeError::Rejected(Rejection::ConfigChanged { .. })) => {}
-            proposed => return Ok(proposed.map(drop)?),
+            proposed => {
+                proposed?;
+                listeners.reload().await;
+                return Ok(());
+            }
         }
     }
     let message = format!("Others changed the same lists {MOST_TRIES} times meanwhile: try again.");
@@ -286,6 +291,9 @@ fn broker(
     let mut plain = removed(present, &changes, replace);
     for (name, change) in changes {
         if change == Change::Delete && !present.contains_key(&name) {
+            continue;
+        }
+        if matches!(&change, Change::Set(value) if call.context.keystores.repeats_password(&name, value)) {
             continue;
         }
         let spec = describe_configs::find_broker_option(call, &name);

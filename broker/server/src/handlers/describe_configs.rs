@@ -165,8 +165,17 @@ fn broker_configs(
 ) -> Vec<DescribeConfigsResourceResult> {
     let config = &call.context.config;
     let sources = ConfigSources::new(image, node, &config.options, None);
-    let mut lines: Vec<_> =
-        config.broker_options.iter().map(|option| broker_option(call, option, &sources, wanted)).collect();
+    // An option with a listener's prefix may be set only dynamically.
+    let dynamic =
+        image.configs(&ConfigResource::Broker(Some(node))).into_iter().flat_map(|configs| configs.keys());
+    let dynamic: Vec<_> = dynamic
+        .filter(|name| config.broker_options.iter().all(|option| option.name != **name))
+        .filter_map(|name| {
+            Some(BrokerOption { name: name.clone(), ..BrokerOption::unset(find_broker_option(call, name)?) })
+        })
+        .collect();
+    let options = config.broker_options.iter().chain(&dynamic);
+    let mut lines: Vec<_> = options.map(|option| broker_option(call, option, &sources, wanted)).collect();
     let is_unset = |line: &DescribeConfigsResourceResult| line.config_source == source(ConfigSource::Default);
     lines.retain(|line| !(is_unset(line) && LISTED_WHILE_SET.contains(&line.name.as_str())));
     lines.sort_by(|a, b| a.name.cmp(&b.name));

@@ -10,6 +10,7 @@ mod control;
 mod creations;
 mod features;
 mod groups;
+mod keystores;
 mod listed_configs;
 mod logins;
 mod node;
