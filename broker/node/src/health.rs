@@ -9,7 +9,7 @@ use aquifer_groups::Groups;
 use aquifer_partition::Partitions;
 use aquifer_quorum::{Quorum, Role};
 use aquifer_runtime::{OnEnd, TaskGroup};
-use aquifer_stream::{Backpressure, Streams};
+use aquifer_stream::Streams;
 use aquifer_transactions::Transactions;
 use aquifer_types::{Counted, NodeId};
 use indicatif::BinaryBytes;
@@ -97,25 +97,6 @@ pub(crate) struct BrokerHealth {
     pub(crate) streams: Streams,
 }
 
-impl BrokerHealth {
-    /// Whether producers need not wait for what the WAL holds.
-    fn takes_records(&self) -> Result<(), String> {
-        if self.streams.backpressure() != Backpressure::Refuse {
-            return Ok(());
-        }
-        let why = match (self.streams.store_refusal(), self.streams.outage()) {
-            (Some(refusal), _) => format!(": {refusal}"),
-            (None, Some(_)) => {
-                ": the store is away, and too few spools have room (wal.spool.size)".to_owned()
-            }
-            (None, None) => String::new(),
-        };
-        Err(format!(
-            "producers wait until more of what the WAL holds is in the object store (wal.unoffloaded.max.bytes, wal.size){why}"
-        ))
-    }
-}
-
 impl Health for NodeHealth {
     fn ready(&self) -> Result<(), String> {
         let stopping = self.serving.stopping().is_cancelled();
@@ -126,7 +107,7 @@ impl Health for NodeHealth {
         readiness(stopping, all_open, loading, broker.map(|broker| broker.streams.stats().wal_copies))?;
         self.quorum.as_ref().map_or(Ok(()), hears_the_quorum)?;
         // After the quorum: without it nothing is offloaded either.
-        broker.map_or(Ok(()), BrokerHealth::takes_records)
+        broker.map_or(Ok(()), |broker| broker.streams.write_readiness())
     }
 
     fn metrics(&self) -> String {

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{info, warn};
 use uuid::Uuid;
 
+use crate::failed_mirrors::FailedMirrors;
 use crate::roll_backoff::{self, Cause};
 use crate::shared::Shared;
 
@@ -32,6 +33,8 @@ const GROW_AFTER: Duration = Duration::from_secs(3);
 const GROW_AFTER_MAX: Duration = Duration::from_secs(60);
 /// After this time, mirrors in other racks are tried again that failed before.
 const SPREAD_AGAIN: Duration = Duration::from_secs(3600);
+/// Delay between two brokers' rolls to a new rack. Each broker then sees the mirror slots that the previous one has taken.
+const SPREAD_STAGGER: Duration = Duration::from_millis(250);
 /// How often the log repeats that too few brokers can mirror.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -71,7 +74,8 @@ impl Mirroring {
 
     /// Chooses members among all brokers but those in `without`. `None` if these are too few.
     fn pick(&self, image: &Image, node: NodeId, without: &[NodeId]) -> Option<Vec<SegmentMember>> {
-        let members = aquifer_controller::mirrors(image, node, self.copies - 1, without);
+        let least = self.min_copies.saturating_sub(1);
+        let members = aquifer_controller::mirrors_at_least(image, node, least, self.copies - 1, without);
         (members.len() + 1 >= self.min_copies).then_some(members)
     }
 
@@ -82,11 +86,12 @@ impl Mirroring {
         loop {
             let image = changes.borrow_and_update().clone();
             if let Some(members) = self.pick(&image, node, &[]) {
+                warn_if_in_one_rack(&image, node, &members);
                 return members;
             }
             if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
                 logged = Some(Instant::now());
-                let found = aquifer_controller::mirrors(&image, node, self.copies - 1, &[]).len() + 1;
+                let found = aquifer_controller::mirror_brokers(&image, node).count() + 1;
                 info!(
                     found,
                     wanted = self.min_copies,
@@ -106,8 +111,22 @@ impl Mirroring {
 
 /// The brokers that can mirror a segment of `owner`, with their registrations.
 fn available(image: &Image, owner: NodeId) -> BTreeMap<NodeId, BrokerEpoch> {
-    let found = aquifer_controller::mirrors(image, owner, usize::MAX, &[]);
-    found.into_iter().filter_map(|mirror| Some((mirror.node, image.broker_epoch(mirror.node)?))).collect()
+    aquifer_controller::mirror_brokers(image, owner).map(|broker| (broker.node, broker.epoch)).collect()
+}
+
+/// Number of racks with a copy of a segment of `owner`.
+fn racks(image: &Image, owner: NodeId, members: &[SegmentMember]) -> usize {
+    aquifer_controller::racks(image, members.iter().map(|member| member.node).chain([owner]))
+}
+
+fn warn_if_in_one_rack(image: &Image, owner: NodeId, members: &[SegmentMember]) {
+    let in_service = available(image, owner).into_keys().chain([owner]);
+    if racks(image, owner, members) == 1 && aquifer_controller::racks(image, in_service) > 1 {
+        warn!(
+            "all copies of this broker's WAL are in one rack, because the mirrors in other racks are full or have failed; \
+             if this lasts, add brokers to the smaller racks"
+        );
+    }
 }
 
 /// Whether a member's broker was fenced or drained, or keeps its copies on another disk now.
@@ -159,6 +178,18 @@ pub(crate) struct Roller {
     /// The brokers that could mirror when the present members were chosen. A new registration is a new process, which may work where the
     /// old one failed.
     available: BTreeMap<NodeId, BrokerEpoch>,
+    /// Number of racks that placement offered at that time, failed mirrors included.
+    offered_racks: usize,
+    /// Since when a segment in more racks has been possible.
+    spread_since: Option<Instant>,
+    failed: FailedMirrors,
+}
+
+/// How another segment would be better than the present one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Growth {
+    Copies,
+    Racks,
 }
 
 /// The state of the log after a roll.
@@ -190,6 +221,9 @@ impl Roller {
             began: Instant::now(),
             retries: 0,
             available,
+            offered_racks: 0,
+            spread_since: None,
+            failed: FailedMirrors::default(),
         }
     }
 
@@ -217,8 +251,9 @@ impl Roller {
                     Log::Ended => return Ok(()),
                 }
             }
-            let may_grow = !delayed && self.could_grow(&image);
-            if may_grow && Instant::now() >= self.grow_at {
+            let grow_at = self.next_growth(&image).filter(|_| !delayed);
+            if grow_at.is_some_and(|at| at <= Instant::now()) {
+                self.failed = FailedMirrors::default();
                 match self.roll(Vec::new()).await? {
                     Log::Alive => continue,
                     Log::Ended => return Ok(()),
@@ -230,7 +265,7 @@ impl Roller {
                     return Ok(());
                 },
                 () = changed(&mut images) => {}
-                () = sleep_until(self.grow_at), if may_grow => {}
+                () = sleep_until(grow_at.unwrap_or(self.grow_at)), if grow_at.is_some() => {}
                 () = sleep_until(may_roll_at), if delayed => {}
             }
         }
@@ -276,22 +311,32 @@ impl Roller {
         Some(without)
     }
 
-    /// Whether another segment could have more copies, or as many in more racks. The latter counts only if brokers have registered since
-    /// the present members were chosen, or after [`SPREAD_AGAIN`], as the others were tried before.
-    fn could_grow(&self, image: &Image) -> bool {
+    /// When the log should roll to a better segment, if there is one.
+    fn next_growth(&mut self, image: &Image) -> Option<Instant> {
+        let growth = self.growth(image);
+        if growth != Some(Growth::Racks) {
+            self.spread_since = None;
+            return growth.map(|_| self.grow_at);
+        }
+        let since = *self.spread_since.get_or_insert_with(Instant::now);
+        let rank = image.brokers().take_while(|broker| broker.node < self.shared.node).count();
+        Some(since.max(self.grow_at) + SPREAD_STAGGER * u32::try_from(rank).expect("node ids have 32 bits"))
+    }
+
+    /// Whether another segment could have more copies, or as many in more racks. Racks that were offered when the present members were
+    /// chosen have failed, so they count only after brokers have registered, or after [`SPREAD_AGAIN`].
+    fn growth(&self, image: &Image) -> Option<Growth> {
         let owner = self.shared.node;
-        // For the first segment it is not known here which brokers were available.
-        let others = self.rolled_at.is_none()
+        let best = self.mirroring.pick(image, owner, &[])?;
+        if best.len() != self.members.len() {
+            return (best.len() > self.members.len()).then_some(Growth::Copies);
+        }
+        let present: Vec<_> = self.members.iter().map(segment_member).collect();
+        let found = racks(image, owner, &best);
+        let is_untried = found > self.offered_racks
             || self.began.elapsed() >= SPREAD_AGAIN
             || available(image, owner) != self.available;
-        let racks = |members: &mut dyn Iterator<Item = NodeId>| {
-            aquifer_controller::racks(image, members.chain([owner]))
-        };
-        self.mirroring.pick(image, owner, &[]).is_some_and(|best| {
-            let present = racks(&mut self.members.iter().map(|member| NodeId(member.node)));
-            let found = racks(&mut best.iter().map(|member| member.node));
-            best.len() > self.members.len() || (others && best.len() == self.members.len() && found > present)
-        })
+        (is_untried && found > racks(image, owner, &present)).then_some(Growth::Racks)
     }
 
     async fn roll(&mut self, without: Vec<Member>) -> Result<Log, SegmentFenced> {
@@ -326,6 +371,7 @@ impl Roller {
         let same = available(&self.shared.metadata.image(), self.shared.node) == self.available;
         let failed = same && self.rolled_at == Some(end) && self.began.elapsed() < idle_after;
         self.retries = if failed { self.retries + 1 } else { 0 };
+        self.failed.segment_ended(self.began.elapsed(), self.rolled_at != Some(end));
     }
 
     async fn choose(&mut self, without: &[Member]) -> Option<Vec<Member>> {
@@ -336,12 +382,14 @@ impl Roller {
         let avoided = self.frozen_at.is_some_and(|since| since.elapsed() < avoided_for);
         let same = |node: &NodeId| image.broker_epoch(*node) == self.available.get(node).copied();
         let nodes: Vec<_> = without.iter().map(|member| NodeId(member.node)).filter(same).collect();
-        let chosen = self
-            .mirroring
-            .pick(&image, node, &nodes)
-            .or_else(|| if avoided { None } else { self.mirroring.pick(&image, node, &[]) });
-        if chosen.is_some() {
-            self.available = available(&image, node);
+        let all_failed = self.failed.add(&nodes, |node| image.broker_epoch(node));
+        let pick = |without: &[NodeId]| self.mirroring.pick(&image, node, without);
+        let best = pick(&[]);
+        let offered_racks = best.as_ref().map_or(0, |best| racks(&image, node, best));
+        let chosen = pick(&all_failed).or_else(|| pick(&nodes)).or(best.filter(|_| !avoided));
+        if let Some(members) = &chosen {
+            warn_if_in_one_rack(&image, node, members);
+            (self.available, self.offered_racks) = (available(&image, node), offered_racks);
         } else {
             if self.shared.segments.copies() != 0 {
                 warn!(
@@ -387,7 +435,7 @@ impl Roller {
         (self.rolled_at, self.began) = (Some(end), Instant::now());
         let frozen = self.frozen_at.take().map(|since| since.elapsed());
         info!(segment, copies, ?frozen, "rolled the WAL");
-        self.members = members;
+        (self.members, self.spread_since) = (members, None);
         self.grow_at = Instant::now() + self.grow_after;
         // The old segment may have too few copies. Its records are uploaded at once, instead of being copied to the new mirrors.
         self.shared.signals.ask_flush();

@@ -18,6 +18,7 @@ use crate::cold::ColdReader;
 use crate::fence::Fence;
 use crate::lock::lock;
 use crate::outage::Outage;
+use crate::readiness::Stall;
 use crate::segment::Segments;
 use crate::stream::StreamInner;
 use crate::upload_rate::UploadRate;
@@ -48,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) cluster: ClusterId,
     /// The WAL segments of this process.
     pub(crate) segments: Segments,
+    /// The result of the last sample of the commit progress.
+    pub(crate) stall: Mutex<Stall>,
     pub(crate) cold: ColdReader,
     /// Refuses appends.
     pub(crate) closed: AtomicBool,

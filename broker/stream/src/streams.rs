@@ -60,6 +60,8 @@ pub struct StreamStats {
     pub wal_copies: u64,
     /// Segment rolls since the start, after changes of the mirrors.
     pub wal_rolls: u64,
+    /// For how long a commit has been due without one happening; 0 while writes are acknowledged.
+    pub wal_stalled_seconds: u64,
     /// Memory of the log caches.
     pub tail_cache_bytes: u64,
     /// Memory of the block cache.
@@ -339,6 +341,7 @@ impl Streams {
             unoffloaded_limit_bytes: shared.config.unoffloaded_max_bytes,
             wal_copies: u64::try_from(shared.segments.copies()).unwrap_or(0),
             wal_rolls: shared.segments.rolls(),
+            wal_stalled_seconds: lock(&shared.stall).duration.as_secs(),
             tail_cache_bytes: read(&gauges.tail_cache_bytes),
             block_cache_bytes,
             index_cache_bytes,

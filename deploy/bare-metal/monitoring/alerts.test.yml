@@ -13,6 +13,7 @@ tests:
       - {series: 'aquifer_store_failures_total{job="aquifer", instance="n1", kind="timeout"}', values: 3x120}
       - {series: 'aquifer_objects_damaged_total{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_wal_copies{job="aquifer", instance="n1"}', values: 2x120}
+      - {series: 'aquifer_wal_stalled_seconds{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_store_away_seconds{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_spool_room_bytes{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_spool_full_in_seconds{job="aquifer", instance="n1"}', values: 0x120}
@@ -43,6 +44,7 @@ tests:
       - {series: 'aquifer_store_failures_total{job="aquifer", instance="n1", kind="timeout"}', values: 0+60x120}
       - {series: 'aquifer_objects_damaged_total{job="aquifer", instance="n1"}', values: 0+1x120}
       - {series: 'aquifer_wal_copies{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_wal_stalled_seconds{job="aquifer", instance="n1"}', values: 0+60x120}
       - {series: 'aquifer_store_away_seconds{job="aquifer", instance="n1"}', values: 0+60x120}
       - {series: 'aquifer_spool_room_bytes{job="aquifer", instance="n1"}', values: 5e10x120}
       - {series: 'aquifer_spool_full_in_seconds{job="aquifer", instance="n1"}', values: 500x120}
@@ -71,6 +73,7 @@ tests:
           - {labels: '{alertname="AquiferStoreFails"}', value: 1}
           - {labels: '{alertname="AquiferObjectDamaged"}', value: 1}
           - {labels: '{alertname="AquiferCopiesMissing"}', value: 1}
+          - {labels: '{alertname="AquiferWritesStalled"}', value: 1}
           - {labels: '{alertname="AquiferHangingTransaction"}', value: 1}
           - {labels: '{alertname="AquiferQuorumWithoutLeader"}', value: 1}
           - {labels: '{alertname="AquiferMetadataDiskFull"}', value: 1}

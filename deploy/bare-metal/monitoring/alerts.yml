@@ -80,6 +80,13 @@ groups:
           summary: "{{ $labels.instance }} has too few copies of its log to accept records."
           action: "Start the nodes that are down, or look at the network between them."
 
+      - alert: AquiferWritesStalled
+        expr: aquifer_wal_stalled_seconds > 30
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has acknowledged no write for {{ $value | humanizeDuration }}."
+          action: "Its /readyz and its log name the cause: a WAL mirror, its own disk, or the object store."
+
       - alert: AquiferHangingTransaction
         expr: aquifer_transactions_hanging > 0
         for: 5m

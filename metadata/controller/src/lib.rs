@@ -28,7 +28,7 @@ pub use balance::{MAX_MOVES_PER_ROUND, balance};
 pub use duties::{Duty, MAX_DELETES_PER_ROUND, Policy, due, next_due_ms};
 pub use evacuation::evacuate;
 pub use liveness::Liveness;
-pub use mirrors::{may_mirror, mirrors, racks, successors};
+pub use mirrors::{MIRROR_SLOTS, may_mirror, mirror_brokers, mirrors, mirrors_at_least, racks, successors};
 pub use placement::{PlaceError, place};
 pub use rebalance::Rebalance;
 pub use stopping::{Hazard, Voters, stop_hazards};

@@ -3,36 +3,103 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use aquifer_image::{Broker, Image, Leaving, SegmentMember};
+use aquifer_image::{Broker, Image, Leaving, SegmentMember, SegmentState};
 use aquifer_types::{NodeId, TopicId};
 
-/// Up to `count` mirrors for a segment of `owner`, none of them in `without` or drained: in as many racks as there are, and
-/// where the fewest segments are mirrored; who is stopping comes last.
-pub fn mirrors(image: &Image, owner: NodeId, count: usize, without: &[NodeId]) -> Vec<SegmentMember> {
-    let mut load = BTreeMap::<NodeId, usize>::new();
-    for member in image.segments().flat_map(|segment| &segment.members) {
-        *load.entry(member.node).or_default() += 1;
+/// Number of WAL segments that a broker mirrors at a time. Its mirror log refuses further segments.
+pub const MIRROR_SLOTS: usize = 4;
+
+/// The segments that list a mirror, from the point of view of an owner that is about to open another segment.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    /// Open segments of other owners. Each occupies a slot.
+    open: usize,
+    /// Closed segments, and the owner's present one. Until they are offloaded they occupy at least one slot together.
+    closed: usize,
+}
+
+impl Load {
+    fn is_full(self) -> bool {
+        self.open + self.closed.min(1) >= MIRROR_SLOTS
     }
-    let mut candidates: Vec<_> = image
-        .brokers()
-        .filter(|broker| broker.node != owner && !without.contains(&broker.node))
-        .filter_map(|broker| Some((broker, offered(broker)?)))
-        .collect();
+}
+
+/// The brokers that are in service as mirrors for `owner`, full ones included.
+pub fn mirror_brokers(image: &Image, owner: NodeId) -> impl Iterator<Item = &Broker> {
+    image.brokers().filter(move |broker| broker.node != owner && offered(broker).is_some())
+}
+
+/// Chooses up to `count` mirrors for a segment of `owner`, excluding full mirrors and those in `without`. It prefers racks without a
+/// copy, then brokers that mirror the fewest segments. Stopping brokers come last.
+pub fn mirrors(image: &Image, owner: NodeId, count: usize, without: &[NodeId]) -> Vec<SegmentMember> {
+    mirrors_at_least(image, owner, 0, count, without)
+}
+
+/// Like [`mirrors`], but adds full mirrors if there would be fewer than `least`. The metadata overestimates a mirror's load, because
+/// it also lists segments that the mirror has refused. An owner that cannot write without a full mirror must therefore try it.
+pub fn mirrors_at_least(
+    image: &Image,
+    owner: NodeId,
+    least: usize,
+    count: usize,
+    without: &[NodeId],
+) -> Vec<SegmentMember> {
+    let (loads, scarce) = (loads(image, owner), scarce_racks(image));
+    let load = |broker: &Broker| loads.get(&broker.node).copied().unwrap_or_default();
+    let mut candidates: Vec<_> =
+        mirror_brokers(image, owner).filter(|broker| !without.contains(&broker.node)).collect();
     let mut racks: BTreeSet<Option<&str>> = BTreeSet::new();
     racks.extend(image.broker(owner).map(|broker| broker.rack.as_deref()));
     let mut chosen = Vec::new();
-    while chosen.len() < count && !candidates.is_empty() {
-        let cost = |(broker, _): &(&Broker, SegmentMember)| {
-            let rack = broker.rack.as_deref();
+    while chosen.len() < count {
+        let cost = |broker: &Broker| {
+            let (rack, load) = (broker.rack.as_deref(), load(broker));
             let shared = rack.is_none() || racks.contains(&rack);
-            (broker.leaving.is_some(), shared, load.get(&broker.node).copied().unwrap_or(0), broker.node)
+            let wastes_slot = shared && scarce.contains(&rack);
+            // Owners that choose from the same image break ties differently, so that they do not all choose the same broker.
+            let distance = broker.node.get().wrapping_sub(owner.get());
+            (load.is_full(), broker.leaving.is_some(), shared, wastes_slot, load.open + load.closed, distance)
         };
-        let best = (0..candidates.len()).min_by_key(|at| cost(&candidates[*at])).expect("not empty");
-        let (broker, member) = candidates.swap_remove(best);
+        let Some(best) = (0..candidates.len()).min_by_key(|at| cost(candidates[*at])) else { break };
+        let broker = candidates.swap_remove(best);
+        if load(broker).is_full() && chosen.len() >= least {
+            break;
+        }
         racks.insert(broker.rack.as_deref());
-        chosen.push(member);
+        chosen.extend(offered(broker));
     }
     chosen
+}
+
+fn loads(image: &Image, owner: NodeId) -> BTreeMap<NodeId, Load> {
+    let mut loads = BTreeMap::<NodeId, Load>::new();
+    for segment in image.segments() {
+        // A copy on a disk that was replaced occupies nothing.
+        for member in segment.members.iter().filter(|member| may_mirror(image, member)) {
+            let load = loads.entry(member.node).or_default();
+            match segment.state == SegmentState::Open && segment.owner != owner {
+                true => load.open += 1,
+                false => load.closed += 1,
+            }
+        }
+    }
+    loads
+}
+
+/// The racks with fewer than two slots for each broker outside them. A second copy in such a rack could take the slot that another
+/// owner needs for its first one.
+fn scarce_racks(image: &Image) -> BTreeSet<Option<&str>> {
+    let mut sizes = BTreeMap::<Option<&str>, usize>::new();
+    for broker in image.brokers().filter(|broker| offered(broker).is_some()) {
+        *sizes.entry(broker.rack.as_deref()).or_default() += 1;
+    }
+    let all: usize = sizes.values().sum();
+    let is_scarce = |size: usize| size * MIRROR_SLOTS < 2 * (all - size);
+    sizes
+        .into_iter()
+        .filter(|(rack, size)| rack.is_some() && is_scarce(*size))
+        .map(|(rack, _)| rack)
+        .collect()
 }
 
 /// In how many racks these nodes are, as far as their racks are known.
@@ -147,6 +214,62 @@ mod tests {
         assert_eq!(nodes(&mirrors(&image, NodeId(1), 2, &[])), [2, 4], "who stops comes last");
         apply(&mut image, DrainBroker { node: NodeId(2), for_good: false });
         assert_eq!(nodes(&mirrors(&image, NodeId(1), 2, &[])), [4]);
+    }
+
+    /// Opens a segment of `owner` with the mirrors that placement chooses.
+    fn open(image: &mut Image, owner: u32) -> Vec<u32> {
+        let members = mirrors(image, NodeId(owner), 2, &[]);
+        open_on(image, owner, members.clone());
+        nodes(&members)
+    }
+
+    fn open_on(image: &mut Image, owner: u32, members: Vec<SegmentMember>) {
+        let node = NodeId(owner);
+        let broker_epoch = image.broker_epoch(node).expect("registered");
+        apply(image, OpenSegment { node, broker_epoch, disk: DiskId::ZERO, members, needed: 0 });
+    }
+
+    #[test]
+    fn a_small_rack_is_filled_to_capacity_and_further_copies_stay_in_the_large_rack() {
+        for (large, small) in [(6, 2), (10, 2), (15, 1), (3, 1), (8, 8)] {
+            let mut image = cluster_of(&[vec!["a"; large], vec!["b"; small]].concat());
+            let all = u32::try_from(large + small).expect("a few");
+            let chosen: Vec<_> = (1..=all).map(|owner| open(&mut image, owner)).collect();
+            assert!(chosen.iter().all(|members| members.len() == 2), "{large} + {small}: {chosen:?}");
+            for mirror in 1..=all {
+                let segments = chosen.iter().filter(|members| members.contains(&mirror)).count();
+                assert!(segments <= MIRROR_SLOTS, "{large} + {small}: broker {mirror} mirrors {segments}");
+            }
+            let leaves_rack = |members: &&Vec<u32>| members.iter().any(|mirror| *mirror as usize > large);
+            let spread = chosen[..large].iter().filter(leaves_rack).count();
+            assert_eq!(spread, large.min(small * MIRROR_SLOTS), "{large} + {small}: {chosen:?}");
+        }
+    }
+
+    #[test]
+    fn a_full_mirror_is_chosen_only_to_reach_the_minimum() {
+        let mut image = cluster_of(&["a", "a", "a", "a", "a", "b"]);
+        for owner in 1..=4 {
+            let far = mirrors(&image, NodeId(owner), 1, &[]);
+            assert_eq!(nodes(&far), [6]);
+            open_on(&mut image, owner, far);
+        }
+        assert_eq!(
+            nodes(&mirrors(&image, NodeId(1), 2, &[])),
+            [2, 3],
+            "its own closed segment needs space too"
+        );
+        let own_rack = [1, 2, 3, 4].map(NodeId);
+        assert_eq!(mirrors(&image, NodeId(5), 2, &own_rack), []);
+        assert_eq!(nodes(&mirrors_at_least(&image, NodeId(5), 1, 2, &own_rack)), [6]);
+        assert_eq!(nodes(&mirrors_at_least(&image, NodeId(5), 1, 2, &own_rack[1..])), [1]);
+    }
+
+    #[test]
+    fn owners_that_choose_concurrently_choose_different_mirrors() {
+        let image = cluster_of(&["a"; 5]);
+        let chosen: Vec<_> = (1..=5).map(|owner| nodes(&mirrors(&image, NodeId(owner), 2, &[]))).collect();
+        assert_eq!(chosen, [[2, 3], [3, 4], [4, 5], [5, 1], [1, 2]]);
     }
 
     #[test]

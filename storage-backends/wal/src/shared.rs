@@ -40,6 +40,10 @@ pub(crate) struct Shared<T> {
     synced: Watermark,
     /// All frames are synced, and some are not committed. The writer then sleeps until enough is queued for a frame.
     all_synced: AtomicBool,
+    /// Number of commits, of frames without records too.
+    commits: AtomicU64,
+    /// Whether frames wait for their commit, or the segment is frozen.
+    awaits_commit: AtomicBool,
     trimmed: AtomicU64,
     /// The LSN where the present segment begins.
     base: AtomicU64,
@@ -118,6 +122,8 @@ impl<T> Shared<T> {
             committed: Watermark::new(next_lsn),
             synced: Watermark::new(next_lsn),
             all_synced: AtomicBool::new(false),
+            commits: AtomicU64::new(0),
+            awaits_commit: AtomicBool::new(false),
             trimmed: AtomicU64::new(trimmed),
             base: AtomicU64::new(next_lsn),
             freed_frames: AtomicU64::new(0),
@@ -355,7 +361,16 @@ impl<T> Shared<T> {
 
     /// Moves the committed end.
     pub(crate) fn commit(&self, end: u64) {
+        self.commits.fetch_add(1, Ordering::Relaxed);
         self.committed.advance(end);
+    }
+
+    pub(crate) fn set_awaits_commit(&self, awaits: bool) {
+        self.awaits_commit.store(awaits, Ordering::Relaxed);
+    }
+
+    pub(crate) fn awaited_commit(&self) -> Option<u64> {
+        self.awaits_commit.load(Ordering::Relaxed).then(|| self.commits.load(Ordering::Relaxed))
     }
 
     /// Moves the synced end.

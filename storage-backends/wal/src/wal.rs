@@ -113,6 +113,13 @@ impl<T: Send + 'static> Wal<T> {
         self.shared.usage()
     }
 
+    /// The number of the commit that the log is waiting for, or `None` if all frames are committed and the segment is not frozen.
+    ///
+    /// Frames without records count too. A number that does not change therefore reveals a log that cannot commit even while it is idle.
+    pub fn awaited_commit(&self) -> Option<u64> {
+        self.shared.awaited_commit()
+    }
+
     /// How long frames took until they were synced to the local disk, and until they were committed.
     pub fn write_times(&self) -> [Histogram; 2] {
         [&self.shared.sync_times, &self.shared.commit_times].map(Times::histogram)

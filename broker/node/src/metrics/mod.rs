@@ -172,7 +172,7 @@ impl Page {
 impl BrokerLayers {
     fn streams(&self, text: &mut String) -> Result {
         let stats = self.streams.stats();
-        let samples: [(&str, bool, &str, u64); 18] = [
+        let samples: [(&str, bool, &str, u64); 19] = [
             (
                 "aquifer_wal_unoffloaded_bytes",
                 false,
@@ -196,6 +196,12 @@ impl BrokerLayers {
                 true,
                 "WAL segments that were begun because mirrors came or went.",
                 stats.wal_rolls,
+            ),
+            (
+                "aquifer_wal_stalled_seconds",
+                false,
+                "For how long this broker has been unable to commit writes; 0 while it acknowledges them.",
+                stats.wal_stalled_seconds,
             ),
             (
                 "aquifer_takeovers_blocked",

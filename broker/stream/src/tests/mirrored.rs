@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aquifer_image::{FenceBroker, OfferMirror};
 use aquifer_types::{DiskId, NodeId};
-use aquifer_wal::{Mirror, MirrorAcks};
+use aquifer_wal::{Member, Mirror, MirrorAcks, MirrorStoreConfig};
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -177,6 +177,71 @@ async fn a_log_moves_to_mirrors_in_more_racks() {
     let rolls = node.streams.stats().wal_rolls;
     sleep(Duration::from_secs(300)).await;
     assert_eq!(node.streams.stats().wal_rolls, rolls, "and stays there");
+    world.kill(node).await;
+}
+
+#[test]
+fn placement_knows_how_many_segments_a_mirror_takes() {
+    assert_eq!(MirrorStoreConfig::default().segments, aquifer_controller::MIRROR_SLOTS as u64);
+}
+
+/// Placement prefers the other rack, and the metadata does not show that all of its brokers refuse.
+#[tokio::test(start_paused = true)]
+async fn a_log_falls_back_to_its_own_rack_when_all_mirrors_of_another_rack_refuse() {
+    for needed in [None, Some(2)] {
+        let mut world = World::new(8).await;
+        let connect = Arc::new(|_, member: Member, acks: MirrorAcks| {
+            acks.granted(64 << 20);
+            let there = Arc::new(AtomicBool::new(OTHERS.contains(&NodeId(member.node))));
+            Box::new(Way { acks, frames: 0, there }) as Box<dyn Mirror>
+        });
+        world.mirroring = Some(Mirroring { copies: 3, min_copies: 2, needed, connect });
+        let node = world.start().await;
+        let owner = node.open(node.create_topic("orders", 1).await, 0).await;
+        for far in [4, 5, 6].map(NodeId) {
+            let broker_epoch = world.register_in(&node.metadata, far, Some("b")).await;
+            let offer = OfferMirror { node: far, broker_epoch, disk: DiskId::ZERO };
+            node.metadata.propose(offer).await.expect("taken");
+        }
+        for _ in 0..120 {
+            timeout(Duration::from_secs(5), owner.write(1, 100)).await.expect("it is acknowledged");
+            sleep(Duration::from_millis(500)).await;
+        }
+        let stats = node.streams.stats();
+        assert_eq!(stats.wal_copies, 3);
+        assert!((3..=4).contains(&stats.wal_rolls), "each refusing mirror is tried once: {stats:?}");
+        world.kill(node).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_whose_mirrors_refuse_is_not_ready_whether_it_is_idle_or_not() {
+    let (world, there) = switched(9).await;
+    let node = world.start().await;
+    let owner = node.open(node.create_topic("orders", 1).await, 0).await;
+    for is_idle in [true, false] {
+        if !is_idle {
+            there.store(false, Ordering::Relaxed);
+            owner.append(1, 100).expect("there is room");
+        }
+        sleep(Duration::from_secs(7)).await;
+        let mut reasons = String::new();
+        for _ in 0..60 {
+            reasons += &node.streams.write_readiness().expect_err("no roll makes it ready");
+            sleep(Duration::from_secs(1)).await;
+        }
+        assert!(reasons.contains("failed: nobody is there"), "{reasons}");
+        assert!(node.streams.stats().wal_stalled_seconds >= 60);
+        there.store(true, Ordering::Relaxed);
+        sleep(Duration::from_secs(15)).await;
+        for _ in 0..100 {
+            assert_eq!(
+                (node.streams.write_readiness(), node.streams.stats().wal_stalled_seconds),
+                (Ok(()), 0)
+            );
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
     world.kill(node).await;
 }
 

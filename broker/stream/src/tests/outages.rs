@@ -299,3 +299,25 @@ async fn what_the_store_has_after_all_is_not_given_up() {
     owner.check_all(100_000).await;
     world.stop(node).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_affects_readiness_only_where_acknowledgements_wait_for_the_store() {
+    for durability in [crate::Durability::Wal, crate::Durability::Store] {
+        let (mut world, store) = world(100, 64 * MIB).await;
+        (world.spool, world.config.durability) = (None, durability);
+        world.config.upload_age = Duration::from_millis(250);
+        let (node, _, owner) = begun(&world).await;
+        store.set_faults(SILENT());
+        owner.append(1, 100).expect("there is room");
+        sleep(Duration::from_secs(10)).await;
+        match (durability, node.streams.write_readiness()) {
+            (crate::Durability::Wal, ready) => assert_eq!(ready, Ok(())),
+            (_, ready) => assert!(ready.is_err_and(|reason| reason.contains("check the object store"))),
+        }
+        store.set_faults(StoreFaults::default());
+        node.streams.flush().await.expect("uploaded");
+        sleep(SOON).await;
+        assert_eq!(node.streams.write_readiness(), Ok(()));
+        world.stop(node).await;
+    }
+}

@@ -1,0 +1,131 @@
+//! Whether this broker acknowledges writes, for the node's readiness and its metrics.
+//!
+//! A task samples the commit progress, so that the write path pays nothing for it. The check observes the result and not a list of known
+//! causes, so it also reports a stall whose cause nobody has foreseen.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::lock::lock;
+use crate::shared::Shared;
+use crate::{Backpressure, Durability, Streams};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// A broker is not ready once a stall has lasted this long. Replacing a mirror takes less, even during a quorum election.
+const UNREADY_AFTER: Duration = Duration::from_secs(5);
+/// A WAL without space for a batch of this size counts as full.
+const SMALL_BATCH_BYTES: u64 = 4 << 10;
+
+/// A period in which a commit is due and none happens.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Stall {
+    pub(crate) duration: Duration,
+    cause: String,
+}
+
+impl Streams {
+    /// Checks that this broker acknowledges writes. Cheap.
+    ///
+    /// # Errors
+    /// The reason why it does not, for the operator.
+    pub fn write_readiness(&self) -> Result<(), String> {
+        if self.backpressure() == Backpressure::Refuse {
+            let why = match (self.store_refusal(), self.outage()) {
+                (Some(refusal), _) => format!(": {refusal}"),
+                (None, Some(_)) => {
+                    ": the store is away, and too few spools have room (wal.spool.size)".to_owned()
+                }
+                (None, None) => String::new(),
+            };
+            return Err(format!(
+                "producers wait until more of what the WAL holds is in the object store (wal.unoffloaded.max.bytes, wal.size){why}"
+            ));
+        }
+        let Stall { duration, cause } = &*lock(&self.0.stall);
+        match *duration < UNREADY_AFTER {
+            true => Ok(()),
+            false => Err(format!("no write has been acknowledged for {} s: {cause}", duration.as_secs())),
+        }
+    }
+}
+
+/// Measures for how long a wait has stayed at the same position.
+#[derive(Default)]
+struct Wait(Option<(u64, Instant)>);
+
+impl Wait {
+    /// `position` is `None` while nothing is waited for.
+    fn sample(&mut self, position: Option<u64>, now: Instant) -> Duration {
+        let unchanged = self.0.filter(|(before, _)| Some(*before) == position);
+        self.0 = unchanged.or(position.map(|position| (position, now)));
+        self.0.map_or(Duration::ZERO, |(_, since)| now - since)
+    }
+}
+
+/// Updates [`Shared::stall`] until the streams stop.
+pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
+    shared.stop.run_until_cancelled(sample(&shared)).await;
+    Ok(())
+}
+
+async fn sample(shared: &Shared) {
+    // A full mirror still commits frames without records, and an idle log has no records: neither wait implies the other.
+    let [mut frames, mut records, mut objects] = <[Wait; 3]>::default();
+    let mut mirror_failure = None;
+    loop {
+        sleep(SAMPLE_INTERVAL).await;
+        let (usage, now) = (shared.wal.usage(), Instant::now());
+        let is_full = !shared.wal.has_room(SMALL_BATCH_BYTES);
+        let awaited_record = (is_full || usage.appended > usage.committed).then_some(usage.committed.0);
+        let in_wal = frames.sample(shared.wal.awaited_commit(), now).max(records.sample(awaited_record, now));
+        let in_store = objects.sample(awaited_object(shared), now);
+        // Each new segment begins with healthy mirrors, so the last failure is kept for as long as the stall lasts.
+        mirror_failure = failing_mirror(shared).or(mirror_failure.filter(|_| !in_wal.is_zero()));
+        let cause = if in_store > in_wal {
+            "uploads do not complete, and wal.mode=object acknowledges only uploaded records; check the object store"
+        } else if shared.segments.copies() == 0 {
+            "too few brokers can mirror the WAL (wal.min.copies)"
+        } else if let Some(failure) = &mirror_failure {
+            failure.as_str()
+        } else if is_full {
+            "the WAL or one of its mirrors is full (wal.size, wal.mirror.size)"
+        } else {
+            "the WAL does not commit; check the disk of wal.dir and the metadata quorum"
+        };
+        *lock(&shared.stall) = Stall { duration: in_wal.max(in_store), cause: cause.to_owned() };
+    }
+}
+
+/// The number of the upload that acknowledgements are waiting for, if they depend on uploads.
+fn awaited_object(shared: &Shared) -> Option<u64> {
+    let gauges = &shared.gauges;
+    let waits =
+        shared.config.durability == Durability::Store && gauges.unoffloaded_bytes.load(Ordering::Relaxed) > 0;
+    waits.then(|| gauges.objects_committed.load(Ordering::Relaxed))
+}
+
+fn failing_mirror(shared: &Shared) -> Option<String> {
+    let health = shared.wal.mirror_health().borrow().clone();
+    if let Some((member, reason)) = health.lost.first() {
+        return Some(format!("the WAL mirror on broker {} failed: {reason}", member.node));
+    }
+    health.slow.first().map(|member| format!("the WAL mirror on broker {} does not respond", member.node))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_restarts_with_each_commit_and_each_idle_sample() {
+        let (mut wait, start) = (Wait::default(), Instant::now());
+        let positions = [Some(1), Some(1), Some(1), Some(2), Some(2), None, Some(2), Some(2)];
+        let sample =
+            |(second, position)| wait.sample(position, start + Duration::from_secs(second)).as_secs();
+        assert_eq!((0..).zip(positions).map(sample).collect::<Vec<_>>(), [0, 1, 2, 0, 1, 0, 0, 1]);
+    }
+}
