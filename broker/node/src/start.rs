@@ -168,7 +168,8 @@ impl Ground {
     /// an earlier process began it, in another mode.
     async fn open_spool(&self, cluster: ClusterId) -> Attempt<Option<SpoolFiles>> {
         let storage = self.storage();
-        let (directory, mut config) = (storage.wal_dir.join(SPOOL), storage.spool.clone());
+        let directory = storage.wal_dir.join(SPOOL);
+        let mut config = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
         if storage.mode == WalMode::Object {
             if !directory.exists() {
                 return Ok(None);

@@ -1,7 +1,10 @@
 use aquifer_options::{Kind, options, ours};
+use serde::{Deserialize, Serialize};
 
 /// The most that a spool takes of a disk if the operator has not given it a size.
 const LARGEST_DEFAULT_BYTES: u64 = 256 << 30;
+/// Number of full WALs that the reserve holds: a rolling restart of three brokers, which all use the same spools, and one more failure.
+const RESERVED_TAKEOVERS: u64 = 4;
 
 options! {
     /// The settings of a broker's spool.
@@ -10,6 +13,7 @@ options! {
         /// Room below `wal.dir` for objects that wait while the object store is away, this broker's and copies of others'.
         /// It is not reserved, and the last GiB of the file system stays free. With 0 this broker takes none, and its
         /// producers wait once its WAL is full. What it takes to open partitions is kept there in any case, usually some MB.
+        /// Takeovers may exceed the size by four times `wal.unoffloaded.max.bytes`, and use three quarters of that last GiB.
         /// Default: half of what the file system has free at the start, at most 256 GiB.
         pub size_bytes: Option<u64> = ours("wal.spool.size", Kind::Bytes { min: 0, max: i64::MAX }),
         /// The most ranges that parked objects may have in the cluster: one for each partition in each object. Every node keeps
@@ -18,10 +22,28 @@ options! {
     } and {
         /// Objects leave this much of the file system free: the metadata may lie on it too.
         pub free_bytes: u64 = 1 << 30,
+        /// Objects with [`Quota::Reserve`] may exceed the size by this much.
+        pub reserve_bytes: u64 = 1 << 30,
     }
 }
 
+/// The part of a spool's capacity that an object may use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Quota {
+    /// Up to `wal.spool.size`. For new records, whose producers can wait.
+    #[default]
+    Ordinary,
+    /// The reserve beyond that size too. For objects that a cluster with full spools needs in order to recover.
+    Reserve,
+}
+
 impl SpoolConfig {
+    /// Sizes the reserve for the takeovers of several brokers whose WALs each hold up to `unoffloaded_max_bytes`.
+    #[must_use]
+    pub fn with_reserve_for(self, unoffloaded_max_bytes: u64) -> Self {
+        Self { reserve_bytes: unoffloaded_max_bytes.saturating_mul(RESERVED_TAKEOVERS), ..self }
+    }
+
     /// The size of a spool for which the file system has `room_bytes`, its present files included.
     pub(crate) fn limit_bytes(&self, room_bytes: u64) -> u64 {
         self.size_bytes.unwrap_or((room_bytes / 2).min(LARGEST_DEFAULT_BYTES))

@@ -15,9 +15,9 @@ use futures::{Stream, StreamExt as _};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use crate::SpoolConfig;
 use crate::content::{Extents, HEAD_BYTES, Key};
 use crate::page::{self, PageWriter, Pages};
+use crate::{Quota, SpoolConfig};
 
 /// The end of a temporary name.
 const PART: &str = ".part";
@@ -25,6 +25,8 @@ const PART: &str = ".part";
 const OPEN_FILES: usize = 16;
 /// Excerpts are small and needed at all times: they leave only this fraction of [`SpoolConfig::free_bytes`] free.
 const EXCERPTS_LEAVE_ONE_IN: u64 = 16;
+/// The same for objects with [`Quota::Reserve`].
+const RESERVE_LEAVES_ONE_IN: u64 = 4;
 
 /// Why a copy cannot be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -175,20 +177,27 @@ impl SpoolFiles {
     }
 
     /// Sets room aside for a copy whose content has this length.
-    pub(crate) async fn reserve(&self, key: Key, length: u64) -> Result<NewFile, FileError> {
-        let Inner { disk, limit_bytes: limit, config, .. } = &*self.0;
-        let is_whole = matches!(key, Key::Whole(_));
-        let kept = if is_whole { config.free_bytes } else { config.free_bytes / EXCERPTS_LEAVE_ONE_IN };
+    pub(crate) async fn reserve(&self, key: Key, length: u64, quota: Quota) -> Result<NewFile, FileError> {
+        let Inner { disk, limit_bytes, config, .. } = &*self.0;
+        let is_ordinary = matches!(key, Key::Whole(_)) && quota == Quota::Ordinary;
+        let (limit, kept) = match key {
+            Key::Excerpt(_) => (u64::MAX, config.free_bytes / EXCERPTS_LEAVE_ONE_IN),
+            // A spool of size 0 is switched off, and has no reserve.
+            Key::Whole(_) if is_ordinary || *limit_bytes == 0 => (*limit_bytes, config.free_bytes),
+            Key::Whole(_) => {
+                (limit_bytes.saturating_add(config.reserve_bytes), config.free_bytes / RESERVE_LEAVES_ONE_IN)
+            }
+        };
         let available = disk.available().await?;
         let (mut state, file_bytes) = (self.state(), page::file_bytes(length));
         let room = if available.saturating_sub(kept) < length {
             Err(FileError::DiskFull { available, kept })
-        } else if is_whole && state.used_bytes + file_bytes > *limit {
-            Err(FileError::Full { used: state.used_bytes, limit: *limit })
+        } else if state.used_bytes + file_bytes > limit {
+            Err(FileError::Full { used: state.used_bytes, limit })
         } else {
             Ok(())
         };
-        if is_whole {
+        if is_ordinary {
             state.refused_bytes = if room.is_ok() { 0 } else { file_bytes };
         }
         room?;

@@ -23,7 +23,7 @@ mod spool;
 mod status;
 mod upkeep;
 
-pub use config::SpoolConfig;
+pub use config::{Quota, SpoolConfig};
 pub use content::Excerpt;
 pub use files::SpoolFiles;
 pub use remote::{CHANNELS, serve};

@@ -10,9 +10,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::SpoolFiles;
 use crate::content::{Content, Key};
 use crate::files::{FileError, NewFile};
+use crate::{Quota, SpoolFiles};
 
 /// The most that one frame or one read carries.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
@@ -44,6 +44,9 @@ pub const CHANNELS: [Channel; 3] = [SPOOL_PUT, SPOOL_READ, SPOOL_ROOM];
 struct Put {
     key: Key,
     length: u64,
+    /// Older releases neither send nor read it.
+    #[serde(default)]
+    quota: Quota,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -66,9 +69,9 @@ pub fn serve(files: &SpoolFiles, listener: &Listener) {
     listener.serve_streams(&SPOOL_PUT, move |_: Caller, asked: Bytes| {
         let files = taking.clone();
         async move {
-            let Put { key, length } = decode(&asked)?;
+            let Put { key, length, quota } = decode(&asked)?;
             let file =
-                files.reserve(key, length.max(1)).await.map_err(|error| Declined(error.to_string()))?;
+                files.reserve(key, length.max(1), quota).await.map_err(|error| Declined(error.to_string()))?;
             let serve: Serve = Box::new(move |answers, parts| Box::pin(receive(file, answers, parts)));
             Ok(serve)
         }
@@ -123,9 +126,10 @@ pub(crate) async fn send(
     to: NodeId,
     key: Key,
     content: &Content,
+    quota: Quota,
     accepted: impl Future<Output = ()>,
 ) -> Result<(), String> {
-    let asked = encode(&Put { key, length: content.length });
+    let asked = encode(&Put { key, length: content.length, quota });
     let opened = peers.open(to, &SPOOL_PUT, asked, ANSWER_LIMIT).await;
     let (mut parts, mut answers) = opened.map_err(|error| error.to_string())?;
     accepted.await;
@@ -196,5 +200,11 @@ mod tests {
         let frames = frames(&parts);
         assert!(frames.concat().concat() == parts.concat());
         assert!(frames.iter().all(|frame| frame.len() <= FRAME_PARTS && frame.concat().len() <= PIECE_BYTES));
+    }
+
+    #[test]
+    fn a_copy_from_an_older_release_has_the_ordinary_quota() {
+        let put: Put = decode(br#"{"key":{"Whole":7},"length":9}"#).unwrap();
+        assert_eq!((put.key, put.quota), (Key::Whole(ObjectId(7)), Quota::Ordinary));
     }
 }

@@ -24,7 +24,7 @@ use tracing::debug;
 use crate::content::{Content, Key};
 use crate::placement::{self, COPIES};
 use crate::remote::{self, PIECE_BYTES};
-use crate::{Excerpt, SpoolFiles, SpoolStatus, upkeep};
+use crate::{Excerpt, Quota, SpoolFiles, SpoolStatus, upkeep};
 
 /// Once enough copies are durable, the others get as long again as those took, and at least this long. Later ones are made by the upkeep.
 const LATE_COPIES: Duration = Duration::from_millis(500);
@@ -143,15 +143,15 @@ impl Spool {
     ///
     /// # Errors
     /// It must not be committed, unless the store has it.
-    pub async fn park(&self, object: ObjectId, parts: Vec<Bytes>) -> Result<(), ParkError> {
+    pub async fn park(&self, object: ObjectId, parts: Vec<Bytes>, quota: Quota) -> Result<(), ParkError> {
         if !self.is_on() {
             return Err(ParkError::Off);
         }
-        if self.status().is_out_of_ranges {
+        if quota == Quota::Ordinary && self.status().is_out_of_ranges {
             return Err(ParkError::TooManyRanges);
         }
         let candidates = placement::candidates(&self.image(), self.parts.node);
-        self.copy_to(object, parts, candidates, self.parts.min_copies..=COPIES).await
+        self.copy_to(object, parts, candidates, self.parts.min_copies..=COPIES, quota).await
     }
 
     /// Whether enough brokers have room for this many bytes, by their own word.
@@ -174,6 +174,7 @@ impl Spool {
         parts: Vec<Bytes>,
         candidates: Vec<NodeId>,
         wanted: RangeInclusive<usize>,
+        quota: Quota,
     ) -> Result<(), ParkError> {
         let (need, most) = wanted.into_inner();
         if candidates.len() < need {
@@ -187,7 +188,7 @@ impl Spool {
             accepting.send_modify(|count| *count += 1);
             drop(accepting.subscribe().wait_for(|count| *count >= need).await);
         };
-        let send = async |to: NodeId| (to, self.send(to, Key::Whole(object), content, enough()).await);
+        let send = async |to: NodeId| (to, self.send(to, Key::Whole(object), content, quota, enough()).await);
         let mut next = candidates.iter().copied();
         let mut sending: FuturesUnordered<_> = next.by_ref().take(most).map(&send).collect();
         let (began, mut deadline) = (Instant::now(), None);
@@ -238,16 +239,17 @@ impl Spool {
         to: NodeId,
         key: Key,
         content: &Content,
+        quota: Quota,
         accepted: impl Future<Output = ()>,
     ) -> Result<(), String> {
         if to == self.parts.node {
-            return self.write_here(key, content.clone(), accepted).await;
+            return self.write_here(key, content.clone(), quota, accepted).await;
         }
         let mut changes = self.parts.metadata.changes();
         let fenced = async { drop(changes.wait_for(|image| !image.is_live(to)).await) };
         tokio::select! {
             biased;
-            sent = remote::send(self.peers()?, to, key, content, accepted) => sent,
+            sent = remote::send(self.peers()?, to, key, content, quota, accepted) => sent,
             () = fenced => Err("it was fenced".to_owned()),
         }
     }
@@ -257,9 +259,10 @@ impl Spool {
         &self,
         key: Key,
         content: Content,
+        quota: Quota,
         accepted: impl Future<Output = ()>,
     ) -> Result<(), String> {
-        let file = self.files()?.reserve(key, content.length).await.map_err(|error| error.to_string())?;
+        let file = self.files()?.reserve(key, content.length, quota).await.map_err(|error| error.to_string())?;
         accepted.await;
         let (done, written) = oneshot::channel();
         self.parts.tasks.spawn("spool-write", OnEnd::Continue, async move {
@@ -341,7 +344,7 @@ impl Spool {
         }
         let content = &excerpt.into_content();
         let sends = self.keepers(&self.image(), object).into_iter().map(|to| async move {
-            if let Err(reason) = self.send(to, Key::Excerpt(object), content, ready(())).await {
+            if let Err(reason) = self.send(to, Key::Excerpt(object), content, Quota::Ordinary, ready(())).await {
                 debug!(%object, %to, reason, "a broker did not take an excerpt");
             }
         });
@@ -365,7 +368,7 @@ impl Spool {
     /// # Errors
     /// The disk is full, or failed.
     pub async fn keep_here(&self, object: ObjectId, excerpt: Excerpt) -> Result<(), String> {
-        self.write_here(Key::Excerpt(object), excerpt.into_content(), ready(())).await
+        self.write_here(Key::Excerpt(object), excerpt.into_content(), Quota::Ordinary, ready(())).await
     }
 
     /// Removes this broker's excerpts that are not `needed` by this image, unless their objects may still be committed.

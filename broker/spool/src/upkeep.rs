@@ -24,7 +24,7 @@ use crate::content::Key;
 use crate::placement::{self, COPIES};
 use crate::spool::may_be_committed;
 use crate::status::Observer;
-use crate::{Spool, SpoolFiles, SpoolParts, SpoolStatus};
+use crate::{Quota, Spool, SpoolFiles, SpoolParts, SpoolStatus};
 
 /// Interval between two looks.
 const LOOK: Duration = Duration::from_millis(500);
@@ -178,7 +178,7 @@ async fn perform(spool: &Spool, object: ObjectId, size_bytes: u64, repair: Repai
             offered.map_err(|error| error.to_string())
         }
         Repair::Send(targets) => {
-            spool.copy_to(object, parts, targets, 1..=1).await.map_err(|error| error.to_string())
+            spool.copy_to(object, parts, targets, 1..=1, Quota::Ordinary).await.map_err(|error| error.to_string())
         }
     }
 }

@@ -16,6 +16,7 @@ fn disk(seed: u64) -> SimulatedDisk {
 
 async fn open(disk: &SimulatedDisk, size_bytes: u64) -> SpoolFiles {
     let config = SpoolConfig { size_bytes: Some(size_bytes), free_bytes: 16 * MIB, ..SpoolConfig::default() };
+    let config = config.with_reserve_for(MIB);
     SpoolFiles::open(&config, disk.attach().unwrap(), ClusterId(Uuid::from_u128(1))).await.unwrap()
 }
 
@@ -24,8 +25,12 @@ fn object(bytes: u64) -> Bytes {
 }
 
 async fn put(files: &SpoolFiles, key: Key, object: Bytes) -> Result<(), FileError> {
+    put_with(files, key, object, Quota::Ordinary).await
+}
+
+async fn put_with(files: &SpoolFiles, key: Key, object: Bytes, quota: Quota) -> Result<(), FileError> {
     let content = Excerpt::whole(vec![object]).into_content();
-    files.reserve(key, content.length).await?.write(stream::iter(content.parts).map(Ok)).await
+    files.reserve(key, content.length, quota).await?.write(stream::iter(content.parts).map(Ok)).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,7 +82,7 @@ async fn a_copy_that_is_cut_short_or_too_long_leaves_nothing() {
     let disk = disk(1);
     let files = open(&disk, 8 * MIB).await;
     for sent in [99, 101] {
-        let file = files.reserve(FIRST, 100).await.unwrap();
+        let file = files.reserve(FIRST, 100, Quota::Ordinary).await.unwrap();
         let written = file.write(stream::iter([Ok(object(sent))])).await;
         assert!(matches!(written, Err(FileError::Cut(_))), "{written:?}");
         assert_eq!((files.used_bytes(), disk.files().len()), (0, 0));
@@ -97,4 +102,28 @@ async fn a_damaged_copy_does_not_count_until_it_is_written_again() {
     put(&files, FIRST, object(MIB)).await.unwrap();
     assert!(files.has(FIRST) && files.read(FIRST, &(0..MIB)).await.is_ok());
     assert_eq!(files.used_bytes(), used_bytes);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_spool_has_a_bounded_reserve() {
+    let files = open(&disk(1), 3 * MIB).await;
+    put(&files, FIRST, object(2 * MIB)).await.unwrap();
+    assert!(matches!(put(&files, SECOND, object(3 * MIB)).await, Err(FileError::Full { .. })));
+    put_with(&files, SECOND, object(3 * MIB), Quota::Reserve).await.unwrap();
+    let third = put_with(&files, Key::Whole(ObjectId(3)), object(3 * MIB), Quota::Reserve).await;
+    assert!(matches!(third, Err(FileError::Full { .. })), "{third:?}");
+
+    let switched_off = open(&disk(2), 0).await;
+    assert!(put_with(&switched_off, FIRST, object(100), Quota::Reserve).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_reserve_uses_a_part_of_the_space_that_stays_free() {
+    let disk = disk(1);
+    disk.set_capacity(7 * MIB);
+    let files = open(&disk, 64 * MIB).await;
+    assert!(matches!(put(&files, FIRST, object(2 * MIB)).await, Err(FileError::DiskFull { .. })));
+    put_with(&files, FIRST, object(2 * MIB), Quota::Reserve).await.unwrap();
+    let second = put_with(&files, SECOND, object(2 * MIB), Quota::Reserve).await;
+    assert!(matches!(second, Err(FileError::DiskFull { .. })), "{second:?}");
 }

@@ -7,8 +7,8 @@
 //!   one object ── PrepareObjects, park ──> TakeOver: segment ends, ranges and new leaders in one metadata entry
 //! ```
 //!
-//! The object is parked in the spool whether the store is there or not: there is no time to find out. The store is asked only if the spool
-//! does not take it.
+//! The object is parked in the spool whether the store is there or not: there is no time to find out. It may use the spool's reserve, so
+//! that full spools keep no partition closed. The store is asked only if the spool does not take it.
 //!
 //! Any broker may do it, also several at once: the metadata accepts the first entry, and the others find nothing left to do. It is
 //! blocked while too few copies answer. The error then says which ones are missing.
@@ -23,7 +23,7 @@ use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{Image, Outcome, PrepareObjects, RecoveredObject, Rejection, SegmentEnd, TakeOver};
 use aquifer_objects::Store;
 use aquifer_runtime::Clock;
-use aquifer_spool::Spool;
+use aquifer_spool::{Quota, Spool};
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, SegmentId, TopicId};
 use aquifer_wal::{CopyOf, Lsn, Member, Record, SealedTail};
 use tracing::{info, warn};
@@ -229,6 +229,7 @@ impl<C: Copies> Recoverer<C> {
             target: Target { store, spool, origin, excerpted },
             batches: batches.collect(),
             replayed,
+            quota: Quota::Reserve,
         };
         let put_checked = Box::pin(async {
             let written = draft.put().await?;

@@ -7,7 +7,9 @@ use aquifer_image::{
     CreateTopic, Endpoint, FenceBroker, OfferMirror, OpenSegment, Outcome, RegisterBroker, RollSegment,
     SecurityProtocol, SegmentMember,
 };
-use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
+use aquifer_runtime::{OnEnd, Random, TaskGroup};
+use aquifer_spool::SpoolConfig;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId, TopicId};
 use aquifer_wal::{
     CopyOf, Ensemble, Identity, Lsn, Member, Mirror, MirrorAcks, MirrorCopy, MirrorStore, MirrorStoreConfig,
@@ -291,6 +293,24 @@ async fn the_tail_of_a_dead_broker_is_committed_and_others_lead() {
     assert!(waited.is_err(), "{waited:?}");
     let again = recoverer.take_over(OWNER, Loss::Refused).await.expect("nothing is left");
     assert_eq!(again.segments, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_takeover_needs_neither_the_store_nor_free_space_in_the_spool() {
+    let mut world = World::new(20).await;
+    let store = SimulatedStore::new(20, StoreFaults::default(), world.clock.clone());
+    (world.store, _) = store.attach(&StoreOptions::default(), world.clock.clone(), Random::seeded(20));
+    world.spool = Some(SpoolConfig { size_bytes: Some(1), ..SpoolConfig::default() });
+    let node = world.start().await;
+    let mut owner = Owner::new(&node, 0).await;
+    owner.write(0, 3, 70_000).await;
+    owner.fence().await;
+    store.set_faults(StoreFaults { down: true, ..StoreFaults::default() });
+    let recoverer = Recoverer { spool: node.streams.0.spool.clone(), ..owner.recoverer(&world, owner.stores.clone()) };
+    let taking = recoverer.take_over(OWNER, Loss::Refused);
+    let taken = tokio::time::timeout(std::time::Duration::from_secs(3), taking).await.expect("it does not wait");
+    assert_eq!(taken.expect("the reserve takes it").records, 1);
+    owner.check().await;
 }
 
 #[tokio::test(start_paused = true)]

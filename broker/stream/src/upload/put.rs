@@ -6,7 +6,7 @@ use std::time::Duration;
 use aquifer_checksum::SummedBytes;
 use aquifer_image::StreamRange;
 use aquifer_objects::{Store, StoreError};
-use aquifer_spool::{ParkError, Spool};
+use aquifer_spool::{ParkError, Quota, Spool};
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
@@ -114,12 +114,14 @@ pub(crate) struct Draft<'a> {
     pub(crate) batches: Vec<(StreamKind, u64, Batch)>,
     /// The data streams whose new batches no checkpoint covers.
     pub(crate) replayed: Vec<u64>,
+    /// The capacity that it may use in the spool.
+    pub(crate) quota: Quota,
 }
 
 impl<'a> Draft<'a> {
     /// An object that this process writes now.
     pub(crate) fn new(shared: &'a Shared, object: ObjectId, batches: Vec<(StreamKind, u64, Batch)>) -> Self {
-        Self { target: Target::new(shared, object), batches, replayed: Vec::new() }
+        Self { target: Target::new(shared, object), batches, replayed: Vec::new(), quota: Quota::Ordinary }
     }
 
     /// Writes it to the store.
@@ -143,7 +145,7 @@ impl<'a> Draft<'a> {
             parts.extend(next_portion(&mut writer).await.into_iter().flatten());
         }
         let Finished { parts: last, object_bytes, ranges, excerpt } = writer.finish();
-        spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect()).await?;
+        spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect(), self.quota).await?;
         // The copies go when the store has the object, the excerpt stays.
         spool.keep(object, excerpt).await;
         Ok(Written { object_bytes, ranges })
