@@ -8,21 +8,29 @@ use aquifer_types::{NodeId, ObjectId};
 /// Number of copies of a parked object, and of an excerpt, where there are so many brokers. As for the WAL.
 pub(crate) const COPIES: usize = 3;
 
-/// The brokers that may get a copy from `node`, the best first: those that could mirror its WAL, but for those in `without`.
-pub(crate) fn others(
-    image: &Image,
-    node: NodeId,
-    without: &[NodeId],
-) -> impl Iterator<Item = NodeId> + use<> {
-    aquifer_controller::mirrors(image, node, usize::MAX, without).into_iter().map(|mirror| mirror.node)
+/// The brokers that may get another copy of an object that `holders` have, the best first: racks without a copy, then in an order that
+/// depends on the object, so that all spools fill evenly. Stopping brokers come last.
+pub(crate) fn targets(image: &Image, node: NodeId, object: ObjectId, holders: &[NodeId]) -> Vec<NodeId> {
+    let mut others: Vec<_> =
+        aquifer_controller::mirror_brokers(image, node).filter(|broker| !holders.contains(&broker.node)).collect();
+    others.sort_by_key(|broker| weight(object, broker.node));
+    let sound = holders.iter().filter_map(|holder| image.broker(*holder)).filter(|broker| stays(broker));
+    let mut racks: BTreeSet<_> = sound.filter_map(|broker| broker.rack.as_ref()).collect();
+    let mut ranked = Vec::new();
+    for broker in others {
+        let is_new_rack = broker.leaving.is_none() && broker.rack.as_ref().is_some_and(|rack| racks.insert(rack));
+        ranked.push(((broker.leaving.is_some(), !is_new_rack), broker.node));
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, node)| node).collect()
 }
 
 /// The brokers that may hold an object that `node` parks, the best first. It comes last itself if it is leaving.
-pub(crate) fn candidates(image: &Image, node: NodeId) -> Vec<NodeId> {
-    let mut candidates: Vec<_> = others(image, node, &[]).collect();
-    let leaves = image.broker(node).is_some_and(|broker| broker.leaving.is_some());
-    candidates.insert(if leaves { candidates.len() } else { 0 }, node);
-    candidates
+pub(crate) fn candidates(image: &Image, node: NodeId, object: ObjectId) -> Vec<NodeId> {
+    if image.broker(node).is_some_and(|broker| broker.leaving.is_some()) {
+        return [targets(image, node, object, &[]), vec![node]].concat();
+    }
+    [vec![node], targets(image, node, object, &[node])].concat()
 }
 
 /// The holder that uploads an object, and makes copies that are missing: the first one that lives.
@@ -116,5 +124,27 @@ mod tests {
             assert!(after.len() == COPIES && !after.contains(&node));
             assert!(before.iter().all(|keeper| *keeper == node || after.contains(keeper)));
         }
+    }
+
+    #[test]
+    fn copies_of_parked_objects_are_spread_over_all_brokers_and_racks() {
+        for (racks, spanned) in [(["a"; 6], 1), (["a", "a", "b", "b", "c", "c"], 3)] {
+            let image = cluster(&racks);
+            let holders = |object| candidates(&image, NodeId(1), ObjectId(object))[..COPIES].to_vec();
+            let all: Vec<_> = (1..=600).map(holders).collect();
+            assert!(all.iter().all(|holders| holders[0] == NodeId(1)));
+            assert!(all.iter().all(|holders| aquifer_controller::racks(&image, holders.clone()) == spanned));
+            for node in (3..=6).map(NodeId) {
+                let held = all.iter().filter(|holders| holders.contains(&node)).count();
+                assert!((200..350).contains(&held), "{racks:?}: broker {node} holds {held}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_lost_copy_is_replaced_in_the_rack_that_has_none() {
+        let image = cluster(&["a", "a", "b", "b", "c", "c"]);
+        let first = |object| targets(&image, NodeId(1), ObjectId(object), &[NodeId(1), NodeId(3)])[0];
+        assert_eq!((1..=50).map(first).collect::<BTreeSet<_>>(), [NodeId(5), NodeId(6)].into());
     }
 }

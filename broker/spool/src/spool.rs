@@ -150,7 +150,7 @@ impl Spool {
         if quota == Quota::Ordinary && self.status().is_out_of_ranges {
             return Err(ParkError::TooManyRanges);
         }
-        let candidates = placement::candidates(&self.image(), self.parts.node);
+        let candidates = placement::candidates(&self.image(), self.parts.node, object);
         self.copy_to(object, parts, candidates, self.parts.min_copies..=COPIES, quota).await
     }
 
@@ -161,8 +161,9 @@ impl Spool {
             Some(peers) if node != self.parts.node => remote::room_bytes(peers, node).await,
             _ => status.room_bytes,
         };
-        let rooms =
-            join_all(placement::candidates(&self.image(), self.parts.node).into_iter().map(room)).await;
+        let image = self.image();
+        let candidates = placement::candidates(&image, self.parts.node, image.next_object());
+        let rooms = join_all(candidates.into_iter().map(room)).await;
         let able = rooms.into_iter().filter(|room| *room >= bytes).count();
         self.is_on() && !status.is_out_of_ranges && able >= self.parts.min_copies
     }

@@ -147,16 +147,14 @@ fn next_repair(
     failed: &BTreeSet<ObjectId>,
 ) -> Option<(ObjectId, u64, Repair)> {
     let node = spool.parts.node;
-    let others: Vec<_> = placement::others(image, node, &[]).collect();
     let repair = |object, parked: &Parked| {
         let entry = files.entry(Key::Whole(object))?;
         if !parked.holders.contains(&node) {
             return entry.damaged.is_none_or(|at| at.elapsed() >= CHECK_AGAIN).then_some(Repair::Offer);
         }
         let is_first = placement::first_holder(image, parked) == Some(node) && entry.damaged.is_none();
-        let targets: Vec<_> =
-            others.iter().copied().filter(|other| !parked.holders.contains(other)).collect();
-        (is_first && !targets.is_empty()).then_some(Repair::Send(targets))
+        let targets = is_first.then(|| placement::targets(image, node, object, &parked.holders));
+        targets.filter(|targets| !targets.is_empty()).map(Repair::Send)
     };
     let counted =
         image.backlog().map(|(object, parked)| (placement::sound_copies(image, parked), object, parked));
