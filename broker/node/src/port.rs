@@ -13,6 +13,7 @@ use aquifer_quorum::{
     Formation, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Router, Storage, agree_on_formation,
     stay_joined, succeed_dead_leaders,
 };
+use aquifer_rebalancing::HandoverCheck;
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::NodeId;
 use uuid::Uuid;
@@ -59,6 +60,17 @@ pub(crate) async fn open(
     };
     let endpoint = Endpoint { listener: internal.name.clone(), host, port, security };
     Ok((Some(Port { peers, listener, endpoint }), tls))
+}
+
+/// Checks over `port` that a decommissioned broker has handed over its excerpts.
+pub(crate) fn handover_check(port: &Port) -> HandoverCheck {
+    let port = port.clone();
+    Box::new(move |image, node| {
+        // A controller that is no broker does not follow the brokers' addresses.
+        port.learn_addresses(&image);
+        let peers = port.peers.clone();
+        Box::pin(async move { aquifer_spool::check_handover(&peers, &image, node).await })
+    })
 }
 
 /// Starts the node's part of the quorum, or its way to it.

@@ -3,13 +3,13 @@
 //! A file is written under a temporary name, and gets its own once all of it is synced. It never changes after that.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use aquifer_disk::{BlockFile, DeviceFailure, Disk, DiskError, FileEntry};
-use aquifer_types::ClusterId;
+use aquifer_types::{ClusterId, ObjectId};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use tokio::time::Instant;
@@ -174,6 +174,20 @@ impl SpoolFiles {
     /// Whether there is a copy in which no damage was found.
     pub(crate) fn has(&self, key: Key) -> bool {
         self.state().entries.get(&key).is_some_and(|entry| entry.damaged.is_none())
+    }
+
+    /// The objects after `after` of which it has an intact excerpt, in order, and at most `most` of them.
+    pub(crate) fn excerpts(&self, after: ObjectId, most: usize) -> Vec<ObjectId> {
+        let intact = |(key, entry): (&Key, &Entry)| match key {
+            Key::Excerpt(object) if entry.damaged.is_none() => Some(*object),
+            _ => None,
+        };
+        self.state()
+            .entries
+            .range((Bound::Excluded(Key::Excerpt(after)), Bound::Unbounded))
+            .filter_map(intact)
+            .take(most)
+            .collect()
     }
 
     /// Sets room aside for a copy whose content has this length.

@@ -16,6 +16,7 @@
 mod config;
 mod content;
 mod files;
+mod handover;
 mod page;
 mod placement;
 mod remote;
@@ -26,6 +27,7 @@ mod upkeep;
 pub use config::{Quota, SpoolConfig};
 pub use content::Excerpt;
 pub use files::SpoolFiles;
+pub use handover::check_handover;
 pub use remote::{CHANNELS, serve};
 pub use spool::{MissingCopies, ParkError, Spool, SpoolParts};
 pub use status::SpoolStatus;

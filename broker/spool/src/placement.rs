@@ -77,7 +77,7 @@ pub(crate) fn sources(image: &Image, node: NodeId, object: ObjectId) -> Vec<Node
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use aquifer_image::{
         Bootstrap, Command, Endpoint, FenceBroker, OfferMirror, RegisterBroker, SecurityProtocol,
     };
@@ -86,12 +86,12 @@ mod tests {
 
     use super::*;
 
-    fn apply(image: &mut Image, command: impl Into<Command>) {
+    pub(crate) fn apply(image: &mut Image, command: impl Into<Command>) {
         image.apply(image.applied().next(), &command.into()).expect("valid");
     }
 
     /// Brokers 1, 2, … in these racks.
-    fn cluster(racks: &[&str]) -> Image {
+    pub(crate) fn cluster(racks: &[&str]) -> Image {
         let mut image = Image::new();
         apply(&mut image, Bootstrap::new(ClusterId(Uuid::from_u128(1))));
         for (node, rack) in (1..).map(NodeId).zip(racks) {

@@ -1,9 +1,10 @@
 //! Copies on other brokers, over the internal port: both ends of sending one and of reading from one.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers, Serve, StreamReceiver, StreamSender};
+use aquifer_peer::{CallError, Caller, Channel, Class, Declined, Listener, Peers, Serve, StreamReceiver, StreamSender};
 use aquifer_types::{NodeId, ObjectId};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -16,6 +17,8 @@ use crate::{Quota, SpoolFiles};
 
 /// The most that one frame or one read carries.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
+/// The most object ids in one answer. Each takes at most 21 bytes.
+const LISTED_AT_ONCE: usize = PIECE_BYTES / 32;
 /// The most parts in one frame.
 const FRAME_PARTS: usize = 256;
 /// How long the other end may take to answer an opening or a read.
@@ -36,9 +39,12 @@ const SPOOL_PUT: Channel = Channel {
 const SPOOL_READ: Channel = Channel { id: 33, name: "spool-read", ..SPOOL_PUT };
 /// Asks how many bytes a spool can take.
 const SPOOL_ROOM: Channel = Channel { id: 34, name: "spool-room", ..SPOOL_PUT };
+/// Lists the objects that a spool has excerpts of, in pages. The request has the last id of the previous page. The first request is
+/// empty, because an older release declines that, but closes the connection if a request on an unknown channel has content.
+const SPOOL_EXCERPTS: Channel = Channel { id: 35, name: "spool-excerpts", ..SPOOL_PUT };
 
-/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 32 to 34.
-pub const CHANNELS: [Channel; 3] = [SPOOL_PUT, SPOOL_READ, SPOOL_ROOM];
+/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 32 to 35.
+pub const CHANNELS: [Channel; 4] = [SPOOL_PUT, SPOOL_READ, SPOOL_ROOM, SPOOL_EXCERPTS];
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Put {
@@ -82,6 +88,12 @@ pub fn serve(files: &SpoolFiles, listener: &Listener) {
         async move {
             files.room_bytes().await.map(|room| encode(&room)).map_err(|error| Declined(error.to_string()))
         }
+    });
+    let listing = files.clone();
+    listener.serve(&SPOOL_EXCERPTS, move |_: Caller, asked: Bytes| {
+        let after = if asked.is_empty() { Ok(ObjectId(0)) } else { decode(&asked) };
+        let answer = after.map(|after| encode(&listing.excerpts(after, LISTED_AT_ONCE)));
+        async move { answer }
     });
     let reading = files.clone();
     listener.serve(&SPOOL_READ, move |_: Caller, asked: Bytes| {
@@ -163,6 +175,30 @@ pub(crate) async fn read(
 pub(crate) async fn room_bytes(peers: &Peers, of: NodeId) -> u64 {
     let answer = peers.call(of, &SPOOL_ROOM, Bytes::new(), ANSWER_LIMIT).await;
     answer.ok().and_then(|answer| decode(&answer).ok()).unwrap_or(0)
+}
+
+/// The objects of which a broker has an excerpt. `None` if it has no spool, or runs a release that cannot list them.
+pub(crate) async fn excerpts(peers: &Peers, of: NodeId) -> Result<Option<BTreeSet<ObjectId>>, String> {
+    let mut objects = BTreeSet::<ObjectId>::new();
+    loop {
+        let after = objects.last().map_or_else(Bytes::new, encode);
+        let answer = match peers.call(of, &SPOOL_EXCERPTS, after, ANSWER_LIMIT).await {
+            Ok(answer) => answer,
+            Err(CallError::NotDelivered(reason)) if is_unsupported(&reason) => return Ok(None),
+            Err(error) => return Err(error.to_string()),
+        };
+        let page: Vec<ObjectId> = decode(&answer).map_err(|Declined(reason)| reason)?;
+        let before = objects.len();
+        objects.extend(page);
+        if objects.len() - before < LISTED_AT_ONCE {
+            return Ok(Some(objects));
+        }
+    }
+}
+
+/// Whether a call was declined because the node has no handler for its channel. Released versions report that only as text.
+fn is_unsupported(reason: &str) -> bool {
+    reason.ends_with("is not known here") || reason.ends_with("is not served here")
 }
 
 async fn step<T, E: ToString>(step: impl Future<Output = Result<T, E>>) -> Result<T, String> {

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{CommittedRange, INTERNAL_TOPICS, Image, StreamKind};
+use aquifer_image::{CommittedRange, INTERNAL_TOPICS, Image, Leaving, StreamKind};
 use aquifer_spool::Spool;
 use aquifer_types::ObjectId;
 use futures::{StreamExt as _, stream};
@@ -24,6 +24,8 @@ use crate::shared::Shared;
 const FETCHES_IN_FLIGHT: usize = 4;
 /// How long one may take. Others must not wait for one that only a store has that is away.
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
+/// Interval between two rounds while a broker is being decommissioned, which waits for the others to fetch its excerpts.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(500);
 /// How long checkpoints that are to be written again wait for others, so that they share an object.
 const RENEWAL_DELAY: Duration = Duration::from_millis(500);
 
@@ -54,7 +56,14 @@ pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infalli
             if spool.is_known() {
                 round(&shared, &spool).await;
             }
-            sleep(shared.config.sweep_interval).await;
+            let mut images = shared.metadata.changes();
+            let decommission = async {
+                sleep(HANDOVER_INTERVAL).await;
+                if images.wait_for(|image| is_decommissioning(image)).await.is_err() {
+                    std::future::pending::<()>().await;
+                }
+            };
+            let _ = timeout(shared.config.sweep_interval, decommission).await;
         }
     };
     let renewing = async {
@@ -66,6 +75,10 @@ pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infalli
     };
     shared.stop.run_until_cancelled(futures::future::join(keeping, renewing)).await;
     Ok(())
+}
+
+fn is_decommissioning(image: &Image) -> bool {
+    image.brokers().any(|broker| broker.is_live() && broker.leaving == Some(Leaving::Decommission))
 }
 
 async fn round(shared: &Arc<Shared>, spool: &Spool) {

@@ -243,12 +243,6 @@ async fn propose(quorum: &Quorum, fence: &FenceBroker) -> Result<(), ProposeErro
     Ok(())
 }
 
-fn learn_address(peers: &Peers, image: &Image, node: NodeId, listener: &str) {
-    if let Some(endpoint) = image.broker(node).and_then(|broker| broker.endpoint(listener)) {
-        peers.set_address(node, &address(endpoint));
-    }
-}
-
 /// A broker's heartbeats.
 #[derive(Debug)]
 pub struct Heart {
@@ -308,9 +302,7 @@ impl Heart {
             }
             if known != image.changed().brokers {
                 known = image.changed().brokers;
-                for broker in image.brokers() {
-                    learn_address(&self.port.peers, &image, broker.node, &self.port.endpoint.listener);
-                }
+                self.port.learn_addresses(&image);
             }
         }
     }

@@ -1,4 +1,4 @@
-use aquifer_image::Endpoint;
+use aquifer_image::{Endpoint, Image};
 use aquifer_peer::{Listener, Peers};
 use uuid::Uuid;
 
@@ -17,6 +17,15 @@ impl Port {
     /// `host:port`, as the others reach it.
     pub fn address(&self) -> String {
         address(&self.endpoint)
+    }
+
+    /// Makes all registered brokers reachable through this port.
+    pub fn learn_addresses(&self, image: &Image) {
+        for broker in image.brokers() {
+            if let Some(endpoint) = broker.endpoint(&self.endpoint.listener) {
+                self.peers.set_address(broker.node, &address(endpoint));
+            }
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! What the active controller does about brokers that leave, and about balance.
 
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::time::Duration;
 
 use aquifer_controller::{Rebalance, Voters};
@@ -9,7 +10,7 @@ use aquifer_quorum::{Quorum, Role};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::NodeId;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 /// How often it looks: what a broker that stops waits for at most.
 const LOOK: Duration = Duration::from_millis(200);
@@ -27,6 +28,10 @@ const REMOVE_LIMIT: Duration = Duration::from_secs(10);
 /// How long the lead may take to be handed over by a node that leaves.
 const RESIGN_LIMIT: Duration = Duration::from_secs(3);
 
+/// Checks that a decommissioned broker has handed over what the metadata does not list. An error says what is still missing.
+pub type HandoverCheck =
+    Box<dyn Fn(Image, NodeId) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
+
 /// The voters as the leader of the quorum sees them.
 pub fn voters(quorum: &Quorum) -> Voters {
     let all = quorum.status().voters.into_iter().collect();
@@ -35,9 +40,9 @@ pub fn voters(quorum: &Quorum) -> Voters {
 }
 
 /// Moves partitions and forgets nodes while `quorum` leads; `balance` also when nobody asked.
-pub fn start(quorum: &Quorum, balance: bool, tasks: &TaskGroup) {
+pub fn start(quorum: &Quorum, balance: bool, handover: HandoverCheck, tasks: &TaskGroup) {
     let quiet_ms = balance.then(|| millis(QUIET));
-    let rebalancer = Rebalancer { quorum: quorum.clone(), quiet_ms, active: None };
+    let rebalancer = Rebalancer { quorum: quorum.clone(), quiet_ms, handover, active: None };
     let stopping = tasks.stopping().clone();
     tasks.spawn("rebalancing", OnEnd::Continue, async move {
         stopping.run_until_cancelled(rebalancer.run()).await;
@@ -52,6 +57,7 @@ fn millis(duration: Duration) -> u64 {
 struct Rebalancer {
     quorum: Quorum,
     quiet_ms: Option<u64>,
+    handover: HandoverCheck,
     /// While this node leads the quorum.
     active: Option<Rebalance>,
 }
@@ -96,7 +102,7 @@ impl Rebalancer {
                     self.take_vote(node).await;
                 }
             } else if image.broker(node).is_some() {
-                if image.left_of(node).is_empty() {
+                if image.left_of(node).is_empty() && self.has_handed_over(image, node).await {
                     info!(%node, "nothing of the node is left: it is forgotten");
                     self.propose(UnregisterBroker { node }).await;
                 }
@@ -107,6 +113,11 @@ impl Rebalancer {
                 }
             }
         }
+    }
+
+    async fn has_handed_over(&self, image: &Image, node: NodeId) -> bool {
+        let checked = (self.handover)(image.clone(), node).await;
+        checked.inspect_err(|reason| debug!(%node, reason, "the node is not forgotten yet")).is_ok()
     }
 
     async fn take_vote(&self, node: NodeId) {

@@ -13,5 +13,5 @@
 mod active;
 mod departure;
 
-pub use active::{start, voters};
+pub use active::{HandoverCheck, start, voters};
 pub use departure::{depart, until_others_have_stopped};

@@ -18,7 +18,7 @@ use aquifer_quorum::{
     Formation, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Role, Storage, agree_on_formation,
     stay_joined, succeed_dead_leaders,
 };
-use aquifer_rebalancing::{depart, until_others_have_stopped};
+use aquifer_rebalancing::{HandoverCheck, depart, until_others_have_stopped};
 use aquifer_runtime::{CancellationToken, OnEnd, Random, TaskGroup};
 use aquifer_spool::{Spool, SpoolConfig, SpoolFiles, SpoolParts};
 use aquifer_stream::{
@@ -414,9 +414,19 @@ async fn start_quorum(
     tasks.spawn("metadata-succession", OnEnd::Continue, succession);
     aquifer_heartbeat::start_controller(port, &quorum, SESSION, tasks);
     if planted != Some(Planted::IdleController) {
-        aquifer_rebalancing::start(&quorum, true, tasks);
+        aquifer_rebalancing::start(&quorum, true, handover_check(port), tasks);
     }
     Ok(quorum)
+}
+
+/// Checks over `port` that a decommissioned broker has handed over its excerpts.
+fn handover_check(port: &Port) -> HandoverCheck {
+    let port = port.clone();
+    Box::new(move |image, node| {
+        port.learn_addresses(&image);
+        let peers = port.peers.clone();
+        Box::pin(async move { aquifer_spool::check_handover(&peers, &image, node).await })
+    })
 }
 
 async fn register(metadata: &MetadataClient, registration: RegisterBroker) -> Attempt<BrokerEpoch> {

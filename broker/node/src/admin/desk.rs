@@ -6,7 +6,7 @@ use std::time::Duration;
 use aquifer_controller::stop_hazards;
 use aquifer_image::{Broker, Command, DrainBroker, Image, Leaving, ResumeBroker, UnregisterBroker};
 use aquifer_quorum::Quorum;
-use aquifer_rebalancing::voters;
+use aquifer_rebalancing::{HandoverCheck, voters};
 use aquifer_types::{Counted, NodeId};
 use tokio::time::sleep;
 use tracing::info;
@@ -23,6 +23,8 @@ pub(crate) struct Desk {
     pub(crate) quorum: Quorum,
     /// How many brokers the WAL's mode needs to acknowledge anything.
     pub(crate) min_copies: usize,
+    /// Absent on a node without an internal port.
+    pub(crate) handover: Option<HandoverCheck>,
 }
 
 impl Desk {
@@ -38,7 +40,12 @@ impl Desk {
             Action::Resume => self.resume(node).await?,
             Action::Drain | Action::Decommission => self.drain(node, action == Action::Decommission).await?,
         }
-        Ok(Answer::Node(self.report(node)))
+        let mut report = self.report(node);
+        let is_last_step = report.state == State::Decommissioning && report.left.is_empty();
+        if let Some(check) = self.handover.as_ref().filter(|_| is_last_step) {
+            report.left.extend(check(self.quorum.image(), node).await.err());
+        }
+        Ok(Answer::Node(report))
     }
 
     fn check_known(&self, node: NodeId) -> Result<(), String> {

@@ -92,7 +92,10 @@ pub(crate) fn start(
     tasks: &TaskGroup,
 ) -> Result<Operators, SocketError> {
     let desk = match source {
-        Source::Member(quorum) => Some(Arc::new(Desk { quorum: quorum.clone(), min_copies })),
+        Source::Member(quorum) => {
+            let handover = port.map(crate::port::handover_check);
+            Some(Arc::new(Desk { quorum: quorum.clone(), min_copies, handover }))
+        }
         Source::Remote(_) => None,
     };
     if let (Some(port), Some(desk)) = (port, &desk) {

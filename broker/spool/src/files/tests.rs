@@ -1,5 +1,4 @@
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
-use aquifer_types::ObjectId;
 use futures::stream;
 use uuid::Uuid;
 
@@ -126,4 +125,14 @@ async fn the_reserve_uses_a_part_of_the_space_that_stays_free() {
     put_with(&files, FIRST, object(2 * MIB), Quota::Reserve).await.unwrap();
     let second = put_with(&files, SECOND, object(2 * MIB), Quota::Reserve).await;
     assert!(matches!(second, Err(FileError::DiskFull { .. })), "{second:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn excerpts_are_listed_in_pages() {
+    let files = open(&disk(1), 8 * MIB).await;
+    for key in [FIRST, Key::Excerpt(ObjectId(2)), Key::Excerpt(ObjectId(5)), Key::Excerpt(ObjectId(6))] {
+        put(&files, key, object(100)).await.unwrap();
+    }
+    assert_eq!(files.excerpts(ObjectId(0), 2), [ObjectId(2), ObjectId(5)]);
+    assert_eq!(files.excerpts(ObjectId(5), 2), [ObjectId(6)]);
 }
