@@ -48,6 +48,7 @@ mod open;
 mod outage;
 mod read;
 mod readiness;
+mod reclaim;
 mod recovery;
 mod replace;
 mod reservation;

@@ -188,6 +188,8 @@ impl Streams {
                 OnEnd::StopGroup,
                 excerpts::run(Arc::clone(&shared), spool.clone()),
             );
+            let reclaiming = crate::reclaim::run(Arc::clone(&shared), spool.clone());
+            shared.tasks.spawn("spool-reclaim", OnEnd::StopGroup, reclaiming);
         }
         if let Some(mirroring) = mirroring {
             let roller = Roller::new(Arc::clone(&shared), mirroring, disk, segment, members);

@@ -12,7 +12,7 @@ use crate::format::{StreamKind, WrittenRange};
 use crate::merge::Run;
 use crate::outage::put_or_park;
 use crate::shared::Shared;
-use crate::upload::{Draft, STREAMS_PER_OBJECT, prepare_object};
+use crate::upload::{Draft, STREAMS_PER_OBJECT, Written, prepare_object};
 
 /// Of each stream the first adjacent ranges in these objects; of as many streams as an object takes, in the order of their ids.
 pub(crate) fn first_runs(image: &Image, objects: &BTreeSet<ObjectId>) -> Vec<Run> {
@@ -29,6 +29,17 @@ pub(crate) async fn replace(
     runs: &[Run],
     batches: Vec<(StreamId, Batch)>,
 ) -> Result<(), String> {
+    let draft = draft(shared, image, batches).await?;
+    let written = put_or_park(shared, &draft).await.map_err(|error| error.to_string())?;
+    commit(shared, runs, draft.target.object(), &written).await
+}
+
+/// Prepares an object of these batches, which are in offset order within each stream.
+pub(crate) async fn draft<'a>(
+    shared: &'a Shared,
+    image: &Image,
+    batches: Vec<(StreamId, Batch)>,
+) -> Result<Draft<'a>, String> {
     let kind = |stream| match image.stream(stream).map(|stream| stream.kind) {
         Some(aquifer_image::StreamKind::Meta) => StreamKind::Meta,
         _ => StreamKind::Data,
@@ -37,8 +48,11 @@ pub(crate) async fn replace(
         batches.into_iter().map(|(stream, batch)| (kind(stream), stream.get(), batch)).collect();
     batches.sort_by_key(|(kind, stream, _)| (*kind, *stream));
     let object = prepare_object(shared).await.map_err(|error| error.to_string())?;
-    let draft = Draft::new(shared, object, batches);
-    let written = put_or_park(shared, &draft).await.map_err(|error| error.to_string())?;
+    Ok(Draft::new(shared, object, batches))
+}
+
+/// Commits an object in the place of the runs, which are ordered by stream. A run that has changed meanwhile stays as it is.
+pub(crate) async fn commit(shared: &Shared, runs: &[Run], object: ObjectId, written: &Written) -> Result<(), String> {
     let merged = |range: &WrittenRange| {
         let &WrittenRange { stream, first, end, records, bytes, max_timestamp_ms, .. } = range;
         let run = &runs[runs.partition_point(|run| run[0].stream.get() < stream)];

@@ -321,3 +321,44 @@ async fn an_outage_affects_readiness_only_where_acknowledgements_wait_for_the_st
         world.stop(node).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleting_a_topic_frees_a_full_spool_although_its_objects_have_other_records_too() {
+    let (world, store) = world(101, 2 * MIB).await;
+    let (node, large, owner) = begun(&world).await;
+    let (small, idle) = (node.create_topic("small", 1).await, node.create_topic("idle", 1).await);
+    let (mut small_owner, idle_owner) = (node.open(small, 0).await, node.open(idle, 0).await);
+    store.set_faults(SILENT());
+    idle_owner.write(1, 100).await;
+    loop {
+        small_owner.write(1, 100).await;
+        owner.write(10, 200_000).await;
+        if timeout(2 * SOON, node.streams.flush()).await.is_err() {
+            break;
+        }
+    }
+    let used_bytes = |node: &Node| node.streams.spool_status().expect("there is a spool").used_bytes;
+    sleep(3 * world.config.sweep_interval).await;
+    assert!(used_bytes(&node) > 3 * MIB / 2);
+
+    node.delete_topic(large, NOON_MS).await;
+    timeout(3 * world.config.sweep_interval, node.streams.flush()).await.expect("there is space").expect("parked");
+    sleep(3 * world.config.sweep_interval).await;
+    assert!(used_bytes(&node) < MIB / 8, "{} bytes", used_bytes(&node));
+    let (next_object, sums) = (node.metadata.image().next_object(), [small_owner.sum(), idle_owner.sum()]);
+    sleep(10 * world.config.sweep_interval).await;
+    assert_eq!(node.metadata.image().next_object(), next_object, "nothing is rewritten twice");
+
+    world.cut_power(node).await;
+    let node = world.start().await;
+    small_owner = timeout(SOON, node.open(small, 0)).await.expect("it does not wait for the store");
+    let idle_owner = timeout(SOON, node.open(idle, 0)).await.expect("its checkpoint was moved");
+    assert_eq!([small_owner.sum(), idle_owner.sum()], sums);
+    small_owner.check_all(100_000).await;
+    store.set_faults(StoreFaults::default());
+    until_stored(&world, &node).await;
+    node.empty_caches();
+    small_owner.check_all(100_000).await;
+    idle_owner.check_all(100_000).await;
+    world.stop(node).await;
+}
