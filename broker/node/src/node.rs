@@ -140,7 +140,12 @@ impl Node {
         };
         if let (Some(port), Some(quorum)) = (&port, &quorum) {
             aquifer_heartbeat::start_controller(port, quorum, settings.cluster.session, deciding);
-            aquifer_rebalancing::start(quorum, settings.cluster.rebalance, port::handover_check(port), deciding);
+            aquifer_rebalancing::start(
+                quorum,
+                settings.cluster.rebalance,
+                port::handover_check(port),
+                deciding,
+            );
         }
         let (tell_takeovers, looks) = watch::channel(None);
         let open = OpenLayers { audit: audit.clone(), health: Some(health.clone()), ..OpenLayers::default() };

@@ -28,14 +28,17 @@ pub async fn check_handover(peers: &Peers, image: &Image, node: NodeId) -> Resul
         return Ok(());
     }
     let own = remote::excerpts(peers, node).await;
-    let own = own.map_err(|reason| format!("it does not report which checkpoints its spool holds: {reason}"))?;
-    let is_committed = |object: &ObjectId| matches!(image.object(*object), Some(ObjectState::Committed { .. }));
+    let own =
+        own.map_err(|reason| format!("it does not report which checkpoints its spool holds: {reason}"))?;
+    let is_committed =
+        |object: &ObjectId| matches!(image.object(*object), Some(ObjectState::Committed { .. }));
     let objects = own.into_iter().flatten().filter(is_committed);
     let keepers: Vec<_> = objects.map(|object| (object, placement::keepers(image, object))).collect();
     let brokers: BTreeSet<NodeId> = keepers.iter().flat_map(|(_, keepers)| keepers).copied().collect();
     let list = async |broker| Some((broker, remote::excerpts(peers, broker).await.ok()?));
     // A broker that does not answer counts as having no excerpts.
-    let listings: BTreeMap<_, _> = join_all(brokers.into_iter().map(list)).await.into_iter().flatten().collect();
+    let listings: BTreeMap<_, _> =
+        join_all(brokers.into_iter().map(list)).await.into_iter().flatten().collect();
     match keepers.iter().filter(|(object, keepers)| !is_handed_over(*object, keepers, &listings)).count() {
         0 => Ok(()),
         left => Err(format!(
@@ -80,10 +83,20 @@ mod tests {
         apply(&mut image, CreateTopic { name, id, replication_factor: 1, configs, leaders: vec![node] });
         apply(&mut image, PrepareObjects { node, broker_epoch, count: 1, now_ms: 0, time_limit_ms: 1_000 });
         let stream = image.partition(id, 0).unwrap().meta;
-        let range =
-            StreamRange { stream, first: 0, end: 1, records: 1, bytes: 9, max_timestamp_ms: -1, replaces_older: true };
+        let range = StreamRange {
+            stream,
+            first: 0,
+            end: 1,
+            records: 1,
+            bytes: 9,
+            max_timestamp_ms: -1,
+            replaces_older: true,
+        };
         let ranges = vec![range];
-        apply(&mut image, CommitObject { node, broker_epoch, object: OBJECT, size_bytes: 99, now_ms: 0, ranges });
+        apply(
+            &mut image,
+            CommitObject { node, broker_epoch, object: OBJECT, size_bytes: 99, now_ms: 0, ranges },
+        );
         apply(&mut image, DrainBroker { node: LEAVER, for_good: true });
         image
     }
@@ -96,7 +109,8 @@ mod tests {
             let channels = if node == LEAVER { leaver_channels } else { &CHANNELS };
             let peers = Peers::new(node, 1, channels, network.transport(node, &address), &tasks);
             let disk = SimulatedDisk::new(1, SimulatedFaults::default()).attach().unwrap();
-            let files = SpoolFiles::open(&SpoolConfig::default(), disk, ClusterId(Uuid::nil())).await.unwrap();
+            let files =
+                SpoolFiles::open(&SpoolConfig::default(), disk, ClusterId(Uuid::nil())).await.unwrap();
             let listener = Listener::start(&peers);
             if channels.len() == CHANNELS.len() {
                 crate::serve(&files, &listener);

@@ -11,14 +11,16 @@ pub(crate) const COPIES: usize = 3;
 /// The brokers that may get another copy of an object that `holders` have, the best first: racks without a copy, then in an order that
 /// depends on the object, so that all spools fill evenly. Stopping brokers come last.
 pub(crate) fn targets(image: &Image, node: NodeId, object: ObjectId, holders: &[NodeId]) -> Vec<NodeId> {
-    let mut others: Vec<_> =
-        aquifer_controller::mirror_brokers(image, node).filter(|broker| !holders.contains(&broker.node)).collect();
+    let mut others: Vec<_> = aquifer_controller::mirror_brokers(image, node)
+        .filter(|broker| !holders.contains(&broker.node))
+        .collect();
     others.sort_by_key(|broker| weight(object, broker.node));
     let sound = holders.iter().filter_map(|holder| image.broker(*holder)).filter(|broker| stays(broker));
     let mut racks: BTreeSet<_> = sound.filter_map(|broker| broker.rack.as_ref()).collect();
     let mut ranked = Vec::new();
     for broker in others {
-        let is_new_rack = broker.leaving.is_none() && broker.rack.as_ref().is_some_and(|rack| racks.insert(rack));
+        let is_new_rack =
+            broker.leaving.is_none() && broker.rack.as_ref().is_some_and(|rack| racks.insert(rack));
         ranked.push(((broker.leaving.is_some(), !is_new_rack), broker.node));
     }
     ranked.sort_by_key(|(rank, _)| *rank);

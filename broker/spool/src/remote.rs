@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use aquifer_peer::{CallError, Caller, Channel, Class, Declined, Listener, Peers, Serve, StreamReceiver, StreamSender};
+use aquifer_peer::{
+    CallError, Caller, Channel, Class, Declined, Listener, Peers, Serve, StreamReceiver, StreamSender,
+};
 use aquifer_types::{NodeId, ObjectId};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -76,8 +78,10 @@ pub fn serve(files: &SpoolFiles, listener: &Listener) {
         let files = taking.clone();
         async move {
             let Put { key, length, quota } = decode(&asked)?;
-            let file =
-                files.reserve(key, length.max(1), quota).await.map_err(|error| Declined(error.to_string()))?;
+            let file = files
+                .reserve(key, length.max(1), quota)
+                .await
+                .map_err(|error| Declined(error.to_string()))?;
             let serve: Serve = Box::new(move |answers, parts| Box::pin(receive(file, answers, parts)));
             Ok(serve)
         }

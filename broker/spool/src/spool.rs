@@ -263,7 +263,8 @@ impl Spool {
         quota: Quota,
         accepted: impl Future<Output = ()>,
     ) -> Result<(), String> {
-        let file = self.files()?.reserve(key, content.length, quota).await.map_err(|error| error.to_string())?;
+        let file =
+            self.files()?.reserve(key, content.length, quota).await.map_err(|error| error.to_string())?;
         accepted.await;
         let (done, written) = oneshot::channel();
         self.parts.tasks.spawn("spool-write", OnEnd::Continue, async move {
@@ -345,7 +346,9 @@ impl Spool {
         }
         let content = &excerpt.into_content();
         let sends = self.keepers(&self.image(), object).into_iter().map(|to| async move {
-            if let Err(reason) = self.send(to, Key::Excerpt(object), content, Quota::Ordinary, ready(())).await {
+            if let Err(reason) =
+                self.send(to, Key::Excerpt(object), content, Quota::Ordinary, ready(())).await
+            {
                 debug!(%object, %to, reason, "a broker did not take an excerpt");
             }
         });

@@ -175,8 +175,9 @@ async fn perform(spool: &Spool, object: ObjectId, size_bytes: u64, repair: Repai
             let offered = spool.add_holders(object, size_bytes, vec![spool.parts.node], seen).await;
             offered.map_err(|error| error.to_string())
         }
-        Repair::Send(targets) => {
-            spool.copy_to(object, parts, targets, 1..=1, Quota::Ordinary).await.map_err(|error| error.to_string())
-        }
+        Repair::Send(targets) => spool
+            .copy_to(object, parts, targets, 1..=1, Quota::Ordinary)
+            .await
+            .map_err(|error| error.to_string()),
     }
 }

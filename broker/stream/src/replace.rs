@@ -52,7 +52,12 @@ pub(crate) async fn draft<'a>(
 }
 
 /// Commits an object in the place of the runs, which are ordered by stream. A run that has changed meanwhile stays as it is.
-pub(crate) async fn commit(shared: &Shared, runs: &[Run], object: ObjectId, written: &Written) -> Result<(), String> {
+pub(crate) async fn commit(
+    shared: &Shared,
+    runs: &[Run],
+    object: ObjectId,
+    written: &Written,
+) -> Result<(), String> {
     let merged = |range: &WrittenRange| {
         let &WrittenRange { stream, first, end, records, bytes, max_timestamp_ms, .. } = range;
         let run = &runs[runs.partition_point(|run| run[0].stream.get() < stream)];

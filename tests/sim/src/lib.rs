@@ -20,12 +20,14 @@
 mod checkers;
 mod clients;
 mod late_epochs;
+mod liveness;
 mod machine;
 mod nemesis;
 mod operator;
 mod outage;
 mod planted;
 mod process;
+mod racks;
 mod release;
 mod scenario;
 mod simulation;

@@ -55,6 +55,7 @@ type Identified = (SimulatedDisk, DiskId);
 pub(crate) struct Machine {
     pub(crate) node: NodeId,
     pub(crate) controller: bool,
+    pub(crate) rack: Option<String>,
     /// Of its own WAL.
     wal_disk: Mutex<Identified>,
     /// Where it keeps copies of others' segments.
@@ -120,6 +121,7 @@ impl Machine {
         let machine = Self {
             node,
             controller,
+            rack: scenario.rack(node),
             wal_disk: Mutex::new(blank(random, &faults)),
             mirror_disk: Mutex::new(blank(random, &faults)),
             spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),

@@ -46,6 +46,8 @@ pub enum Planted {
     CredulousReader,
     /// Two writers use the same keys of a compacted topic.
     SharedKeys,
+    /// Mirrors take fewer segments than placement assumes, and readiness ignores whether the WAL commits.
+    FullMirrors,
     /// Nodes of an older release say that they support what only the new one does.
     BoastfulRelease,
     /// The disks of the spools acknowledge what a power cut takes away.
@@ -62,7 +64,7 @@ pub enum Planted {
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 25] = [
+    pub const ALL: [Planted; 26] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -82,6 +84,7 @@ impl Planted {
         Planted::ExpiringOffsets,
         Planted::CredulousReader,
         Planted::SharedKeys,
+        Planted::FullMirrors,
         Planted::BoastfulRelease,
         Planted::LyingSpool,
         Planted::SingleCopy,
@@ -125,6 +128,7 @@ impl Planted {
             Self::ExpiringOffsets => "expiring-offsets",
             Self::CredulousReader => "credulous-reader",
             Self::SharedKeys => "shared-keys",
+            Self::FullMirrors => "full-mirrors",
             Self::BoastfulRelease => "boastful-release",
             Self::LyingSpool => "lying-spool",
             Self::SingleCopy => "single-copy",

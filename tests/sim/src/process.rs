@@ -76,7 +76,7 @@ pub(crate) struct Process {
     pub(crate) metadata: MetadataClient,
     pub(crate) quorum: Option<Quorum>,
     pub(crate) body: Body,
-    streams: Streams,
+    pub(crate) streams: Streams,
     beating: TaskGroup,
     /// Copies that it keeps for others.
     member: MirrorServer,
@@ -173,8 +173,8 @@ pub(crate) async fn start(
     };
     let endpoints = vec![kafka, port.endpoint.clone()];
     let registration = match first_release && machine.planted != Some(Planted::BoastfulRelease) {
-        true => RegisterBroker { node, incarnation, endpoints, rack: None },
-        false => RegisterBroker::new(node, incarnation, endpoints, None),
+        true => RegisterBroker { node, incarnation, endpoints, rack: machine.rack.clone() },
+        false => RegisterBroker::new(node, incarnation, endpoints, machine.rack.clone()),
     };
     let epoch = register(&metadata, registration).await?;
     let beating = body.storing.child();
@@ -336,7 +336,10 @@ async fn open_mirrors(
         // As many files as a real one has.
         let capacity_bytes = machine.mirror_bytes;
         let wal = WalConfig { capacity_bytes, file_bytes: Some(capacity_bytes / 16), ..WalConfig::default() };
-        let config = MirrorStoreConfig { wal, ..MirrorStoreConfig::default() };
+        let mut config = MirrorStoreConfig { wal, ..MirrorStoreConfig::default() };
+        if machine.planted == Some(Planted::FullMirrors) {
+            config.segments = 1;
+        }
         let attached = disk.attach()?;
         MirrorStore::open(config, attached, identity(cluster, id, machine.node), tasks).await
     };

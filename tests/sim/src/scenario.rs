@@ -177,6 +177,8 @@ pub struct Scenario {
     pub brokers: u32,
     /// One more node that joins later, if it does; whether it is a controller too.
     pub late: Option<bool>,
+    /// The rack of each node that is there from the start. Empty if the nodes have no racks.
+    pub racks: Vec<char>,
     /// How the WAL is mirrored.
     pub wal_mode: WalMode,
     /// Partitions of the topic.
@@ -256,6 +258,7 @@ impl Scenario {
             controllers,
             brokers,
             late,
+            racks: Vec::new(),
             wal_mode: match random.below(8) {
                 _ if object => WalMode::Object,
                 _ if controllers + brokers == 1 => WalMode::Local,
@@ -288,6 +291,7 @@ impl Scenario {
             upgrade,
             planted,
         };
+        let scenario = scenario.with_racks(&Random::seeded(seed.wrapping_mul(29).wrapping_add(19)));
         scenario.with_spools(&Random::seeded(seed.wrapping_mul(13).wrapping_add(7)))
     }
 

@@ -16,6 +16,7 @@ use crate::clients::{
     offsets_topic, prices_topic, read_all, read_offsets, read_prices, topic_id, transaction_topics,
 };
 use crate::event;
+use crate::liveness;
 use crate::machine::Order;
 use crate::nemesis;
 use crate::operator::{self, until, until_ok};
@@ -80,6 +81,7 @@ async fn phases(world: &Arc<World>) {
     let (enough, told) = watch::channel(false);
     world.spawn("looks", looks(world.clone()));
     let clients = start_clients(world, &told);
+    liveness::start(world);
     world.spawn("nemesis", nemesis::run(world.clone(), told));
     let upgrade = world.scenario.upgrade.then(|| upgrade::begin(world));
     match world.scenario.outage {
@@ -101,6 +103,7 @@ async fn phases(world: &Arc<World>) {
         begun.cancelled().await;
         upgrade::in_calm(world).await;
     }
+    liveness::check_recovery(world).await;
     // Then all is read from what the spools have uploaded. In the other runs they are in the midst of it.
     if world.scenario.outage.is_some() && world.random.below(2) == 0 {
         caught_up(world).await;
@@ -162,7 +165,7 @@ async fn create_topics(world: &Arc<World>) -> bool {
         configs: Vec::new(),
         leaders: (0..world.scenario.partitions).map(|_| world.first_node()).collect(),
     };
-    let mut topics = vec![orders];
+    let mut topics = vec![orders, liveness::probe_topic(world)];
     if world.scenario.members > 0 {
         topics.push(offsets_topic(world));
     }

@@ -41,6 +41,15 @@ fn the_store_is_away_for_long_in_a_quarter_of_the_runs_with_mirrors() {
 }
 
 #[test]
+fn a_few_runs_have_large_clusters_with_uneven_racks() {
+    let scenarios = (0..2_000).map(|seed| Scenario::new(seed, None));
+    let large: Vec<_> = scenarios.filter(|scenario| scenario.nodes() > 5).collect();
+    assert!((50..120).contains(&large.len()), "{}", large.len());
+    assert!(large.iter().all(|scenario| scenario.racks.len() == scenario.nodes() as usize));
+    assert_eq!(large.iter().map(Scenario::nodes).max(), Some(16));
+}
+
+#[test]
 fn planted_bugs_are_found() {
     // The quick ones; `tests/run sim` looks for all of them.
     for planted in [

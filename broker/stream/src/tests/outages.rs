@@ -342,7 +342,10 @@ async fn deleting_a_topic_frees_a_full_spool_although_its_objects_have_other_rec
     assert!(used_bytes(&node) > 3 * MIB / 2);
 
     node.delete_topic(large, NOON_MS).await;
-    timeout(3 * world.config.sweep_interval, node.streams.flush()).await.expect("there is space").expect("parked");
+    timeout(3 * world.config.sweep_interval, node.streams.flush())
+        .await
+        .expect("there is space")
+        .expect("parked");
     sleep(3 * world.config.sweep_interval).await;
     assert!(used_bytes(&node) < MIB / 8, "{} bytes", used_bytes(&node));
     let (next_object, sums) = (node.metadata.image().next_object(), [small_owner.sum(), idle_owner.sum()]);

@@ -306,9 +306,11 @@ async fn a_takeover_needs_neither_the_store_nor_free_space_in_the_spool() {
     owner.write(0, 3, 70_000).await;
     owner.fence().await;
     store.set_faults(StoreFaults { down: true, ..StoreFaults::default() });
-    let recoverer = Recoverer { spool: node.streams.0.spool.clone(), ..owner.recoverer(&world, owner.stores.clone()) };
+    let recoverer =
+        Recoverer { spool: node.streams.0.spool.clone(), ..owner.recoverer(&world, owner.stores.clone()) };
     let taking = recoverer.take_over(OWNER, Loss::Refused);
-    let taken = tokio::time::timeout(std::time::Duration::from_secs(3), taking).await.expect("it does not wait");
+    let taken =
+        tokio::time::timeout(std::time::Duration::from_secs(3), taking).await.expect("it does not wait");
     assert_eq!(taken.expect("the reserve takes it").records, 1);
     owner.check().await;
 }
