@@ -172,7 +172,10 @@ pub(crate) fn node_of(certificate: &CertificateDer<'_>) -> Result<NodeId, String
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SetupError> {
     let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     match found {
-        Ok(found) if found.is_empty() => Err(unfit_file(path, "it holds no certificate".to_owned())),
+        Ok(found) if found.is_empty() => Err(unfit_file(
+            path,
+            "it holds no certificate in PEM, the only format of the internal port".to_owned(),
+        )),
         Ok(found) => Ok(found),
         Err(pem::Error::Io(source)) => Err(SetupError::File { path: path.to_owned(), source }),
         Err(error) => Err(unfit_file(path, error.to_string())),
