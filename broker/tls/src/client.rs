@@ -31,15 +31,20 @@ impl ClientTls {
     /// What is missing or wrong.
     pub fn load(options: &TlsOptions, verify_name: bool) -> Result<Self, TlsError> {
         let Protocols { provider, versions, .. } = Protocols::of(options)?;
-        let trusted = truststore(options)?.unwrap_or_else(system_truststore);
+        let own = truststore(options)?;
+        let is_own = own.is_some();
+        let trusted = own.unwrap_or_else(system_truststore);
         if trusted.is_empty() {
             return Err(TlsError::NoAuthorities);
         }
+        let verifier = ServerVerifier::new(trusted, verify_name);
+        // Public CAs do not issue server certificates without alternative names.
+        let verifier = if is_own { verifier.allowing_common_name() } else { verifier };
         let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&versions)
             .map_err(TlsError::Protocols)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trusted, verify_name)));
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let config = if options.key.is_some() || options.keystore.is_some() {
             builder.with_client_cert_resolver(identity(options)?.key)
         } else {

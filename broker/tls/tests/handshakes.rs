@@ -300,3 +300,24 @@ async fn unsupported_protocols_and_suites_are_skipped_unless_nothing_is_left() {
         assert!(Tls::load(unusable, Clock::system()).is_err());
     }
 }
+
+#[tokio::test]
+async fn a_broker_without_dns_names_is_known_by_its_common_name() {
+    let site = Site::new();
+    site.issue("narrow", "ca", P256, &format!("{CA}\nnameConstraints=permitted;DNS:example.org"), "");
+    let no_names = "basicConstraints=CA:FALSE";
+    for (chain, extensions, trusted, is_accepted) in [
+        (["localhost", "ca"], no_names, "ca", true),
+        (["localhost", "ca"], VERSION_1, "ca", true),
+        (["localhost", "ca"], "subjectAltName=IP:192.0.2.1", "ca", true),
+        (["localhost", "ca"], "subjectAltName=DNS:other", "ca", false),
+        (["other", "ca"], no_names, "ca", false),
+        (["localhost", "narrow"], no_names, "ca", false),
+        (["localhost", "narrow"], no_names, "narrow", false),
+    ] {
+        site.issue(chain[0], chain[1], P256, extensions, "");
+        let (_, verdict) =
+            handshake(&site.side(&chain, &["ca"]), &site.side(&["broker"], &[trusted]), true).await;
+        assert_eq!(verdict.is_ok(), is_accepted, "{chain:?} {extensions} {trusted}: {verdict:?}");
+    }
+}

@@ -12,6 +12,7 @@
 //! It does not know: options, keystore formats, sockets.
 
 mod algorithms;
+mod common_name;
 mod file_version;
 mod key;
 mod names;

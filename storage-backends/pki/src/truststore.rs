@@ -99,6 +99,11 @@ impl Truststore {
         Ok(())
     }
 
+    /// Whether one of the CAs has name constraints.
+    pub(crate) fn has_name_constraints(&self) -> bool {
+        self.anchors.iter().any(|anchor| anchor.name_constraints.is_some())
+    }
+
     /// The names by which a client chooses its certificate.
     pub(crate) fn subjects(&self) -> Vec<DistinguishedName> {
         self.subjects.iter().cloned().map(DistinguishedName::from).collect()

@@ -11,6 +11,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::algorithms::{ALGORITHMS, Algorithm, RSA_SHA1};
+use crate::common_name;
 use crate::rejection::{Reason, RejectedCertificate};
 use crate::truststore::{Role, Truststore};
 use crate::version1::Relabelled;
@@ -86,12 +87,20 @@ impl ClientCertVerifier for ClientVerifier {
 pub struct ServerVerifier {
     truststore: Arc<Truststore>,
     checks_name: bool,
+    allows_common_name: bool,
 }
 
 impl ServerVerifier {
     /// With `checks_name`, the certificate must be for the host that was dialled.
     pub fn new(truststore: Arc<Truststore>, checks_name: bool) -> Self {
-        Self { truststore, checks_name }
+        Self { truststore, checks_name, allows_common_name: false }
+    }
+
+    /// Also accepts the host as the common name of a certificate without DNS names, as Java does, unless a CA has name
+    /// constraints.
+    pub fn allowing_common_name(mut self) -> Self {
+        self.allows_common_name = !self.truststore.has_name_constraints();
+        self
     }
 }
 
@@ -107,7 +116,12 @@ impl ServerCertVerifier for ServerVerifier {
         let verified =
             self.truststore.verify((certificate, intermediates), Role::Server, ALGORITHMS.all, now);
         verified.map_err(|reason| RejectedCertificate::new(certificate, reason))?;
-        if self.checks_name {
+        let is_named_by_subject = || {
+            self.allows_common_name
+                && !intermediates.iter().any(common_name::is_constrained)
+                && common_name::matches(certificate, name)
+        };
+        if self.checks_name && !is_named_by_subject() {
             verify_server_name(&ParsedCertificate::try_from(&parsable(certificate))?, name)?;
         }
         Ok(ServerCertVerified::assertion())
