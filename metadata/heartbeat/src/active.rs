@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{debug, info, warn};
 
+use crate::pending::{FenceAttempt, PendingFences};
 use crate::port::{Port, address, instance};
 
 /// A broker's word that it is alive.
@@ -81,6 +82,7 @@ pub fn start_controller(port: &Port, quorum: &Quorum, session: Duration, tasks: 
         session,
         began: Instant::now(),
         active: None,
+        pending: PendingFences::default(),
         tasks: tasks.clone(),
     };
     tasks.spawn("active-controller", OnEnd::Continue, controller.run(heard));
@@ -114,6 +116,7 @@ struct Controller {
     began: Instant,
     /// While this node leads the quorum.
     active: Option<Liveness>,
+    pending: PendingFences,
     tasks: TaskGroup,
 }
 
@@ -156,15 +159,19 @@ impl Controller {
     fn look(&mut self) {
         if self.quorum.role() != Role::Leader {
             self.active = None;
+            self.pending = PendingFences::default();
             return;
         }
         let (image, now_ms) = (self.quorum.image(), self.now_ms());
         let fresh = self.active.is_none();
         let session_ms = u64::try_from(self.session.as_millis()).expect("bounded by its option");
         let due = self.active.get_or_insert_with(|| Liveness::new(session_ms)).due(&image, now_ms);
-        for fence in due {
-            warn!(broker = %fence.node, session = ?self.session, "no heartbeat within the session: fencing");
-            self.fence(fence);
+        for attempt in self.pending.attempts(due, now_ms) {
+            if attempt.is_first {
+                let broker = attempt.fence.node;
+                warn!(%broker, session = ?self.session, "no heartbeat within the session: fencing");
+            }
+            self.fence(attempt);
         }
         if fresh {
             // The former leader may have died with its broker, and nobody has told this one.
@@ -202,13 +209,18 @@ impl Controller {
         });
     }
 
-    fn fence(&self, fence: FenceBroker) {
+    fn fence(&self, attempt: FenceAttempt) {
         let quorum = self.quorum.clone();
         self.look_into("fence", async move {
             // The next look says it again.
-            if let Err(error) = propose(&quorum, &fence).await {
-                warn!(broker = %fence.node, %error, "not fenced yet");
+            let broker = attempt.fence.node;
+            match propose(&quorum, &attempt.fence).await {
+                Ok(()) => {}
+                Err(error) if attempt.warns => warn!(%broker, %error, "not fenced yet"),
+                Err(error) => debug!(%broker, %error, "not fenced yet"),
             }
+            // The block must own all of the attempt, not only the fields it reads, to keep it in flight.
+            drop(attempt);
         });
     }
 

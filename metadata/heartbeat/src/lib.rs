@@ -12,6 +12,7 @@
 //! It does not know what a fence means for partitions, nor how a port is opened.
 
 mod active;
+mod pending;
 mod port;
 
 pub use active::{HEARTBEAT, Heart, start_controller};
