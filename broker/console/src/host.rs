@@ -14,6 +14,9 @@ pub trait Host: Send + Sync + 'static {
     /// What else needs attention by its own word, a sentence each.
     fn concerns(&self) -> Vec<String>;
 
+    /// Why the node cannot reach a majority of the metadata quorum; `None` if it just did. Returns within a few seconds.
+    async fn quorum_lost(&self) -> Option<String>;
+
     /// How it stands with a node of the cluster, or why that is not known.
     async fn describe(&self, node: u32) -> Result<NodeReport, String>;
 

@@ -29,6 +29,9 @@ pub use shape::{Field, Kind, Shape};
 /// know which brokers are on their way out of service. In the answer each of these has it, with one of [`LEAVING`] as its text.
 pub const LEAVING_TAG: i32 = 0x4151;
 
+/// Another tagged field of DescribeCluster. In a request it asks the broker to check its own health; in the response it holds the result.
+pub const HEALTH_TAG: i32 = 0x4152;
+
 /// How a broker is on its way out of service: its process stops; it hands over its partitions; it has; it will be forgotten.
 pub const LEAVING: [&str; 4] = ["stopping", "draining", "drained", "decommissioning"];
 

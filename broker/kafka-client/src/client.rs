@@ -2,7 +2,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
@@ -18,6 +20,11 @@ use crate::pool::Pool;
 
 /// How long a new topic may take until every broker knows it. A name that is wrong is told after that time.
 const NEWS_LIMIT: Duration = Duration::from_millis(500);
+
+/// Head start of each address over the next one when several are tried concurrently.
+const STAGGER: Duration = Duration::from_millis(150);
+/// After so many head starts all remaining addresses are tried together.
+const MAX_STAGGERS: u32 = 4;
 
 /// The leader of each partition; `None` while there is none.
 type Leaders = BTreeMap<TopicPartition, Option<i32>>;
@@ -104,23 +111,61 @@ impl Client {
 
     /// Sends `request` to the first broker that answers.
     pub(crate) async fn any<R: Api>(&self, request: &R) -> Result<R::Response, ClientError> {
-        let last = self.answered();
-        let known = self.nodes().into_iter().map(|node| node.address);
-        let others = known.chain(self.options.bootstrap_servers.iter().cloned());
-        let others = others.filter(|address| Some(address) != last.as_ref());
         let mut failed = None;
-        for address in last.iter().cloned().chain(others) {
+        for address in self.candidates() {
             match self.pool.call(&address, request).await {
                 Err(error @ (ClientError::Connection { .. } | ClientError::Timeout { .. })) => {
                     failed.get_or_insert(error);
                 }
                 answer => {
-                    *self.answered.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
+                    self.prefer(address);
                     return answer;
                 }
             }
         }
         Err(failed.unwrap_or_else(|| ClientError::Missing("bootstrap.servers".to_owned())))
+    }
+
+    /// The live brokers according to the first broker that answers. Addresses are tried concurrently, so that a host that is switched off
+    /// does not cost a whole `request.timeout.ms`.
+    pub(crate) async fn live_brokers(&self) -> Result<Vec<Node>, ClientError> {
+        let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+        let (request, mut attempts) = (&request, FuturesUnordered::new());
+        for (turn, address) in (0..).zip(self.candidates()) {
+            attempts.push(async move {
+                sleep(STAGGER * MAX_STAGGERS.min(turn)).await;
+                let answer = self.pool.call(&address, request).await;
+                (address, answer)
+            });
+        }
+        let mut failed = None;
+        while let Some((address, answer)) = attempts.next().await {
+            match answer {
+                Err(error @ (ClientError::Connection { .. } | ClientError::Timeout { .. })) => {
+                    failed.get_or_insert(error);
+                }
+                answer => {
+                    let nodes = Metadata::from_response(&answer?).nodes;
+                    self.prefer(address);
+                    self.learn(&nodes);
+                    return Ok(nodes);
+                }
+            }
+        }
+        Err(failed.unwrap_or_else(|| ClientError::Missing("bootstrap.servers".to_owned())))
+    }
+
+    /// The addresses where a broker may answer, the likeliest first.
+    fn candidates(&self) -> Vec<String> {
+        let known = self.nodes().into_iter().map(|node| node.address);
+        let all = self.answered().into_iter().chain(known).chain(self.options.bootstrap_servers.clone());
+        let mut seen = BTreeSet::new();
+        all.filter(|address| seen.insert(address.clone())).collect()
+    }
+
+    /// Sends requests that any broker can answer to `address` first from now on.
+    pub(crate) fn prefer(&self, address: String) {
+        *self.answered.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
     }
 
     /// Sends `request` to one broker.

@@ -64,6 +64,8 @@ pub struct QuorumMember {
     pub behind: i64,
     /// When it had all, in milliseconds since 1970; absent if that is not known.
     pub caught_up_ms: Option<i64>,
+    /// When the leader last heard from it, by the leader's clock; absent if it never did.
+    pub heard_ms: Option<i64>,
 }
 
 impl Client {
@@ -167,6 +169,7 @@ impl Client {
                 id: voter.replica_id.0,
                 behind: end - voter.log_end_offset.max(0),
                 caught_up_ms: Some(voter.last_caught_up_timestamp).filter(|ms| *ms >= 0),
+                heard_ms: Some(voter.last_fetch_timestamp).filter(|ms| *ms >= 0),
             });
             Ok(Quorum { leader: found.leader_id.0, voters: voters.collect() })
         })

@@ -146,6 +146,10 @@ impl Host for ConsoleHost {
         self.health.concerns()
     }
 
+    async fn quorum_lost(&self) -> Option<String> {
+        self.ways().ok()?.0.quorum_lost().await
+    }
+
     async fn describe(&self, node: u32) -> Result<NodeReport, String> {
         let asked = timeout(LOOK_LIMIT, self.ask(node, Action::Describe)).await;
         let answer = asked.map_err(|_| format!("the controllers did not answer within {LOOK_LIMIT:?}"))??;

@@ -46,6 +46,7 @@ mod quickstart;
 mod quickstart_advice;
 mod quickstart_security;
 mod sampling;
+mod self_check;
 mod start;
 mod stop;
 mod waiting;

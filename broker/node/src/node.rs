@@ -28,6 +28,7 @@ use crate::metrics::{Certificate, Page};
 use crate::mirrors::Mirrors;
 use crate::options::Settings;
 use crate::port;
+use crate::self_check::SelfCheck;
 use crate::start::Ground;
 use crate::waiting::told;
 
@@ -150,7 +151,8 @@ impl Node {
         let (tell_takeovers, looks) = watch::channel(None);
         let open = OpenLayers { audit: audit.clone(), health: Some(health.clone()), ..OpenLayers::default() };
         let (dir, copies) = (&settings.metadata_dir, settings.min_copies);
-        let operators = admin::start(dir, &source, port.as_ref(), copies, looks, open.clone(), serving)?;
+        let check = SelfCheck::new(node, source.clone(), &health, open.store.clone());
+        let operators = admin::start(dir, &check, port.as_ref(), copies, looks, open.clone(), serving)?;
         host.start(operators.clone(), port.clone(), serving);
         let is_broker = settings.roles.broker;
         let readers = Pool::start("aquifer-read")?;
@@ -167,6 +169,7 @@ impl Node {
             operators,
             tell_takeovers,
             open,
+            check,
             serving: serving.clone(),
             storing: storing.clone(),
         };

@@ -21,7 +21,7 @@ use crate::options::metadata_dir;
 
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
-/// What `safe-to-stop` exits with when the answer is no, and `recover` while something is waited for; 1 is an error.
+/// What `safe-to-stop` exits with when the answer is no, `recover` while something is waited for, and `status` without a quorum; 1 is an error.
 const NOT_NOW: u8 = 3;
 /// Pause between two looks at a node that is waited for.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
@@ -52,7 +52,7 @@ pub(crate) fn run(command: &NodeCommand) -> Outcome {
             NodeCommand::Status(target) => {
                 let report: NodeReport = ask(target, Method::GET, "").await?;
                 say(target.format, &report, &described(&report));
-                Ok(ExitCode::SUCCESS)
+                Ok(if report.quorum_lost.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
             }
             NodeCommand::SafeToStop(target) => {
                 let verdict: Verdict = ask(target, Method::GET, "/safe-to-stop").await?;
@@ -153,6 +153,7 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
         }
         sleep(LOOK_AGAIN).await;
         match ask(target, Method::GET, "").await {
+            Ok(NodeReport { quorum_lost: Some(lost), .. }) => trouble = Some(lost),
             Ok(newer) => report = newer,
             // The node that is asked may itself be the one that goes.
             Err(error) => trouble = Some(error.to_string()),
@@ -192,10 +193,14 @@ fn described(report: &NodeReport) -> String {
     let votes = if *voter { ", a voter of the metadata quorum" } else { "" };
     let waiting =
         if !*live && *leads > 0 { "; their clients wait until it is back or taken over" } else { "" };
-    let first =
-        format!("node {node}: {state}, {alive}{votes}, leads {}{waiting}", Counted(*leads, "partition"));
+    let leads = Counted(*leads, "partition");
+    let first = match &report.quorum_lost {
+        None => format!("node {node}: {state}, {alive}{votes}, leads {leads}{waiting}"),
+        Some(lost) => format!("{lost}\nstale, as last recorded: node {node}: {state}{votes}, leads {leads}"),
+    };
+    let not_ready = report.not_ready.as_ref().map(|reason| format!("not ready: {reason}"));
     let spool = report.spool.filter(|spool| spool.store_away_s.is_some() || report.backlog.is_some());
-    let lines = [Some(first), report.backlog.map(waits_for_store), spool.map(filling)];
+    let lines = [Some(first), not_ready, report.backlog.map(waits_for_store), spool.map(filling)];
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
@@ -272,7 +277,21 @@ mod tests {
             left,
             backlog: None,
             spool: None,
+            not_ready: None,
+            quorum_lost: None,
         }
+    }
+
+    #[test]
+    fn without_a_quorum_the_status_says_so_first_and_calls_no_node_alive() {
+        let stale = NodeReport {
+            quorum_lost: Some("no majority".to_owned()),
+            ..report(State::InService, 1, true, &[])
+        };
+        assert_eq!(
+            described(&stale),
+            "no majority\nstale, as last recorded: node 2: in service, leads 1 partition"
+        );
     }
 
     #[test]

@@ -46,6 +46,7 @@ use crate::mirrors::{Mirrors, identity};
 use crate::node::{Attempt, Broker};
 use crate::options::{Settings, StorageSettings, WalMode};
 use crate::port;
+use crate::self_check::SelfCheck;
 use crate::waiting::told;
 
 /// How long recovery of the partitions may take before the others are served all the same.
@@ -72,6 +73,7 @@ pub(crate) struct Ground {
     /// For the operator's way in, which is open before the broker serves.
     pub(crate) tell_takeovers: watch::Sender<Option<Takeovers<PeerCopies>>>,
     pub(crate) open: OpenLayers,
+    pub(crate) check: SelfCheck,
     /// Server and groups.
     pub(crate) serving: TaskGroup,
     /// Everything below them.
@@ -380,6 +382,7 @@ impl Open {
             authorizer: authorizer(&ground.settings, &metadata),
             audit: ground.audit.clone(),
             readers: ground.readers.clone(),
+            health: Some(Arc::new(ground.check.clone())),
         };
         let (settings, endpoints) = (&ground.settings, bound.endpoints());
         // Whoever connects now waits a moment. Answered before the cluster knows that this broker serves, it would be told of a cluster

@@ -28,6 +28,7 @@ use crate::connection::{self, ConnectionError};
 use crate::control::{Decommissioner, Loggers};
 use crate::dispatch::Refusal;
 use crate::handlers::metadata::Whole;
+use crate::health::HealthCheck;
 use crate::keystores::Keystores;
 use crate::listener::{self, Listener, Open};
 use crate::login::Arrival;
@@ -66,6 +67,8 @@ pub struct Services {
     pub audit: Audit,
     /// Threads for connections that fetch: moving what they read must hold up no producer, heartbeat or vote.
     pub readers: Pool,
+    /// Checks this node for `aquifer cluster status` and the console.
+    pub health: Option<Arc<dyn HealthCheck>>,
 }
 
 /// The Kafka server of a node. Cheap to clone.

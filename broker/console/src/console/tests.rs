@@ -23,6 +23,10 @@ impl Host for Fake {
         Vec::new()
     }
 
+    async fn quorum_lost(&self) -> Option<String> {
+        None
+    }
+
     async fn describe(&self, _: u32) -> Result<NodeReport, String> {
         Ok(NodeReport::default())
     }

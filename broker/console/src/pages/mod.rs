@@ -5,6 +5,7 @@ mod groups;
 mod nodes;
 mod overview;
 mod performance;
+mod quorum;
 mod records;
 mod sign_in;
 mod topic;
@@ -130,6 +131,14 @@ pub(crate) async fn answer(
     page: &str,
     form: &Fields,
 ) -> Result<Outcome, Problem> {
+    let outcome = Box::pin(route(ask, method, page, form));
+    match *method {
+        Method::GET => quorum::with_notice(ask.host.quorum_lost(), outcome).await,
+        _ => outcome.await,
+    }
+}
+
+async fn route(ask: &Ask<'_>, method: &Method, page: &str, form: &Fields) -> Result<Outcome, Problem> {
     let shown = match (method, page) {
         (&Method::GET, "") => overview::show(ask).await?,
         (&Method::GET, "nodes") => nodes::list(ask).await?,

@@ -11,11 +11,12 @@ use crate::host::{NodeChange, NodeReport};
 use crate::layout::{Page, Place, table, token};
 
 pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let nodes = ask.client.overview(ask.now_ms).await?.nodes;
+    let overview = ask.client.overview(ask.now_ms).await?;
+    let (nodes, stale) = (overview.nodes, overview.quorum_lost.is_some());
     let moves = ask.client.reassignments().await;
     let may_see = ask.may(AclOperation::Describe).await?;
     let reports = nodes.iter().map(|node| async move {
-        if may_see { ask.host.describe(node.id.unsigned_abs()).await.ok() } else { None }
+        if may_see && !stale { ask.host.describe(node.id.unsigned_abs()).await.ok() } else { None }
     });
     let reports = join_all(reports).await;
     let heads = [
@@ -26,7 +27,7 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
         ("Leads", true),
         ("Quorum", false),
     ];
-    let rows = html! { @for node in &nodes { (row(node)) } };
+    let rows = html! { @for node in &nodes { (row(node, stale)) } };
     let leaving: Vec<_> =
         nodes.iter().zip(&reports).filter_map(|(node, report)| Some((node, report.as_ref()?))).collect();
     let body = html! {
@@ -40,13 +41,13 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
     Ok(Page { title: "Nodes".to_owned(), place: Place::Nodes, body })
 }
 
-fn row(node: &NodeOverview) -> Markup {
+fn row(node: &NodeOverview, stale: bool) -> Markup {
     html! {
         tr {
             th scope="row" { a href=(link("node", &[("id", &node.id.to_string())])) { "Node " (node.id) } }
             td { (node.address.as_deref().unwrap_or("–")) }
             td { (node.rack.as_deref().unwrap_or("–")) }
-            td { (state(node)) }
+            td { (state(node, stale)) }
             td.number { (count(node.leads)) }
             td { (node.quorum.unwrap_or("–")) }
         }
@@ -54,9 +55,12 @@ fn row(node: &NodeOverview) -> Markup {
 }
 
 /// How a node stands, in a word or two.
-pub(super) fn state(node: &NodeOverview) -> Markup {
+pub(super) fn state(node: &NodeOverview, stale: bool) -> Markup {
     html! {
         @if !node.serves { b.bad { "does not serve" } }
+        @else if !node.is_up() { b.bad { "no answer" } }
+        @else if node.is_unready() { b.bad { "not ready" } }
+        @else if stale { b.warn { "unknown" } }
         @else if node.lags { b.warn { "lags" } }
         @else if let Some(how) = node.leaving { b.warn { (how) } }
         @else if node.address.is_none() { "controller" }

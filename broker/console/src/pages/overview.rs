@@ -18,7 +18,7 @@ const MOST_ROWS: usize = 5;
 pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
     let overview = ask.client.overview(ask.now_ms).await?;
     // Who may not see sizes sees the rest.
-    let sizes = ask.client.sizes().await.ok();
+    let sizes = if overview.is_responsive() { ask.client.sizes().await.ok() } else { None };
     let size: Option<i64> = sizes.as_ref().map(|sizes| sizes.values().sum());
     let moves = ask.client.reassignments().await.unwrap_or_default();
     let points = match ask.may(AclOperation::Describe).await? {
@@ -26,18 +26,28 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
         false => None,
     };
     let mut concerns = overview.concerns();
-    if let Err(reason) = ask.host.ready() {
-        concerns.push(format!("node {} is not ready: {reason}", ask.host.node()));
+    let own = overview.nodes.iter().find(|node| node.id.unsigned_abs() == ask.host.node());
+    if own.is_none_or(|node| node.health.report().is_none()) {
+        if let Err(reason) = ask.host.ready() {
+            concerns.push(format!("node {} is not ready: {reason}", ask.host.node()));
+        }
+        concerns.extend(ask.host.concerns());
     }
-    concerns.extend(ask.host.concerns());
-    let notes = overview.notes();
-    let serving = overview.nodes.iter().filter(|node| node.serves).count();
+    let unchecked = overview.unchecked();
+    let verdict = if unchecked.is_empty() {
+        "All is well."
+    } else {
+        "No problem found, but not everything was checked."
+    };
+    let mut notes = overview.notes();
+    notes.extend(unchecked.iter().map(|what| format!("not checked: {what}")));
+    let serving = overview.nodes.iter().filter(|node| node.is_up()).count();
     let body = html! {
         h1 { "Cluster " (overview.cluster_id.as_deref().unwrap_or_default()) }
         div #health data-live {
             @if concerns.is_empty() {
                 div.sheet.notice.good {
-                    p { strong { "All is well." } }
+                    p { strong { (verdict) } }
                     @if !notes.is_empty() { ul { @for note in &notes { li { (note) } } } }
                 }
             } @else {
@@ -74,7 +84,7 @@ fn nodes(overview: &Overview) -> Markup {
         @for node in overview.nodes.iter().take(MOST_ROWS) {
             tr {
                 th scope="row" { a href=(link("node", &[("id", &node.id.to_string())])) { "Node " (node.id) } }
-                td { (state(node)) }
+                td { (state(node, overview.quorum_lost.is_some())) }
                 td.number { (count(node.leads)) }
             }
         }

@@ -4,14 +4,20 @@ use std::collections::BTreeMap;
 
 use aquifer_guard::LEAVING;
 use kafka_protocol::error::ResponseError;
+use tokio::time::timeout;
 
 use crate::client::Client;
 use crate::cluster::{Broker, Quorum};
 use crate::error::ClientError;
-use crate::metadata::{Partition, Topic, TopicPartition};
+use crate::health::{CHECK_LIMIT, Health};
+use crate::metadata::{Metadata, Partition, Topic, TopicPartition};
 
 /// A voter of the metadata quorum that lacked entries for so long lags.
 const LAG_LIMIT_MS: i64 = 30_000;
+/// A voter that the leader has not heard from for this long is down or cut off.
+const SILENCE_LIMIT_MS: i64 = 5_000;
+/// Findings of brokers that are listed; the others are counted.
+const MAX_FINDINGS: usize = 20;
 /// Partitions that a message names; the others are counted.
 const MOST_NAMED: usize = 5;
 
@@ -32,10 +38,12 @@ pub struct Overview {
     pub incomplete: Vec<String>,
     /// Whether this user lacks the right to see the metadata quorum.
     pub hides_quorum: bool,
+    /// Why the metadata quorum is taken for lost. Everything but [`NodeOverview::health`] is stale then.
+    pub quorum_lost: Option<String>,
 }
 
 /// How a node stands.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeOverview {
     /// Its `node.id`.
     pub id: i32,
@@ -53,36 +61,202 @@ pub struct NodeOverview {
     pub quorum: Option<&'static str>,
     /// Whether it lacked entries of the quorum's log for long.
     pub lags: bool,
+    /// Whether it is a voter that does not answer the quorum's leader.
+    pub silent: bool,
+    /// The result of its own health check.
+    pub health: Health,
+}
+
+impl NodeOverview {
+    /// Whether it is recorded as serving and did not fail to answer.
+    pub fn is_up(&self) -> bool {
+        self.serves && !matches!(self.health, Health::Unreachable(_))
+    }
+
+    /// Whether it reported that it is not ready.
+    pub fn is_unready(&self) -> bool {
+        self.health.report().is_some_and(|report| report.not_ready.is_some())
+    }
 }
 
 impl Client {
-    /// How the cluster stands at `now_ms`, in milliseconds since 1970.
+    /// The state of the cluster at `now_ms`, in milliseconds since 1970. Dead brokers and a lost quorum delay it by seconds only.
     ///
     /// # Errors
     /// No broker answers.
     pub async fn overview(&self, now_ms: i64) -> Result<Overview, ClientError> {
+        let live = self.persist(|| self.live_brokers()).await?;
+        let health = self.health(&live).await;
+        if reported_loss(&health).is_some() {
+            // A broker that is cut off has stale metadata.
+            let current = live.iter().find(|node| health.get(&node.id).is_some_and(Health::confirms_quorum));
+            current.into_iter().for_each(|node| self.prefer(node.address.clone()));
+        }
+        let quorum = match reported_loss(&health) {
+            Some(reason) if !health.values().any(Health::confirms_quorum) => QuorumState::Lost(reason),
+            _ => self.quorum_state().await,
+        };
         let metadata = self.metadata(None).await?;
-        let brokers = self.brokers().await?;
-        // Who may not see the cluster's inside still sees the rest.
-        let quorum = self.quorum().await;
-        let denied = |error: &ClientError| error.code() == Some(ResponseError::ClusterAuthorizationFailed);
-        let hides_quorum = quorum.as_ref().is_err_and(denied);
+        Ok(Overview::new(metadata, &self.brokers().await?, &quorum, health, now_ms))
+    }
+
+    async fn quorum_state(&self) -> QuorumState {
+        match timeout(CHECK_LIMIT, self.quorum()).await {
+            Ok(Ok(quorum)) => QuorumState::Described(quorum),
+            // Who may not see the cluster's inside still sees the rest.
+            Ok(Err(error)) if error.code() == Some(ResponseError::ClusterAuthorizationFailed) => {
+                QuorumState::Hidden
+            }
+            Ok(Err(error)) if error.may_pass() => QuorumState::lost(&error.to_string()),
+            Ok(Err(_)) => QuorumState::Unknown,
+            Err(_) => QuorumState::lost(&format!("no leader answered within {CHECK_LIMIT:?}")),
+        }
+    }
+}
+
+/// What could be learned about the metadata quorum.
+enum QuorumState {
+    Described(Quorum),
+    Lost(String),
+    /// The user may not describe the cluster.
+    Hidden,
+    /// The brokers do not offer DescribeQuorum.
+    Unknown,
+}
+
+impl QuorumState {
+    fn lost(evidence: &str) -> Self {
+        Self::Lost(loss(evidence))
+    }
+}
+
+fn loss(evidence: &str) -> String {
+    format!(
+        "the metadata quorum is lost: {evidence}. Start a majority of the controllers, or repair the network between them"
+    )
+}
+
+fn reported_loss(health: &BTreeMap<i32, Health>) -> Option<String> {
+    health.values().find_map(|health| health.report()?.quorum_lost.clone())
+}
+
+impl Overview {
+    fn new(
+        metadata: Metadata,
+        brokers: &[Broker],
+        state: &QuorumState,
+        mut health: BTreeMap<i32, Health>,
+        now_ms: i64,
+    ) -> Self {
         let topics = &metadata.topics;
-        Ok(Overview {
-            cluster_id: metadata.cluster_id,
-            nodes: nodes(&brokers, quorum.ok().as_ref(), topics, now_ms),
+        let quorum = if let QuorumState::Described(quorum) = state { Some(quorum) } else { None };
+        let mut nodes = nodes(brokers, quorum, topics, now_ms);
+        for node in nodes.iter_mut().filter(|node| node.serves) {
+            node.health = health.remove(&node.id).unwrap_or_default();
+        }
+        let silent = nodes.iter().filter(|node| node.silent).count();
+        let quorum_lost = match state {
+            _ if nodes.iter().any(|node| node.health.confirms_quorum()) => None,
+            QuorumState::Lost(reason) => Some(reason.clone()),
+            // A leader that is cut off still describes the quorum.
+            QuorumState::Described(Quorum { voters, .. }) if silent > 0 && 2 * silent >= voters.len() => {
+                Some(loss(&format!("{silent} of its {} voters do not answer the leader", voters.len())))
+            }
+            _ => None,
+        };
+        Self {
+            nodes,
             topics: topics.len(),
             partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
             without_leader: named(topics, |partition| partition.leader.is_none()),
             incomplete: named(topics, |partition| {
                 partition.leader.is_some() && partition.in_sync.len() < partition.replicas.len()
             }),
-            hides_quorum,
-        })
+            hides_quorum: matches!(state, QuorumState::Hidden),
+            quorum_lost,
+            cluster_id: metadata.cluster_id,
+        }
     }
-}
 
-impl Overview {
+    /// What [`Self::concerns`] covers.
+    pub fn checked(&self) -> Vec<String> {
+        let reports = self.brokers_where(|health| health.report().is_some());
+        let quorum = self.quorum_lost.is_some() || self.knows_voters() || !reports.is_empty();
+        let checked = [
+            quorum.then(|| "the metadata quorum".to_owned()),
+            self.quorum_lost.is_none().then(|| "partition leaders and replicas".to_owned()),
+            (!reports.is_empty())
+                .then(|| format!("readiness and the object store on {}", node_list(&reports))),
+        ];
+        checked.into_iter().flatten().collect()
+    }
+
+    /// What [`Self::concerns`] does not cover, each with the reason.
+    pub fn unchecked(&self) -> Vec<String> {
+        const DENIED: &str = "needs Describe permission on the cluster";
+        let reason = |otherwise| if self.hides_quorum { DENIED } else { otherwise };
+        let of_brokers = |nodes: Vec<i32>, reason: &str| {
+            (!nodes.is_empty())
+                .then(|| format!("readiness and the object store on {} ({reason})", node_list(&nodes)))
+        };
+        let unchecked = [
+            (self.quorum_lost.is_none() && !self.knows_voters()).then(|| {
+                format!("the voters of the metadata quorum ({})", reason("not described by the brokers"))
+            }),
+            self.quorum_lost.as_ref().map(|_| "partition leaders and replicas (stale)".to_owned()),
+            of_brokers(
+                self.brokers_where(|health| *health == Health::Unchecked),
+                reason("no health check in Apache Kafka or in earlier Aquifer releases"),
+            ),
+            of_brokers(self.brokers_where(|health| matches!(health, Health::Unreachable(_))), "no answer"),
+        ];
+        unchecked.into_iter().flatten().collect()
+    }
+
+    /// Whether requests that go to every broker, such as those for sizes, can be expected to return soon.
+    pub fn is_responsive(&self) -> bool {
+        self.quorum_lost.is_none() && self.nodes.iter().all(|node| node.serves == node.is_up())
+    }
+
+    fn knows_voters(&self) -> bool {
+        self.nodes.iter().any(|node| node.quorum.is_some())
+    }
+
+    fn brokers_where(&self, is_meant: impl Fn(&Health) -> bool) -> Vec<i32> {
+        let brokers = self.nodes.iter().filter(|node| node.serves && node.address.is_some());
+        brokers.filter(|node| is_meant(&node.health)).map(|node| node.id).collect()
+    }
+
+    /// What the brokers' health checks found. Brokers with the same finding share a line.
+    fn findings(&self) -> Vec<String> {
+        let mut findings = Vec::<(String, Vec<i32>)>::new();
+        for node in &self.nodes {
+            let texts = match &node.health {
+                Health::Unchecked => Vec::new(),
+                Health::Unreachable(reason) => {
+                    vec![format!("no answer ({reason}); check that it runs and can be reached from here")]
+                }
+                Health::Reported(report) => {
+                    let isolated = report.quorum_lost.as_ref().filter(|_| self.quorum_lost.is_none());
+                    let isolated =
+                        isolated.map(|_| "cut off from the metadata quorum; check its network".to_owned());
+                    let not_ready = report.not_ready.iter().map(|reason| format!("not ready: {reason}"));
+                    isolated.into_iter().chain(not_ready).chain(report.store.iter().cloned()).collect()
+                }
+            };
+            for text in texts {
+                match findings.iter_mut().find(|(known, _)| *known == text) {
+                    Some((_, nodes)) => nodes.push(node.id),
+                    None => findings.push((text, vec![node.id])),
+                }
+            }
+        }
+        let more = findings.len().saturating_sub(MAX_FINDINGS);
+        let lines =
+            findings.iter().take(MAX_FINDINGS).map(|(text, nodes)| format!("{}: {text}", node_list(nodes)));
+        lines.chain((more > 0).then(|| format!("and {more} more findings of brokers"))).collect()
+    }
+
     /// What somebody wanted to be so, and may have forgotten.
     pub fn notes(&self) -> Vec<String> {
         let [stopping, draining, drained, _] = LEAVING;
@@ -104,11 +278,19 @@ impl Overview {
         told.collect()
     }
 
-    /// What needs attention, each with what to do.
+    /// What needs attention, each with what to do. A lost quorum comes first.
     pub fn concerns(&self) -> Vec<String> {
+        let recorded = self.recorded_concerns().into_iter();
+        let recorded =
+            recorded.map(|text| if self.quorum_lost.is_some() { format!("stale: {text}") } else { text });
+        self.quorum_lost.iter().cloned().chain(self.findings()).chain(recorded).collect()
+    }
+
+    /// What needs attention according to the metadata.
+    fn recorded_concerns(&self) -> Vec<String> {
         let [stopping, ..] = LEAVING;
         let mut found = Vec::new();
-        for NodeOverview { id, serves, lags, leaving, .. } in &self.nodes {
+        for NodeOverview { id, serves, lags, silent, leaving, .. } in &self.nodes {
             if !serves {
                 let how = match leaving {
                     Some(how) if *how == stopping => "was stopped: start it".to_owned(),
@@ -117,6 +299,11 @@ impl Overview {
                 };
                 found.push(format!(
                     "node {id} {how}; if it will not come back, `aquifer node decommission {id}`"
+                ));
+            }
+            if *serves && *silent {
+                found.push(format!(
+                    "node {id} does not answer the leader of the metadata quorum: check that it runs, and its network"
                 ));
             }
             if *lags {
@@ -152,25 +339,29 @@ fn nodes(brokers: &[Broker], quorum: Option<&Quorum>, topics: &[Topic], now_ms: 
     for Broker { id, address, rack, serves, leaving } in brokers.iter().cloned() {
         let leads = leads.get(&id).copied().unwrap_or(0);
         let address = Some(address);
-        let quorum = None;
-        nodes.insert(id, NodeOverview { id, address, rack, serves, leaving, leads, quorum, lags: false });
+        nodes.insert(
+            id,
+            NodeOverview { id, address, rack, serves, leaving, leads, ..NodeOverview::default() },
+        );
     }
+    // The leader's own entry carries its clock. Old versions of DescribeQuorum have no times.
+    let leader = quorum.and_then(|quorum| quorum.voters.iter().find(|voter| voter.id == quorum.leader));
+    let leader_ms = leader.and_then(|leader| leader.heard_ms);
     for voter in quorum.iter().flat_map(|quorum| &quorum.voters) {
         // A controller that is no broker has no address for clients.
         let node = nodes.entry(voter.id).or_insert_with(|| NodeOverview {
             id: voter.id,
-            address: None,
-            rack: None,
             serves: true,
-            leaving: None,
-            leads: 0,
-            quorum: None,
-            lags: false,
+            ..NodeOverview::default()
         });
         let is_leader = quorum.is_some_and(|quorum| quorum.leader == voter.id);
         node.quorum = Some(if is_leader { "leader" } else { "voter" });
-        let silent = voter.caught_up_ms.is_some_and(|ms| now_ms - ms > LAG_LIMIT_MS);
-        node.lags = !is_leader && node.serves && voter.behind > 0 && silent;
+        node.silent =
+            leader_ms.is_some_and(|now| voter.heard_ms.is_none_or(|ms| now - ms > SILENCE_LIMIT_MS));
+        // Nothing else shows whether a controller that is no broker runs.
+        node.serves &= node.address.is_some() || !node.silent;
+        let is_late = voter.caught_up_ms.is_some_and(|ms| now_ms - ms > LAG_LIMIT_MS);
+        node.lags = !is_leader && node.serves && !node.silent && voter.behind > 0 && is_late;
     }
     nodes.into_values().collect()
 }
@@ -187,84 +378,15 @@ fn counted(partitions: usize) -> String {
     if partitions == 1 { "1 partition".to_owned() } else { format!("{partitions} partitions") }
 }
 
+fn node_list(nodes: &[i32]) -> String {
+    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+}
+
 fn some(names: &[String]) -> String {
     let shown = names[..names.len().min(MOST_NAMED)].join(", ");
     if names.len() > MOST_NAMED { format!("{shown}, …") } else { shown }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cluster::QuorumMember;
-
-    fn topic(leaders: &[Option<i32>]) -> Topic {
-        let partitions = leaders.iter().zip(0..).map(|(leader, index)| Partition {
-            index,
-            leader: *leader,
-            replicas: vec![1, 2],
-            in_sync: vec![1, 2],
-        });
-        Topic { name: "t".to_owned(), id: None, is_internal: false, partitions: partitions.collect() }
-    }
-
-    fn broker(id: i32, serves: bool) -> Broker {
-        Broker { id, address: format!("host-{id}:9092"), rack: None, serves, leaving: None }
-    }
-
-    fn overview(brokers: &[Broker], quorum: &Quorum, topics: &[Topic]) -> Overview {
-        Overview {
-            cluster_id: None,
-            nodes: nodes(brokers, Some(quorum), topics, 100_000),
-            topics: topics.len(),
-            partitions: 0,
-            without_leader: named(topics, |partition| partition.leader.is_none()),
-            incomplete: Vec::new(),
-            hides_quorum: false,
-        }
-    }
-
-    fn voter(id: i32, behind: i64, caught_up_ms: i64) -> QuorumMember {
-        QuorumMember { id, behind, caught_up_ms: Some(caught_up_ms) }
-    }
-
-    #[test]
-    fn a_healthy_cluster_needs_nothing() {
-        let quorum = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(2, 1, 99_000)] };
-        let overview = overview(&[broker(1, true), broker(2, true)], &quorum, &[topic(&[Some(1), Some(1)])]);
-        assert_eq!(overview.concerns(), Vec::<String>::new());
-        assert_eq!(overview.nodes[0].leads, 2);
-        assert_eq!(overview.nodes[1].quorum, Some("voter"));
-    }
-
-    #[test]
-    fn each_trouble_is_told_with_what_to_do() {
-        let quorum = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(3, 900, 1_000)] };
-        let leaders = [None; 7];
-        let found = overview(&[broker(1, true), broker(2, false)], &quorum, &[topic(&leaders)]).concerns();
-        assert!(found[0].starts_with("node 2 does not serve") && found[0].contains("decommission 2"));
-        assert!(found[1].starts_with("node 3 lags"), "{found:?}");
-        assert!(found[2].starts_with("7 partitions without a leader") && found[2].contains("t-4, …"));
-        assert_eq!(found.len(), 3);
-    }
-
-    #[test]
-    fn who_is_leaving_is_told_and_needs_attention_only_when_down() {
-        let quorum = Quorum { leader: 1, voters: Vec::new() };
-        let leaving = |id, serves, how| Broker { leaving: Some(how), ..broker(id, serves) };
-        let [stopping, draining, drained, _] = LEAVING;
-        let brokers = [leaving(1, true, draining), leaving(2, true, drained), leaving(3, false, stopping)];
-        let overview = overview(&brokers, &quorum, &[topic(&[Some(1)])]);
-        assert_eq!(
-            overview.notes(),
-            [
-                "node 1 is draining: 1 partition left that it leads",
-                "node 2 is drained: it leads nothing until `aquifer node resume 2`"
-            ]
-        );
-        let concerns = overview.concerns();
-        assert!(
-            concerns.len() == 1 && concerns[0].starts_with("node 3 was stopped: start it"),
-            "{concerns:?}"
-        );
-    }
-}
+mod tests;

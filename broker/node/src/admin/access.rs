@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use aquifer_access::{NewUser, Operation, Resource, SALT_BYTES, ScramMechanism, acl};
 use aquifer_client::MetadataClient;
-use aquifer_image::{Acl, AclFilter, AlterAcls, AlterScram, ScramChange, Security};
+use aquifer_image::{Acl, AclFilter, AlterAcls, AlterScram, Image, ScramChange, Security};
 use aquifer_runtime::{Random, blocking};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,10 @@ impl OpenMetadata {
     pub(crate) fn set(&self, metadata: MetadataClient) {
         // A node joins its cluster once.
         let _ = self.0.set(metadata);
+    }
+
+    pub(super) fn image(&self) -> Option<Arc<Image>> {
+        self.0.get().map(MetadataClient::image)
     }
 }
 

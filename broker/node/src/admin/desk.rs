@@ -138,20 +138,27 @@ impl Desk {
                 if voters.lose(node) { "" } else { ", and the others could decide nothing without it now" };
             left.push(format!("it is a voter of the metadata quorum{stays}"));
         }
-        let moves = |(topic, index)| {
-            image.partition(topic, index).is_some_and(|partition| partition.moving.is_some())
-        };
-        NodeReport {
-            node,
-            state,
-            live: image.broker(node).map_or(voters.current.contains(&node), Broker::is_live),
-            voter,
-            leads: image.led_count(node),
-            moving: image.led_by(node).filter(|key| moves(*key)).count(),
-            left: at_most(left),
-            backlog: None,
-            spool: None,
-        }
+        let live = image.broker(node).map_or(voters.current.contains(&node), Broker::is_live);
+        NodeReport { live, left: at_most(left), ..recorded(&image, node, voter) }
+    }
+}
+
+/// What `image` alone says about a node.
+pub(super) fn recorded(image: &Image, node: NodeId, voter: bool) -> NodeReport {
+    let moves =
+        |(topic, index)| image.partition(topic, index).is_some_and(|partition| partition.moving.is_some());
+    NodeReport {
+        node,
+        state: state(image, node, voter),
+        live: image.broker(node).is_some_and(Broker::is_live),
+        voter,
+        leads: image.led_count(node),
+        moving: image.led_by(node).filter(|key| moves(*key)).count(),
+        left: Vec::new(),
+        backlog: None,
+        spool: None,
+        not_ready: None,
+        quorum_lost: None,
     }
 }
 

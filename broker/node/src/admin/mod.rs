@@ -39,11 +39,12 @@ pub(crate) use relay::{ADMIN, Relay};
 pub(crate) use request::{Action, Answer, Backlog, NodeReport, Request, SpoolReport, State, Verdict};
 pub(crate) use router::{Call, Reply, Router};
 pub(crate) use socket::{MAX_BODY_BYTES, SOCKET, SocketError};
-pub(crate) use storage::OpenStore;
+pub(crate) use storage::{MARKER, OpenStore};
 
 use aquifer_heartbeat::Port;
 
 use crate::http::Health;
+use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
 /// What answers need beside the quorum. A broker opens its part while it starts, and questions may come before.
 #[derive(Clone, Default)]
@@ -61,12 +62,47 @@ pub(crate) struct OpenLayers {
 pub(crate) struct Operators {
     relay: Arc<Relay>,
     store: OpenStore,
+    metadata: OpenMetadata,
+    check: SelfCheck,
 }
 
 impl Operators {
-    /// The active controller's answer, with what this node knows of the store.
+    /// The active controller's answer, with what this node knows of the store and of itself. Without a quorum the answer says so first:
+    /// a leader that has lost its majority would answer from its stale image.
     pub(crate) async fn ask(&self, request: Request) -> Result<Answer, String> {
-        Ok(self.store.consider(self.relay.ask(request).await?).await)
+        let Request { node, action } = request;
+        let is_query = matches!(action, Action::Describe | Action::SafeToStop);
+        let limit = if is_query { CHECK_LIMIT } else { relay::ASK_LIMIT };
+        let answer = match (self.check.confirm_quorum(limit).await, action) {
+            (Ok(()), _) => self.relay.ask(request).await?,
+            (Err(lost), Action::Describe) => Answer::Node(self.stale_report(node, lost)?),
+            (Err(lost), Action::SafeToStop) => {
+                return Ok(Answer::Verdict(Verdict { node, safe: false, reasons: vec![lost] }));
+            }
+            (Err(lost), _) => return Err(format!("{lost}. Nothing was changed")),
+        };
+        Ok(match self.store.consider(answer).await {
+            Answer::Node(report) if node == self.check.node => {
+                Answer::Node(NodeReport { not_ready: self.check.not_ready(), ..report })
+            }
+            answer => answer,
+        })
+    }
+
+    /// Why this node cannot reach a majority of the metadata quorum; `None` if it just did.
+    pub(crate) async fn quorum_lost(&self) -> Option<String> {
+        self.check.confirm_quorum(CHECK_LIMIT).await.err()
+    }
+
+    /// What this node's own image last recorded about `node`.
+    fn stale_report(&self, node: NodeId, lost: String) -> Result<NodeReport, String> {
+        let image = match &self.check.source {
+            Source::Member(quorum) => Some(Arc::new(quorum.image())),
+            Source::Remote(_) => self.metadata.image(),
+        };
+        let Some(image) = image.filter(|image| image.cluster_id().is_some()) else { return Err(lost) };
+        let voter = self.check.voters().contains(&node);
+        Ok(NodeReport { quorum_lost: Some(lost), ..desk::recorded(&image, node, voter) })
     }
 }
 
@@ -84,13 +120,14 @@ impl Decommissioner for Operators {
 /// The socket cannot be made.
 pub(crate) fn start(
     dir: &Path,
-    source: &Source,
+    check: &SelfCheck,
     port: Option<&Port>,
     min_copies: usize,
     looks: Looks,
     open: OpenLayers,
     tasks: &TaskGroup,
 ) -> Result<Operators, SocketError> {
+    let source = &check.source;
     let desk = match source {
         Source::Member(quorum) => {
             let handover = port.map(crate::port::handover_check);
@@ -102,7 +139,8 @@ pub(crate) fn start(
         relay::serve(port, desk);
     }
     let relay = Arc::new(Relay::new(source.clone(), port.cloned(), desk));
-    let operators = Operators { relay, store: open.store.clone() };
+    let operators =
+        Operators { relay, store: open.store.clone(), metadata: open.metadata.clone(), check: check.clone() };
     let audit = open.audit.clone();
     socket::serve(&dir.join(SOCKET), routes(&operators, looks, open), audit, tasks)?;
     Ok(operators)
@@ -110,7 +148,7 @@ pub(crate) fn start(
 
 /// All that the socket answers.
 fn routes(operators: &Operators, looks: Looks, open: OpenLayers) -> Router {
-    let OpenLayers { metadata, health, store, .. } = open;
+    let OpenLayers { metadata, health, .. } = open;
     let ask = |action: Action| {
         let operators = operators.clone();
         move |call: Call| {
@@ -123,16 +161,21 @@ fn routes(operators: &Operators, looks: Looks, open: OpenLayers) -> Router {
             }
         }
     };
-    let accepting = (looks.clone(), store.clone());
+    let (describing, accepting) = ((operators.clone(), looks.clone()), (operators.clone(), looks));
     let describe = move |call: Call| {
-        let reply = call.node().map(|node| Reply::from(recovery::describe(&looks, &store, node)));
-        async move { reply.unwrap_or_else(|bad| bad) }
-    };
-    let accept_loss = move |call: Call| {
-        let (looks, store) = accepting.clone();
+        let (operators, looks) = describing.clone();
         async move {
             match call.node() {
-                Ok(node) => Reply::from(recovery::accept_loss(&looks, &store, node).await),
+                Ok(node) => Reply::from(recovery::describe(&operators, &looks, node).await),
+                Err(bad) => bad,
+            }
+        }
+    };
+    let accept_loss = move |call: Call| {
+        let (operators, looks) = accepting.clone();
+        async move {
+            match call.node() {
+                Ok(node) => Reply::from(recovery::accept_loss(&operators, &looks, node).await),
                 Err(bad) => bad,
             }
         }

@@ -6,7 +6,7 @@ use aquifer_types::{Counted, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::OpenStore;
+use super::Operators;
 
 /// This node's takeovers, once its broker looks after them.
 pub(crate) type Looks = watch::Receiver<Option<Takeovers<PeerCopies>>>;
@@ -17,6 +17,9 @@ pub(crate) struct Recovery {
     pub(crate) node: NodeId,
     /// What the takeover waits for.
     pub(crate) blocked: Option<String>,
+    /// Whether it waits for the metadata quorum, without which no broker is fenced or taken over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stale: bool,
 }
 
 /// What was given up.
@@ -63,14 +66,20 @@ fn takeovers(looks: &Looks, node: NodeId) -> Result<Takeovers<PeerCopies>, Strin
 }
 
 /// What a takeover waits for, as far as this broker tried.
-pub(crate) fn describe(looks: &Looks, store: &OpenStore, node: NodeId) -> Result<Recovery, String> {
+pub(crate) async fn describe(operators: &Operators, looks: &Looks, node: NodeId) -> Result<Recovery, String> {
+    if let Some(lost) = operators.quorum_lost().await {
+        let blocked = format!(
+            "{lost}. Until then the state of node {node} is unknown, and no broker can be taken over"
+        );
+        return Ok(Recovery { node, blocked: Some(blocked), stale: true });
+    }
     let takeovers = takeovers(looks, node)?;
     let blocked = takeovers.blocked().remove(&node).or_else(|| {
         takeovers.recovers_itself(node).then(|| {
             format!("node {node} is running and ends what an earlier process of it left in the WAL; ask that node what it waits for")
         })
     });
-    let lost = store.streams().map_or(0, |streams| streams.lost_objects(LostSpool::Of(node)));
+    let lost = operators.store.streams().map_or(0, |streams| streams.lost_objects(LostSpool::Of(node)));
     let blocked = blocked.or_else(|| {
         (lost > 0).then(|| {
             format!(
@@ -79,14 +88,21 @@ pub(crate) fn describe(looks: &Looks, store: &OpenStore, node: NodeId) -> Result
             )
         })
     });
-    Ok(Recovery { node, blocked })
+    Ok(Recovery { node, blocked, stale: false })
 }
 
 /// Takes the broker over with what answers, and gives up what only its spool and those of other dead brokers had.
-pub(crate) async fn accept_loss(looks: &Looks, store: &OpenStore, node: NodeId) -> Result<GivenUp, String> {
+pub(crate) async fn accept_loss(
+    operators: &Operators,
+    looks: &Looks,
+    node: NodeId,
+) -> Result<GivenUp, String> {
+    if let Some(lost) = operators.quorum_lost().await {
+        return Err(format!("{lost}. Nothing was given up: --accept-loss cannot replace a lost quorum"));
+    }
     let AcceptedLoss { taken, goes_on_at } =
         takeovers(looks, node)?.accept_loss(node).await.map_err(|error| error.to_string())?;
-    let lost = match store.streams() {
+    let lost = match operators.store.streams() {
         Some(streams) => streams.give_up(LostSpool::Of(node), aquifer_partition::filler).await?,
         None => Vec::new(),
     };

@@ -26,7 +26,7 @@ pub(crate) const ADMIN: Channel = Channel {
 };
 
 /// How long the active controller is looked for, its answer included.
-const ASK_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const ASK_LIMIT: Duration = Duration::from_secs(10);
 /// Pause before another controller is asked.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 

@@ -65,6 +65,12 @@ pub(crate) struct NodeReport {
     /// Its spool, if the node itself was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) spool: Option<SpoolReport>,
+    /// Why it is not ready, if the node itself was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) not_ready: Option<String>,
+    /// Why the metadata quorum is taken for lost. The other fields are stale then, `live` among them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quorum_lost: Option<String>,
 }
 
 /// Objects that lie in spools, and not in the store yet.

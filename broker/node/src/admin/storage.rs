@@ -11,8 +11,8 @@ use super::request::{Answer, Backlog, NodeReport, SpoolReport, Verdict};
 
 /// How long the store may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Something to ask for; that it is not there is an answer too.
-const ANY_KEY: &str = "cluster";
+/// The object that marks a store as a cluster's. It is written before any other.
+pub(crate) const MARKER: &str = "cluster";
 
 /// The storage of this node, as far as it is open; a controller that is no broker has none.
 #[derive(Clone, Default)]
@@ -35,6 +35,29 @@ impl OpenStore {
 
     pub(super) fn streams(&self) -> Option<&Streams> {
         self.streams.get()
+    }
+
+    /// Checks within `limit` that the store answers, has its marker, and accepted the last write. An idle broker would not notice an outage.
+    pub(crate) async fn probe(&self, limit: Duration) -> Result<(), String> {
+        let store = self.store.get().ok_or("the object store is not open yet")?;
+        let url = store.url();
+        // A single failure says little.
+        let marker = async {
+            match store.head_once(MARKER).await {
+                Err(error) if error.kind.is_transient() => store.head_once(MARKER).await,
+                answer => answer,
+            }
+        };
+        match timeout(limit, marker).await {
+            Err(_) => Err(format!("the object store {url} did not answer within {limit:?}")),
+            Ok(Err(error)) if error.kind == ErrorKind::NotFound => Err(format!(
+                "the object store {url} has no '{MARKER}' object: it is missing, empty or not mounted"
+            )),
+            Ok(Err(error)) => Err(format!("the object store is unavailable: {error}")),
+            Ok(Ok(_)) => store
+                .refusal()
+                .map_or(Ok(()), |error| Err(format!("the object store rejects writes: {error}"))),
+        }
     }
 
     /// Adds to an answer what only a broker knows.
@@ -83,7 +106,7 @@ impl OpenStore {
 }
 
 async fn trouble(store: &Store) -> Option<String> {
-    match timeout(ANSWER_LIMIT, store.head_once(ANY_KEY)).await {
+    match timeout(ANSWER_LIMIT, store.head_once(MARKER)).await {
         Err(_) => Some(away(format!("{} said nothing within {ANSWER_LIMIT:?}", store.url()))),
         Ok(Err(error)) if matches!(error.kind, ErrorKind::Timeout | ErrorKind::Unavailable) => {
             Some(away(error.to_string()))

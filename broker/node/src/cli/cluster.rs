@@ -4,10 +4,10 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use aquifer_kafka_client::{Client, ClientError, NodeOverview};
+use aquifer_kafka_client::{Client, ClientError, Health, NodeOverview};
 use aquifer_runtime::Clock;
 use clap::{Args, Subcommand};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use indicatif::BinaryBytes;
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
@@ -18,6 +18,8 @@ use super::table::{NONE, Table, cell};
 
 /// What `cluster status` exits with when something needs attention.
 const NOT_WELL: u8 = 3;
+/// The outcome of a health check that found the node ready.
+const READY: &str = "ready";
 
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArguments {
@@ -31,7 +33,7 @@ pub(crate) struct ClusterArguments {
 enum ClusterCommand {
     /// Whether all is well, and what to do if not. Exits with 3 if something needs attention.
     Status {
-        /// The `http.listen` of nodes: adds what waits for upload, and what nodes say themselves.
+        /// The `http.listen` of nodes: adds what waits for upload, and the readiness of controllers that are no brokers.
         ///
         /// With `https://` before it a port is reached over TLS, and trusted by ssl.truststore.* of the --command-config file.
         #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
@@ -47,6 +49,12 @@ enum ClusterCommand {
 struct Status {
     well: bool,
     attention: Vec<String>,
+    /// Whether the metadata quorum is lost, so that nodes, topics and partitions are only the last recorded state.
+    stale: bool,
+    /// What `well` and `attention` cover.
+    checked: Vec<String>,
+    /// What they do not cover, each with the reason.
+    not_checked: Vec<String>,
     /// What somebody wanted to be so, such as a drained node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
@@ -79,6 +87,8 @@ struct NodeStatus {
     quorum: Option<&'static str>,
     /// Whether it lacked entries of the quorum's log for long.
     lags: bool,
+    /// The outcome of its health check: `ready`, `not ready` or `no answer`; absent if it was not checked.
+    health: Option<&'static str>,
 }
 
 /// Runs a subcommand of `aquifer cluster`.
@@ -86,25 +96,31 @@ pub(crate) async fn run(arguments: &ClusterArguments) -> Result<ExitCode, Box<dy
     let ClusterCommand::Status { http, http_password_file } = &arguments.command;
     let client = arguments.connect.client()?;
     let visitor = Visitor::new(&arguments.connect, http, http_password_file.as_deref())?;
-    let pages = join_all(http.iter().map(|address| visitor.read(address))).await;
-    let status = Status::look(&client, pages).await?;
+    let pages = join_all(http.iter().map(|address| visitor.read(address)));
+    let (status, pages) = join(Box::pin(Status::look(&client)), pages).await;
+    let status = status?.with_pages(pages);
     arguments.connect.say(&status, status.text());
     Ok(if status.well { ExitCode::SUCCESS } else { ExitCode::from(NOT_WELL) })
 }
 
 impl Status {
-    async fn look(client: &Client, pages: Vec<NodePage>) -> Result<Self, ClientError> {
+    async fn look(client: &Client) -> Result<Self, ClientError> {
         let overview = client.overview(Clock::system().wall_ms()).await?;
         let mut hidden = Vec::new();
         if overview.hides_quorum {
             hidden.push("the metadata quorum");
         }
-        let sizes = seen(client.sizes().await, "sizes", &mut hidden);
-        let attention: Vec<_> =
-            overview.concerns().into_iter().chain(pages.iter().flat_map(concerns)).collect();
+        let sizes = match overview.is_responsive() {
+            true => seen(client.sizes().await, "sizes", &mut hidden),
+            false => None,
+        };
+        let attention = overview.concerns();
         Ok(Self {
             well: attention.is_empty(),
             attention,
+            stale: overview.quorum_lost.is_some(),
+            checked: overview.checked(),
+            not_checked: overview.unchecked(),
             notes: overview.notes(),
             cluster: overview.cluster_id,
             nodes: overview.nodes.into_iter().map(NodeStatus::from).collect(),
@@ -114,15 +130,32 @@ impl Status {
             incomplete: overview.incomplete,
             hidden,
             bytes: sizes.map(|sizes| sizes.values().sum()),
-            pages,
+            pages: Vec::new(),
         })
     }
 
+    fn with_pages(mut self, pages: Vec<NodePage>) -> Self {
+        self.attention.extend(pages.iter().flat_map(concerns));
+        self.checked.extend(pages.iter().map(|page| format!("the HTTP port {}", page.address)));
+        Self { well: self.attention.is_empty(), pages, ..self }
+    }
+
+    fn verdict(&self) -> &'static str {
+        match self {
+            Self { stale: true, .. } => "the metadata quorum is lost",
+            Self { well: false, .. } => "needs attention",
+            _ if self.not_checked.is_empty() => "all is well",
+            _ => "no problem found, but not everything was checked",
+        }
+    }
+
     fn text(&self) -> String {
-        let mut text = format!("cluster {}: ", self.cluster.as_deref().unwrap_or(NONE));
-        text.push_str(if self.well { "all is well\n" } else { "needs attention\n" });
+        let mut text = format!("cluster {}: {}\n", self.cluster.as_deref().unwrap_or(NONE), self.verdict());
         for line in self.attention.iter().chain(&self.notes) {
             text.push_str(&format!("  - {line}\n"));
+        }
+        if self.stale {
+            text.push_str("\nstale, as last recorded before the quorum was lost:");
         }
         let mut nodes = Table::new(["NODE", "ADDRESS", "RACK", "STATE", "LEADS", "QUORUM"]);
         for node in &self.nodes {
@@ -130,7 +163,7 @@ impl Status {
                 node.node.to_string(),
                 cell(node.address.as_ref()),
                 cell(node.rack.as_ref()),
-                node.state().to_owned(),
+                node.state(self.stale).to_owned(),
                 node.leads.to_string(),
                 cell(node.quorum),
             ]);
@@ -138,6 +171,10 @@ impl Status {
         text.push_str(&format!("\n{nodes}\n{} topics, {} partitions", self.topics, self.partitions));
         if let Some(bytes) = self.bytes.and_then(|bytes| u64::try_from(bytes).ok()) {
             text.push_str(&format!(", {}", BinaryBytes(bytes)));
+        }
+        text.push_str(&format!("\nchecked: {}", self.checked.join("; ")));
+        if !self.not_checked.is_empty() {
+            text.push_str(&format!("\nnot checked: {}", self.not_checked.join("; ")));
         }
         if !self.hidden.is_empty() {
             text.push_str(&format!(
@@ -172,15 +209,25 @@ fn seen<T>(answer: Result<T, ClientError>, what: &'static str, hidden: &mut Vec<
 
 impl From<NodeOverview> for NodeStatus {
     fn from(node: NodeOverview) -> Self {
-        let NodeOverview { id, address, rack, serves, leaving, leads, quorum, lags } = node;
-        Self { node: id, address, rack, serves, leaving, leads, quorum, lags }
+        let health = match node.health {
+            Health::Unchecked => None,
+            Health::Unreachable(_) => Some("no answer"),
+            Health::Reported(_) if node.is_unready() => Some("not ready"),
+            Health::Reported(_) => Some(READY),
+        };
+        let NodeOverview { id, address, rack, serves, leaving, leads, quorum, lags, .. } = node;
+        Self { node: id, address, rack, serves, leaving, leads, quorum, lags, health }
     }
 }
 
 impl NodeStatus {
-    fn state(&self) -> &'static str {
+    fn state(&self, stale: bool) -> &'static str {
+        if let Some(failed) = self.health.filter(|health| *health != READY) {
+            return failed;
+        }
         match self.leaving {
             _ if !self.serves => "down",
+            _ if stale => "unknown",
             Some(how) => how,
             None if self.address.is_none() => "controller",
             None => "in service",

@@ -247,7 +247,7 @@ pub(crate) enum NodeCommand {
     Resume(NodeTarget),
     /// Drain it, take its vote, and forget it. Waits until nothing of it is left; then it may be switched off.
     Decommission(NodeWait),
-    /// How it stands with it: in service, drained, on its way out, and what it leads.
+    /// How it stands with it: in service, drained, on its way out, and what it leads. Exits with 3 if the metadata quorum is lost.
     Status(NodeTarget),
     /// Whether stopping it now would harm: exits 0 if not, 3 with every reason if so, 1 on an error.
     SafeToStop(NodeTarget),

@@ -48,6 +48,12 @@ impl Findings {
         self.add(State::Problem, subject, error.to_string(), None);
     }
 
+    /// A problem that explains the other findings, and is therefore listed before them.
+    pub(super) fn first_problem(&mut self, subject: &str, error: impl ToString) {
+        self.refusal(subject, error);
+        self.0.rotate_right(1);
+    }
+
     /// Something that its own text tells what to do about, and that does not stop a node.
     pub(super) fn notice(&mut self, subject: &str, notice: impl ToString) {
         self.add(State::Warning, subject, notice.to_string(), None);

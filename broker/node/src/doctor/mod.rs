@@ -22,12 +22,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_objects::Outcome;
+use aquifer_objects::{ErrorKind, Outcome};
 use aquifer_runtime::{Clock, Random};
 use hyper::Method;
 use serde::Serialize;
 
-use crate::admin::{AdminClient, NodeReport, SOCKET};
+use crate::admin::{AdminClient, MARKER, NodeReport, SOCKET};
 use crate::cli::{Doctor, Installed, NodeFormat};
 use crate::commands::{runtime, show};
 use crate::installed;
@@ -46,6 +46,8 @@ const NOT_FIT: u8 = 3;
 const STORE_RETRIES: Duration = Duration::from_secs(10);
 /// As whom was looked.
 const USER: &str = "user";
+/// The subject of findings about the object store.
+const STORE: &str = "store";
 
 #[derive(Serialize)]
 struct Told<'a> {
@@ -196,7 +198,7 @@ async fn of_user(settings: &Settings, runs: bool, skip_store: bool, findings: &m
     keys.notices.iter().for_each(|notice| findings.notice("keys", notice));
     network::look(settings, runs, findings).await;
     if let Some(storage) = settings.storage.as_ref().filter(|_| !skip_store) {
-        store(storage, findings).await;
+        store(storage, runs, findings).await;
     }
 }
 
@@ -206,7 +208,18 @@ async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
     let process = process_of(&socket).await?;
     let report: Result<NodeReport, _> =
         AdminClient::new(socket).ask(Method::GET, &format!("/v1/nodes/{}", settings.node)).await;
+    if let Some(seconds) = report.as_ref().ok().and_then(|report| report.spool?.store_away_s) {
+        let found = format!("the node cannot use it and keeps records in the spool (outage: {seconds} s)");
+        findings.problem(STORE, found, "the node's log has the reason; see docs/outages.md");
+    }
     match report {
+        Ok(NodeReport { quorum_lost: Some(lost), .. }) => {
+            findings.first_problem("quorum", lost);
+            findings.notice("node", "it runs; its state in the cluster is stale without the quorum");
+        }
+        Ok(NodeReport { live: true, not_ready: Some(reason), .. }) => {
+            findings.notice("node", format!("it runs, but is not ready: {reason}"));
+        }
         Ok(report) if report.live => findings.fine("node", format!("it runs, {}", report.state)),
         Ok(report) => findings.warn(
             "node",
@@ -224,30 +237,52 @@ async fn process_of(socket: &Path) -> Option<u32> {
     u32::try_from(process).ok()
 }
 
-async fn store(storage: &StorageSettings, findings: &mut Findings) {
-    const SUBJECT: &str = "store";
+async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
+    const RESTORE: &str =
+        "mount or restore the store, or correct store.url. Do not replace it with an empty one";
+    // A node creates the id of its disk right after it has first opened the store.
+    let was_used = storage.wal_dir.join("disk.id").try_exists().unwrap_or(runs);
     // Made now it would belong to whoever runs this, and not to the node's user.
-    if let Some(directory) = storage.url.strip_prefix("file://").filter(|path| !Path::new(path).exists()) {
-        return findings.fine(SUBJECT, format!("{directory} is not there yet, the node makes it"));
+    let is_missing = |path: &&str| Path::new(path).try_exists().is_ok_and(|exists| !exists);
+    if let Some(directory) = storage.url.strip_prefix("file://").filter(is_missing) {
+        return match was_used {
+            true => findings.problem(
+                STORE,
+                format!("{directory} is missing, and this node has run before"),
+                RESTORE,
+            ),
+            false => findings.warn(
+                STORE,
+                format!("not checked: {directory} does not exist. For a new cluster the node makes it"),
+                "to join an existing cluster, mount its store there first",
+            ),
+        };
     }
     let mut options = storage.store.clone();
     options.retry.within = options.retry.within.min(STORE_RETRIES);
     let opened = aquifer_objects::open(&storage.url, &options, Clock::system(), Random::from_os()).await;
-    let report = match opened {
-        Ok(store) => aquifer_objects::try_out(&store).await,
-        Err(error) => {
-            return findings.problem(SUBJECT, error, "docs/stores.md has what each store needs");
-        }
+    let store = match opened {
+        Ok(store) => store,
+        Err(error) => return findings.problem(STORE, error, "docs/stores.md has what each store needs"),
     };
+    if was_used && store.head_once(MARKER).await.is_err_and(|error| error.kind == ErrorKind::NotFound) {
+        let found = format!("{} has no '{MARKER}' object: it is empty or not mounted", store.url());
+        if runs {
+            return findings.problem(STORE, found, RESTORE);
+        }
+        // The node's first start may have failed before it marked the store.
+        findings.warn(STORE, found, format!("if this cluster has ever served clients, {RESTORE}"));
+    }
+    let report = aquifer_objects::try_out(&store).await;
     if report.checks.iter().all(|check| check.outcome == Outcome::Works) {
-        return findings.fine(SUBJECT, format!("{} takes objects and gives them back", report.url));
+        return findings.fine(STORE, format!("{} takes objects and gives them back", report.url));
     }
     for check in report.checks {
         match check.outcome {
             Outcome::Works => {}
-            Outcome::Limited(detail) => findings.notice(SUBJECT, format!("{}: {detail}", check.name)),
+            Outcome::Limited(detail) => findings.notice(STORE, format!("{}: {detail}", check.name)),
             Outcome::Fails(detail) => findings.problem(
-                SUBJECT,
+                STORE,
                 format!("{}: {detail}", check.name),
                 format!(
                     "`aquifer store probe {}` tries everything, docs/stores.md has what each store needs",

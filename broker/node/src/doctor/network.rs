@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::net::TcpListener;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -49,9 +50,13 @@ pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Fin
     for address in told(settings) {
         name(&address, !settings.cluster.alone, findings).await;
     }
-    for server in &settings.cluster.servers {
-        controller(server, runs, findings).await;
-    }
+    // Concurrently: each host that is switched off takes the whole limit.
+    let controllers = settings.cluster.servers.iter().map(|server| async move {
+        let mut found = Findings::default();
+        controller(server, runs, &mut found).await;
+        found.0
+    });
+    findings.0.extend(join_all(controllers).await.into_iter().flatten());
 }
 
 /// Whether a node answers there. It does so before it has its admin socket.

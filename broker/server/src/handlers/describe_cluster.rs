@@ -1,7 +1,7 @@
 //! DescribeCluster.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_guard::{LEAVING, LEAVING_TAG};
+use aquifer_guard::{HEALTH_TAG, LEAVING, LEAVING_TAG};
 use aquifer_image::{Broker, Image, Leaving};
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Code;
@@ -15,7 +15,7 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(super) fn handle(call: Call) -> Answer {
-    call.now(|call, request: DescribeClusterRequest| {
+    call.later(|call, request: DescribeClusterRequest| async move {
         let refused = |code: Code, message: &'static str| {
             DescribeClusterResponse::default()
                 .with_error_code(code.code())
@@ -30,6 +30,12 @@ pub(super) fn handle(call: Call) -> Answer {
                 );
             }
             _ => return refused(Code::UnsupportedEndpointType, "Unsupported endpoint type"),
+        }
+        let wants_health = request.unknown_tagged_fields.contains_key(&HEALTH_TAG)
+            && call.may(Operation::Describe, Resource::Cluster);
+        let mut response = DescribeClusterResponse::default();
+        if let Some(health) = call.context.services.health.as_ref().filter(|_| wants_health) {
+            response = response.with_unknown_tagged_field(HEALTH_TAG, health.run().await);
         }
         let image = call.context.image();
         let tells_leaving = request.unknown_tagged_fields.contains_key(&LEAVING_TAG)
@@ -52,7 +58,7 @@ pub(super) fn handle(call: Call) -> Answer {
             })
             .collect();
         let operations = call.operations(request.include_cluster_authorized_operations, Resource::Cluster);
-        DescribeClusterResponse::default()
+        response
             .with_cluster_id(image.cluster_id().map(|id| view::text(id.to_string())).unwrap_or_default())
             .with_controller_id(view::controller(&image, &call.peer.listener))
             .with_brokers(brokers)

@@ -139,6 +139,7 @@ impl Node {
             decommissioner: Arc::new(Drainer(metadata.clone())),
             authorizer,
             readers,
+            health: None,
             audit,
         };
         let server = Server::start(config, Vec::new(), services, &tasks);

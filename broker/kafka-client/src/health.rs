@@ -1,0 +1,86 @@
+//! Each broker's own health check, requested through a tagged field of DescribeCluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use aquifer_guard::HEALTH_TAG;
+use bytes::Bytes;
+use futures::future::join_all;
+use kafka_protocol::messages::DescribeClusterRequest;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::metadata::Node;
+
+/// How long a broker may take to answer. Its own checks end a second earlier.
+pub(crate) const CHECK_LIMIT: Duration = Duration::from_secs(4);
+
+/// What a broker found when it checked itself. It travels as JSON, so that later releases can add fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HealthReport {
+    /// Why the broker cannot reach a majority of the metadata quorum; `None` if it just did.
+    pub quorum_lost: Option<String>,
+    /// Why the broker is not ready; `None` if it is.
+    pub not_ready: Option<String>,
+    /// Problems with the object store and the spool, one sentence each.
+    pub store: Vec<String>,
+}
+
+/// The outcome of requesting a broker's health check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Health {
+    /// Not checked: the node is no live broker, does not offer the check, or the user may not describe the cluster.
+    #[default]
+    Unchecked,
+    /// The broker did not answer, for this reason.
+    Unreachable(String),
+    /// The broker answered.
+    Reported(HealthReport),
+}
+
+impl Health {
+    /// The report, if there is one.
+    pub fn report(&self) -> Option<&HealthReport> {
+        match self {
+            Self::Reported(report) => Some(report),
+            Self::Unchecked | Self::Unreachable(_) => None,
+        }
+    }
+
+    /// Whether the broker has just reached a majority of the metadata quorum.
+    pub(crate) fn confirms_quorum(&self) -> bool {
+        self.report().is_some_and(|report| report.quorum_lost.is_none())
+    }
+}
+
+impl Client {
+    /// Requests the health checks of all `nodes` concurrently. Returns within [`CHECK_LIMIT`].
+    pub(crate) async fn health(&self, nodes: &[Node]) -> BTreeMap<i32, Health> {
+        let checks = nodes.iter().map(|node| async move { (node.id, self.health_at(&node.address).await) });
+        join_all(checks).await.into_iter().collect()
+    }
+
+    async fn health_at(&self, address: &str) -> Health {
+        let request = DescribeClusterRequest::default().with_unknown_tagged_field(HEALTH_TAG, Bytes::new());
+        let check = async {
+            match self.to(address, &request).await {
+                // A pooled connection may be from before the broker's restart.
+                Err(ClientError::Connection { .. }) => self.to(address, &request).await,
+                answer => answer,
+            }
+        };
+        match timeout(CHECK_LIMIT, check).await {
+            Err(_) => Health::Unreachable(format!("{address}: no answer within {CHECK_LIMIT:?}")),
+            Ok(Err(ClientError::Unsupported { .. })) => Health::Unchecked,
+            Ok(Err(error)) => Health::Unreachable(error.to_string()),
+            Ok(Ok(answer)) => {
+                let report = answer.unknown_tagged_fields.get(&HEALTH_TAG);
+                let report = report.and_then(|json| serde_json::from_slice(json).ok());
+                report.map_or(Health::Unchecked, Health::Reported)
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+use super::*;
+use crate::cluster::QuorumMember;
+use crate::health::HealthReport;
+
+fn topic(leaders: &[Option<i32>]) -> Topic {
+    let partitions = leaders.iter().zip(0..).map(|(leader, index)| Partition {
+        index,
+        leader: *leader,
+        replicas: vec![1, 2],
+        in_sync: vec![1, 2],
+    });
+    Topic { name: "t".to_owned(), id: None, is_internal: false, partitions: partitions.collect() }
+}
+
+fn broker(id: i32, serves: bool) -> Broker {
+    Broker { id, address: format!("host-{id}:9092"), rack: None, serves, leaving: None }
+}
+
+fn overview(brokers: &[Broker], quorum: &Quorum, topics: &[Topic]) -> Overview {
+    let metadata = Metadata { topics: topics.to_vec(), ..Metadata::default() };
+    Overview::new(metadata, brokers, &QuorumState::Described(quorum.clone()), BTreeMap::new(), 100_000)
+}
+
+fn voter(id: i32, behind: i64, caught_up_ms: i64) -> QuorumMember {
+    QuorumMember { id, behind, caught_up_ms: Some(caught_up_ms), heard_ms: Some(100_000) }
+}
+
+fn silent_voter(id: i32) -> QuorumMember {
+    QuorumMember { heard_ms: Some(1_000), ..voter(id, 900, 1_000) }
+}
+
+/// Three brokers with these results of their health checks.
+fn with_health(state: &QuorumState, health: [Health; 3]) -> Overview {
+    let brokers = [1, 2, 3].map(|id| broker(id, true));
+    let metadata = Metadata { topics: vec![topic(&[Some(1)])], ..Metadata::default() };
+    Overview::new(metadata, &brokers, state, (1..).zip(health).collect(), 100_000)
+}
+
+fn three_voters() -> QuorumState {
+    QuorumState::Described(Quorum { leader: 1, voters: [1, 2, 3].map(|id| voter(id, 0, 100_000)).to_vec() })
+}
+
+fn healthy() -> Health {
+    Health::Reported(HealthReport::default())
+}
+
+fn isolated() -> Health {
+    Health::Reported(HealthReport { quorum_lost: Some("no majority".to_owned()), ..HealthReport::default() })
+}
+
+#[test]
+fn a_lost_quorum_comes_first_and_dead_brokers_do_not_count_as_up() {
+    let dead = || Health::Unreachable("nobody listens there".to_owned());
+    let overview = with_health(&QuorumState::Lost("no majority".to_owned()), [isolated(), dead(), dead()]);
+    let concerns = overview.concerns();
+    assert_eq!((concerns.len(), concerns[0].as_str()), (2, "no majority"), "{concerns:?}");
+    assert!(concerns[1].starts_with("nodes 2, 3: no answer"), "{concerns:?}");
+    assert_eq!(overview.nodes.iter().filter(|node| node.is_up()).count(), 1);
+    assert_eq!(overview.unchecked()[0], "partition leaders and replicas (stale)");
+    assert!(!overview.is_responsive());
+}
+
+#[test]
+fn one_isolated_broker_is_no_lost_quorum() {
+    let overview = with_health(&three_voters(), [isolated(), healthy(), healthy()]);
+    assert_eq!(overview.quorum_lost, None);
+    assert_eq!(overview.concerns(), ["node 1: cut off from the metadata quorum; check its network"]);
+}
+
+#[test]
+fn silent_voters_are_down_rather_than_lagging() {
+    let brokers = [broker(1, true), broker(2, true)];
+    let one = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(2, 0, 100_000), silent_voter(3)] };
+    let concerns = overview(&brokers, &one, &[]).concerns();
+    assert!(concerns.len() == 1 && concerns[0].starts_with("node 3 does not serve"), "{concerns:?}");
+    let two = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), silent_voter(2), silent_voter(3)] };
+    let concerns = overview(&brokers, &two, &[]).concerns();
+    assert!(concerns[0].starts_with("the metadata quorum is lost: 2 of its 3 voters"), "{concerns:?}");
+    assert!(concerns[1..].iter().all(|text| text.starts_with("stale: ") && !text.contains("lags")));
+}
+
+#[test]
+fn an_unavailable_store_and_an_unready_broker_need_attention() {
+    let store = HealthReport { store: vec!["no store".to_owned()], ..HealthReport::default() };
+    let unready = HealthReport { not_ready: Some("no mirrors".to_owned()), ..store.clone() };
+    let overview =
+        with_health(&three_voters(), [Health::Reported(store), Health::Reported(unready), healthy()]);
+    assert_eq!(overview.concerns(), ["nodes 1, 2: no store", "node 2: not ready: no mirrors"]);
+    assert!(overview.unchecked().is_empty() && overview.nodes[1].is_unready());
+}
+
+#[test]
+fn what_was_not_checked_is_listed_with_the_reason() {
+    let mixed = with_health(&three_voters(), [healthy(), healthy(), Health::Unchecked]);
+    assert!(mixed.concerns().is_empty());
+    assert_eq!(mixed.checked()[2], "readiness and the object store on nodes 1, 2");
+    assert!(mixed.unchecked()[0].starts_with("readiness and the object store on node 3 (no health check"));
+    let denied = with_health(&QuorumState::Hidden, Default::default());
+    assert_eq!(denied.checked(), ["partition leaders and replicas"]);
+    assert_eq!(denied.unchecked().iter().filter(|text| text.contains("Describe permission")).count(), 2);
+}
+
+#[test]
+fn a_healthy_cluster_needs_nothing() {
+    let quorum = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(2, 1, 99_000)] };
+    let overview = overview(&[broker(1, true), broker(2, true)], &quorum, &[topic(&[Some(1), Some(1)])]);
+    assert_eq!(overview.concerns(), Vec::<String>::new());
+    assert_eq!(overview.nodes[0].leads, 2);
+    assert_eq!(overview.nodes[1].quorum, Some("voter"));
+}
+
+#[test]
+fn each_trouble_is_told_with_what_to_do() {
+    let quorum = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(3, 900, 1_000)] };
+    let leaders = [None; 7];
+    let found = overview(&[broker(1, true), broker(2, false)], &quorum, &[topic(&leaders)]).concerns();
+    assert!(found[0].starts_with("node 2 does not serve") && found[0].contains("decommission 2"));
+    assert!(found[1].starts_with("node 3 lags"), "{found:?}");
+    assert!(found[2].starts_with("7 partitions without a leader") && found[2].contains("t-4, …"));
+    assert_eq!(found.len(), 3);
+}
+
+#[test]
+fn who_is_leaving_is_told_and_needs_attention_only_when_down() {
+    let quorum = Quorum { leader: 1, voters: Vec::new() };
+    let leaving = |id, serves, how| Broker { leaving: Some(how), ..broker(id, serves) };
+    let [stopping, draining, drained, _] = LEAVING;
+    let brokers = [leaving(1, true, draining), leaving(2, true, drained), leaving(3, false, stopping)];
+    let overview = overview(&brokers, &quorum, &[topic(&[Some(1)])]);
+    assert_eq!(
+        overview.notes(),
+        [
+            "node 1 is draining: 1 partition left that it leads",
+            "node 2 is drained: it leads nothing until `aquifer node resume 2`"
+        ]
+    );
+    let concerns = overview.concerns();
+    assert!(concerns.len() == 1 && concerns[0].starts_with("node 3 was stopped: start it"), "{concerns:?}");
+}
