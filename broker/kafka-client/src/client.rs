@@ -48,9 +48,13 @@ impl Client {
     /// # Errors
     /// The configuration cannot be used.
     pub fn new(config: &ClientConfig) -> Result<Self, ClientError> {
+        let mut config = config.clone();
+        for server in &mut config.options.bootstrap_servers {
+            *server = host_and_port(server).to_owned();
+        }
         Ok(Self {
-            options: config.options.clone(),
-            pool: Pool::new(Way::new(config)?),
+            pool: Pool::new(Way::new(&config)?),
+            options: config.options,
             nodes: Mutex::default(),
             leaders: Mutex::default(),
             answered: Mutex::default(),
@@ -263,6 +267,13 @@ impl Client {
     fn learn(&self, nodes: &[Node]) {
         *self.nodes.lock().unwrap_or_else(PoisonError::into_inner) = nodes.to_vec();
     }
+}
+
+/// A bootstrap server without the listener name that Kafka's clients allow before it, as in `PLAINTEXT://host:9092`. As for them, only
+/// `security.protocol` decides how to connect.
+fn host_and_port(server: &str) -> &str {
+    let server = server.trim();
+    server.split_once("://").map_or(server, |(_, address)| address).trim_end_matches('/')
 }
 
 pub(crate) fn topic_name(name: &str) -> TopicName {

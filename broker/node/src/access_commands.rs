@@ -12,6 +12,7 @@ use crate::admin::{AdminClient, Changes, MAX_BODY_BYTES, Wishes};
 use crate::cli::{AccessCommand, Apply, NodeFormat};
 use crate::commands::{runtime, show};
 use crate::node_commands::{say, socket};
+use crate::text_input::without_bom;
 
 /// What is wrong with the file.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +55,9 @@ fn read(path: &Path) -> Result<Vec<u8>, FileError> {
     };
     read.map_err(|source| FileError::Read { path: path.to_owned(), source })?;
     match bytes.len() <= MAX_BODY_BYTES {
-        true => Ok(bytes),
+        true => without_bom(&bytes)
+            .map(<[u8]>::to_vec)
+            .map_err(|reason| FileError::Wrong { path: path.to_owned(), reason: reason.to_owned() }),
         false => Err(FileError::Long { path: path.to_owned() }),
     }
 }

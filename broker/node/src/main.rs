@@ -49,6 +49,7 @@ mod sampling;
 mod self_check;
 mod start;
 mod stop;
+mod text_input;
 mod waiting;
 
 use std::process::ExitCode;

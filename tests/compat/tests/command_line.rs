@@ -74,6 +74,7 @@ async fn all_commands(target: Target) {
     let line = Line::to(&node.bootstrap());
     topics(&line).await;
     records(&line).await;
+    imperfect_input(&line).await;
     groups(&line).await;
     configs(&line).await;
     rights(&line).await;
@@ -145,6 +146,22 @@ async fn records(line: &Line) {
     for field in ["key", "value", "headers", "time"] {
         assert_eq!(copy[field], record[field]);
     }
+}
+
+async fn imperfect_input(line: &Line) {
+    // An address as it is copied from `advertised.listeners`.
+    let line = Line::to(&format!("PLAINTEXT://{}", line.bootstrap));
+    assert!(line.changes(&["topic", "create", "input", "--partitions", "1"]).await);
+    let said = line
+        .run(&["produce", "input", "--key-separator", ","], "\u{feff}a,1\r\nb,2\r\nbroken\r\nc,3\r\n")
+        .await;
+    assert_eq!(said.code, Some(1));
+    assert!(said.err.contains("wrote 2 records to topic 'input'; nothing from line 3 on"), "{}", said.err);
+    let json = "\u{feff}{\"key\":\"d\",\"value\":\"4\"}\n\n{\"key\":\"a\"}\n";
+    let said = line.run(&["produce", "input", "--json"], json).await;
+    assert!(said.code == Some(1) && said.err.contains("line 3: the record has no"), "{}", said.err);
+    let read = line.run(&["consume", "input", "--from-beginning", "--until-end", "--show", "key"], "").await;
+    assert_eq!(read.out, "a\t1\nb\t2\nd\t4\n");
 }
 
 async fn groups(line: &Line) {

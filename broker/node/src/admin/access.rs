@@ -1,5 +1,6 @@
 //! Users and ACLs as an operator's file wants them: what it names is brought about, everything else stays.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -106,8 +107,8 @@ impl Wishes {
                 Category::Data if text.starts_with("unknown field") || text.starts_with("missing field") => {
                     return text;
                 }
-                Category::Data => "a value has another type than it should",
-                Category::Syntax | Category::Eof | Category::Io => "this is no JSON",
+                Category::Data => format!("a value has another type than it should{}", expected_type(&text)),
+                Category::Syntax | Category::Eof | Category::Io => "this is no JSON".to_owned(),
             };
             format!("{what} at line {} column {}", error.line(), error.column())
         })
@@ -116,11 +117,30 @@ impl Wishes {
     /// What has to change for it. Takes milliseconds for each password.
     fn plan(&self, present: &Security, mut salt: impl FnMut() -> [u8; SALT_BYTES]) -> Result<Plan, String> {
         let mut plan = Plan::default();
+        // Entries that contradict each other would undo each other's change on every run.
+        let (mut users, mut acls) = (BTreeMap::new(), BTreeMap::new());
         for user in &self.users {
+            let password = user.password.as_ref().filter(|_| !user.absent);
+            for mechanism in user.mechanisms()? {
+                if *users.entry((&user.name, mechanism as i8)).or_insert(password) != password {
+                    return Err(format!(
+                        "user '{}' is listed twice with different settings: remove one entry",
+                        user.name
+                    ));
+                }
+            }
             user.plan(present, &mut salt, &mut plan)?;
         }
         for wish in &self.acls {
             for acl in wish.rules()? {
+                match acls.insert(acl.clone(), wish.absent) {
+                    Some(absent) if absent == wish.absent => continue,
+                    Some(_) => {
+                        let rule = described(&acl);
+                        return Err(format!("the ACL '{rule}' is both wanted and absent: remove one entry"));
+                    }
+                    None => {}
+                }
                 if present.acls.contains(&acl) == wish.absent {
                     let done = if wish.absent { "removed" } else { "added" };
                     plan.changes.changes.push(format!("ACL {done}: {}", described(&acl)));
@@ -133,6 +153,18 @@ impl Wishes {
         }
         Ok(plan)
     }
+}
+
+/// The type that a parser's error asks for. The rest of its text may quote a password.
+fn expected_type(error: &str) -> &'static str {
+    let expected = error.rsplit_once(", expected ").map_or("", |(_, expected)| expected);
+    let types = [
+        ("a sequence", ": expected a list in [brackets]"),
+        ("a string", ": expected a string in quotes"),
+        ("a boolean", ": expected true or false"),
+        ("struct", ": expected an object in {braces}"),
+    ];
+    types.into_iter().find(|(name, _)| expected.starts_with(name)).map_or("", |(_, text)| text)
 }
 
 impl UserWish {
@@ -251,9 +283,10 @@ fn names() -> String {
     operations().fold(ALL.to_owned(), |names, operation| format!("{names}, {operation:?}"))
 }
 
-/// Kafka's number of an operation by its name.
+/// Kafka's number of an operation by its name, also in the spelling that `kafka-acls.sh` lists: `DESCRIBE_CONFIGS`.
 fn operation(name: &str) -> Option<i8> {
-    let same = |known: &str| known.eq_ignore_ascii_case(name);
+    let name = name.replace(['_', '-'], "");
+    let same = |known: &str| known.eq_ignore_ascii_case(&name);
     let all = same(ALL).then_some(acl::ALL_OPERATIONS);
     all.or_else(|| operations().find(|known| same(&format!("{known:?}"))).map(|known| known as i8))
 }
@@ -365,9 +398,26 @@ mod tests {
     }
 
     #[test]
+    fn a_rule_may_be_repeated_in_another_spelling_but_not_contradicted() {
+        let file = |absent: bool| {
+            let rule = |operation, absent| serde_json::json!({"principal": "User:a", "operations": [operation], "topic": "t", "absent": absent});
+            serde_json::json!({"acls": [rule("DESCRIBE_CONFIGS", false), rule("DescribeConfigs", absent)]})
+                .to_string()
+        };
+        assert_eq!(plan(&file(false), &Security::default()).expect("it is sound").acls.add.len(), 1);
+        let error = plan(&file(true), &Security::default()).expect_err("it contradicts itself");
+        assert!(error.contains("both wanted and absent"), "{error}");
+    }
+
+    #[test]
     fn what_is_wrong_is_told_without_secrets() {
         for (text, reason) in [
             ("hush", "this is no JSON at line 1"),
+            (r#"{"acls": [{"principal": "User:a", "operations": "hush"}]}"#, "expected a list"),
+            (
+                r#"{"users": [{"name": "a", "password": "hush"}, {"name": "a", "absent": true}]}"#,
+                "listed twice",
+            ),
             (r#"{"users": [{"name": "ann", "password": 1234}]}"#, "a value has another type"),
             (r#"{"users": [{"name": "ann", "passwort": "hush"}]}"#, "unknown field `passwort`"),
             (r#"{"users": [{"name": "ann"}]}"#, "user 'ann' needs a password"),

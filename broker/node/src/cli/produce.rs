@@ -24,6 +24,7 @@ use super::assignment::Assignment;
 use super::connect::Connect;
 use super::progress::Progress;
 use super::record::JsonRecord;
+use crate::text_input::without_bom;
 
 /// Records of one request.
 const MOST_RECORDS: usize = 5_000;
@@ -50,7 +51,7 @@ pub(crate) struct Produce {
     /// A header of all records; may be repeated.
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", conflicts_with = "json")]
     headers: Vec<Assignment>,
-    /// Each line is JSON as `aquifer consume --format json` prints it: value, and perhaps key, headers and time.
+    /// Each line is JSON as `aquifer consume --format json` prints it: value (null for a tombstone), and perhaps key, headers and time.
     #[arg(long, conflicts_with = "key")]
     json: bool,
     /// How to compress.
@@ -97,6 +98,30 @@ struct Part {
     offset: i64,
 }
 
+/// Why the input was not written to its end.
+#[derive(Debug)]
+enum Stop {
+    /// This line cannot be read. All lines before it are written.
+    BadLine { line: usize, reason: String },
+    /// The cluster did not acknowledge all records of these lines. All lines before them are written.
+    Unacknowledged { first: usize, last: usize, reason: String },
+}
+
+impl Stop {
+    /// The error, with what the user needs to continue without writing a record twice.
+    fn message(&self, topic: &str, written: usize) -> String {
+        let wrote = format!("wrote {} to topic '{topic}'", Counted(written, "record"));
+        match self {
+            Self::BadLine { line, reason } => {
+                format!("line {line}: {reason}\n{wrote}; nothing from line {line} on was written")
+            }
+            Self::Unacknowledged { first, last, reason } => format!(
+                "{reason}\n{wrote} before line {first}; lines {first} to {last} may be partly written, later lines are not"
+            ),
+        }
+    }
+}
+
 /// Runs `aquifer produce`.
 pub(crate) async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     let client = produce.connect.client()?;
@@ -113,27 +138,12 @@ pub(crate) async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     // Somebody who types sees what was typed.
     let typed = produce.file.is_none() && std::io::stdin().is_terminal();
     let progress = if typed { Progress::none() } else { Progress::bytes("writing", size) };
-    let mut lines = Lines::new(input);
     let mut parts = BTreeMap::<i32, Part>::new();
-    loop {
-        let batch = lines.next_batch().await?;
-        if batch.is_empty() {
-            break;
-        }
-        let bytes: usize = batch.iter().map(|(_, line)| line.len() + 1).sum();
-        let records = batch
-            .into_iter()
-            .map(|(number, line)| produce.record(line).map_err(|reason| format!("line {number}: {reason}")));
-        let records: Vec<_> = records.collect::<Result<_, _>>()?;
-        for written in producer.send(produce.partition, &records).await? {
-            let new = Part { partition: written.partition, records: 0, offset: written.offset };
-            parts.entry(written.partition).or_insert(new).records += written.records;
-        }
-        progress.advance(bytes as u64);
-    }
+    let written = produce.write(Lines::new(input), &mut producer, &progress, &mut parts).await;
     progress.end();
     let parts: Vec<Part> = parts.into_values().collect();
     let records = parts.iter().map(|part| part.records).sum();
+    written.map_err(|stop| stop.message(&produce.topic, records))?;
     let answer = Answer { topic: produce.topic.clone(), records, partitions: parts };
     produce
         .connect
@@ -142,6 +152,45 @@ pub(crate) async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
 }
 
 impl Produce {
+    /// Writes the lines up to the first one that is bad, and counts in `parts` what was acknowledged.
+    async fn write(
+        &self,
+        mut lines: Lines<impl AsyncBufRead + Unpin>,
+        producer: &mut Producer<'_>,
+        progress: &Progress,
+        parts: &mut BTreeMap<i32, Part>,
+    ) -> Result<(), Stop> {
+        loop {
+            let first = lines.number + 1;
+            let batch = lines.next_batch().await;
+            let batch = batch.map_err(|error| Stop::BadLine { line: first, reason: error.to_string() })?;
+            if batch.is_empty() {
+                return Ok(());
+            }
+            let bytes: usize = batch.iter().map(|(_, line)| line.len() + 1).sum();
+            let (mut records, mut last, mut bad) = (Vec::with_capacity(batch.len()), first, None);
+            for (line, text) in batch {
+                match self.record(line, text) {
+                    Ok(record) => records.extend(record),
+                    Err(reason) => {
+                        bad = Some(Stop::BadLine { line, reason });
+                        break;
+                    }
+                }
+                last = line;
+            }
+            let sent = producer.send(self.partition, &records).await;
+            for written in
+                sent.map_err(|error| Stop::Unacknowledged { first, last, reason: error.to_string() })?
+            {
+                let new = Part { partition: written.partition, records: 0, offset: written.offset };
+                parts.entry(written.partition).or_insert(new).records += written.records;
+            }
+            bad.map_or(Ok(()), Err)?;
+            progress.advance(bytes as u64);
+        }
+    }
+
     /// The file, or standard input.
     fn input(&self) -> Result<std::fs::File, String> {
         match &self.file {
@@ -153,12 +202,18 @@ impl Produce {
         }
     }
 
-    /// What a line says.
-    fn record(&self, line: Bytes) -> Result<ProducedRecord, String> {
+    /// The record of line `number`; `None` for an empty line between JSON records.
+    fn record(&self, number: usize, mut line: Bytes) -> Result<Option<ProducedRecord>, String> {
+        // JSON cannot start with a byte order mark, so there the marks of concatenated files are removed too.
+        if number == 1 || self.json {
+            line = line.slice_ref(without_bom(&line)?);
+        }
         let now_ms = Clock::system().wall_ms();
         if self.json {
-            let record: JsonRecord = serde_json::from_slice(&line).map_err(|error| error.to_string())?;
-            return record.into_record(now_ms);
+            if line.trim_ascii().is_empty() {
+                return Ok(None);
+            }
+            return JsonRecord::parse(&line)?.into_record(now_ms).map(Some);
         }
         let (key, value) = match &self.key_separator {
             None => (self.key.clone().map(Bytes::from), line),
@@ -171,7 +226,7 @@ impl Produce {
         let headers = self.headers.iter();
         let headers =
             headers.map(|header| (header.name.clone(), Some(Bytes::from(header.value.clone())))).collect();
-        Ok(ProducedRecord { timestamp_ms: now_ms, key, value: Some(value), headers })
+        Ok(Some(ProducedRecord { timestamp_ms: now_ms, key, value: Some(value), headers }))
     }
 }
 

@@ -22,6 +22,8 @@ pub(crate) struct JsonRecord {
     pub(crate) time: Option<String>,
     #[serde(default)]
     pub(crate) key: Option<Field>,
+    /// Required, though it may be null: a forgotten value must not delete its key in a compacted topic.
+    #[serde(deserialize_with = "Option::deserialize")]
     pub(crate) value: Option<Field>,
     #[serde(default)]
     pub(crate) headers: Vec<JsonHeader>,
@@ -36,7 +38,10 @@ pub(crate) struct JsonHeader {
 
 /// Bytes of a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged)]
+#[serde(
+    untagged,
+    expecting = "a key or value must be a string, null, or an object with the field base64; to write JSON as a value, make it a string (jq: .value |= tojson)"
+)]
 pub(crate) enum Field {
     /// If they are text.
     Text(String),
@@ -86,6 +91,18 @@ impl JsonRecord {
         }
     }
 
+    /// Parses one line.
+    pub(crate) fn parse(line: &[u8]) -> Result<Self, String> {
+        serde_json::from_slice(line).map_err(|error| {
+            // The parser's line is always 1, which would contradict the line of the file.
+            let text = error.to_string().replace(" at line 1 column ", " at column ");
+            match text.starts_with("missing field `value`") {
+                true => "the record has no \"value\"; for a tombstone write \"value\": null".to_owned(),
+                false => text,
+            }
+        })
+    }
+
     /// The record to be written; `now_ms` is its time unless it has one.
     pub(crate) fn into_record(self, now_ms: i64) -> Result<ProducedRecord, String> {
         let bytes = |field: Option<Field>| field.map(Bytes::try_from).transpose();
@@ -128,6 +145,15 @@ mod tests {
             (1_700_000_000_123, &consumed.key, &None)
         );
         assert_eq!(record.headers, [("h".to_owned(), Some(Bytes::from("é")))]);
+    }
+
+    #[test]
+    fn a_tombstone_must_be_explicit_and_errors_say_what_a_value_is() {
+        assert_eq!(JsonRecord::parse(br#"{"key":"a","value":null}"#).expect("a tombstone").value, None);
+        let missing = JsonRecord::parse(br#"{"key":"a"}"#).expect_err("no value");
+        assert!(missing.contains("\"value\": null"), "{missing}");
+        let object = JsonRecord::parse(br#"{"value":{"id":1}}"#).expect_err("no string");
+        assert!(object.contains("must be a string") && !object.contains("line 1"), "{object}");
     }
 
     #[test]

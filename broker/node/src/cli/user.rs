@@ -1,6 +1,9 @@
 //! `aquifer user …`
 
 use std::error::Error;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Read as _;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
@@ -11,6 +14,7 @@ use serde::Serialize;
 
 use super::connect::{Change, Connect};
 use super::table::Table;
+use crate::text_input::without_bom;
 
 #[derive(Debug, Args)]
 pub(crate) struct UserArguments {
@@ -121,11 +125,15 @@ fn mechanism(name: &str) -> Result<ScramMechanism, &'static str> {
 
 /// The first line of a file, or of standard input.
 pub(super) fn read_password(path: &Path) -> Result<String, String> {
-    let text = match path.to_str() {
-        Some("-") => std::io::read_to_string(std::io::stdin()),
-        _ => std::fs::read_to_string(path),
+    let mut bytes = Vec::new();
+    let read = match path.to_str() {
+        Some("-") => std::io::stdin().read_to_end(&mut bytes),
+        _ => File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)),
     };
-    let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
+    let failed = |reason: &dyn Display| format!("{}: {reason}", path.display());
+    read.map_err(|error| failed(&error))?;
+    let text = without_bom(&bytes).map_err(|reason| failed(&reason))?;
+    let text = std::str::from_utf8(text).map_err(|_| failed(&"the password is not UTF-8"))?;
     match text.lines().next() {
         Some(line) if !line.is_empty() => Ok(line.to_owned()),
         _ => Err(format!("{} has no password in its first line", path.display())),
@@ -165,6 +173,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "se cret\nmore\n").expect("written");
         assert_eq!(read_password(file.path()), Ok("se cret".to_owned()));
+        std::fs::write(file.path(), "\u{feff}secret\r\n").expect("written");
+        assert_eq!(read_password(file.path()), Ok("secret".to_owned()));
         std::fs::write(file.path(), "\n").expect("written");
         assert!(read_password(file.path()).is_err());
     }
