@@ -53,18 +53,6 @@ impl Client {
         Ok(found)
     }
 
-    /// The ends of those of these partitions that can tell them at once.
-    ///
-    /// # Errors
-    /// No broker answers.
-    pub async fn known_ends(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-        let topics = self.metadata(None).await?.topics;
-        Ok(self.known_offsets(&topics, partitions, At::End).await)
-    }
-
     /// The offset of a place in those of these partitions that can tell it at once. `topics` says who leads them.
     pub async fn known_offsets(
         &self,

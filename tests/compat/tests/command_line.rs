@@ -168,6 +168,11 @@ async fn groups(line: &Line) {
     let reset = ["group", "reset", "readers", "--topic", "orders"];
     let to = |how: &[&'static str]| [&reset[..], how].concat();
     assert!(!line.changes(&to(&["--to-earliest"])).await, "without --execute it is a preview");
+    assert!(
+        line.changes(&["group", "reset", "readers", "--topic", "orders:0", "--to-latest", "--execute"]).await
+    );
+    let said = line.run(&["group", "describe", "readers"], "").await.out;
+    assert!(said.contains("lag: 0, not counting 2 partitions without a committed offset"), "{said}");
     assert!(line.changes(&to(&["--to-earliest", "--execute"])).await);
     let lag = async || line.json(&["group", "describe", "readers"]).await[0]["lag"].clone();
     assert_eq!(lag().await, 3000);

@@ -1,11 +1,11 @@
 //! One consumer group: how far it is, and having it go on from elsewhere.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use aquifer_kafka_client::{At, Group, Member, TopicPartition, When};
+use aquifer_kafka_client::{At, Group, Member, TopicPartition, TotalLag, When, whole_topics};
 use maud::{Markup, html};
 
-use super::groups::{Offsets, behind, ends, lag, name, number, offsets};
+use super::groups::{Offsets, ends, lag, name, number, offsets, total_lag};
 use super::{Ask, Outcome, Problem, changed};
 use crate::chart::{Chart, Line};
 use crate::fields::{Fields, link};
@@ -27,15 +27,15 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
     let readers =
         group.members.iter().flat_map(|member| member.assigned.iter().map(move |place| (place, member)));
     let readers: BTreeMap<&TopicPartition, &Member> = readers.collect();
-    let places: BTreeSet<&TopicPartition> = committed.keys().chain(readers.keys().copied()).collect();
-    let places: Vec<&TopicPartition> = places.into_iter().collect();
-    let ends = ends(ask, places.iter().copied()).await?;
+    let topics = ask.client.metadata(None).await?.topics;
+    let places = whole_topics(&topics, committed.keys().chain(readers.keys().copied()));
+    let ends = ends(ask, &topics, places.iter()).await;
     let lags = ask.host.lags(id).await;
     let slice = Slice::asked(&ask.query, ROWS, places.len());
     let rows = html! {
         @for place in slice.of(&places) {
-            @let at = committed.get(*place).copied();
-            @let end = ends.get(*place).copied();
+            @let at = committed.get(place).copied();
+            @let end = ends.get(place).copied();
             tr {
                 th scope="row" { a href=(link("topic", &[("name", &place.topic)])) { (place.topic) } }
                 td.number { (place.partition) }
@@ -43,7 +43,7 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
                 td.number { (number(end)) }
                 td.number { (number(at.zip(end).map(|(at, end)| lag(at, end)))) }
                 td.data {
-                    @if let Some(member) = readers.get(*place) { (member.client_id) " " span.faint { (member.host) } }
+                    @if let Some(member) = readers.get(place) { (member.client_id) " " span.faint { (member.host) } }
                     @else { "–" }
                 }
             }
@@ -59,7 +59,7 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
     ];
     let body = html! {
         h1.data { (name(&group.id)) }
-        div.sheet #facts data-live { (facts(&group, behind(&committed, &ends))) }
+        div.sheet #facts data-live { (facts(&group, TotalLag::of(&places, &committed, &ends))) }
         @if !lags.is_empty() { div #lags data-live { (chart(&lags, ask.now_ms)) } }
         div.sheet #partitions data-live {
             @if places.is_empty() { p { "It has committed nothing and reads nothing." } }
@@ -78,13 +78,13 @@ fn chart(lags: &[(i64, i64)], now_ms: i64) -> Markup {
     Chart { title: "Lag", unit: Unit::Records, lines, time }.draw()
 }
 
-fn facts(group: &Group, behind: Option<i64>) -> Markup {
+fn facts(group: &Group, total: TotalLag) -> Markup {
     html! {
         dl.facts {
             div { dt { "State" } dd { (group.state) } }
             div { dt { "Members" } dd { (count(group.members.len())) } }
             div { dt { "Assignor" } dd { (if group.assignor.is_empty() { "–" } else { group.assignor.as_str() }) } }
-            div { dt { "Lag" } dd { (number(behind)) } }
+            div { dt { "Lag" } dd { (total_lag(total)) } }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_kafka_client::{At, Committed, ListedGroup, TopicPartition};
+use aquifer_kafka_client::{At, Committed, ListedGroup, Topic, TopicPartition, TotalLag, whole_topics};
 use futures::stream::{self, StreamExt as _};
 use maud::{Markup, html};
 
@@ -28,10 +28,13 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
     let committed: Vec<_> = stream::iter(asked).buffered(MOST_ASKED).collect().await;
     let committed: Vec<Option<Offsets>> =
         committed.into_iter().map(|answer| answer.ok().map(offsets)).collect();
-    let ends = ends(ask, committed.iter().flatten().flat_map(BTreeMap::keys)).await?;
+    let topics = ask.client.metadata(None).await?.topics;
+    let ends = ends(ask, &topics, committed.iter().flatten().flat_map(BTreeMap::keys)).await;
+    let total =
+        |committed: &Offsets| TotalLag::of(&whole_topics(&topics, committed.keys()), committed, &ends);
     let rows = html! {
         @for (group, committed) in shown.iter().zip(&committed) {
-            (row(group, committed.as_ref().and_then(|committed| behind(committed, &ends))))
+            (row(group, committed.as_ref().map(total).unwrap_or_default()))
         }
     };
     let heads = [("Group", false), ("Kind", false), ("State", false), ("Lag", true)];
@@ -57,21 +60,20 @@ pub(super) fn offsets(committed: BTreeMap<TopicPartition, Committed>) -> Offsets
 /// Where these partitions end, as far as that is known at once.
 pub(super) async fn ends<'a>(
     ask: &Ask<'_>,
+    topics: &[Topic],
     places: impl Iterator<Item = &'a TopicPartition>,
-) -> Result<Offsets, Problem> {
+) -> Offsets {
     let places: BTreeSet<_> = places.cloned().collect();
     let places: Vec<_> = places.into_iter().collect();
-    if places.is_empty() {
-        return Ok(Offsets::new());
-    }
-    let topics = ask.client.metadata(None).await?.topics;
-    Ok(ask.client.known_offsets(&topics, &places, At::End).await)
+    ask.client.known_offsets(topics, &places, At::End).await
 }
 
-/// Records that a group has not read yet; `None` if it has read nothing, or the ends are not known.
-pub(super) fn behind(committed: &Offsets, ends: &Offsets) -> Option<i64> {
-    let lags = committed.iter().filter_map(|(place, at)| Some(lag(*at, *ends.get(place)?)));
-    lags.reduce(|one, other| one + other)
+/// Records that a group has not read yet, and the partitions that this number leaves out.
+pub(super) fn total_lag(total: TotalLag) -> Markup {
+    html! {
+        (number(total.records))
+        @if let Some(caveat) = total.caveat() { " " span.faint { "(" (caveat) ")" } }
+    }
 }
 
 /// A topic that was made anew can end before what was committed of the old one.
@@ -79,13 +81,13 @@ pub(super) fn lag(committed: i64, end: i64) -> i64 {
     (end - committed).max(0)
 }
 
-fn row(group: &ListedGroup, behind: Option<i64>) -> Markup {
+fn row(group: &ListedGroup, total: TotalLag) -> Markup {
     html! {
         tr {
             th scope="row" { a.data href=(link("group", &[("id", &group.id)])) { (name(&group.id)) } }
             td { (group.protocol_type) }
             td { (group.state.as_deref().unwrap_or("–")) }
-            td.number { (number(behind)) }
+            td.number { (total_lag(total)) }
         }
     }
 }
@@ -96,24 +98,4 @@ pub(super) fn name(id: &str) -> &str {
 
 pub(super) fn number(offset: Option<i64>) -> String {
     offset.map_or_else(|| "–".to_owned(), count)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lag_is_the_sum_of_what_is_known_and_never_negative() {
-        let offsets = |offsets: &[(i32, i64)]| -> Offsets {
-            offsets.iter().map(|(partition, at)| (TopicPartition::new("t", *partition), *at)).collect()
-        };
-        let committed = offsets(&[(0, 10), (1, 5), (2, 7)]);
-        assert_eq!(behind(&committed, &offsets(&[(0, 30), (1, 3)])), Some(20));
-        assert_eq!(behind(&committed, &Offsets::new()), None);
-        assert_eq!(
-            behind(&Offsets::new(), &committed),
-            None,
-            "who read nothing has no lag that means anything"
-        );
-    }
 }

@@ -57,7 +57,7 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
     let heads = [
         ("Partition", false),
         ("Leader", false),
-        ("Copies", false),
+        ("Replicas", false),
         ("First offset", true),
         ("Next offset", true),
         ("Size", true),
@@ -86,7 +86,7 @@ fn row(partition: &Partition, place: &TopicPartition, known: &Known) -> Markup {
                 @if let Some(leader) = partition.leader { "node " (leader) } @else { b.bad { "none" } }
             }
             td {
-                (nodes.join(", "))
+                (if nodes.len() == 1 { "node " } else { "nodes " }) (nodes.join(", "))
                 @if missing > 0 { " " b.warn { (missing) " missing" } }
             }
             td.number { (number(&known.begins)) }
@@ -211,4 +211,20 @@ pub(super) async fn set_option(ask: &Ask<'_>, form: &Fields) -> Outcome {
     };
     let result = ask.client.alter_configs(&resource(name), &[(option.to_owned(), value)], false).await;
     changed(result, done, link("topic/options", &[("name", name)]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_are_shown_as_nodes_and_cannot_be_read_as_a_count() {
+        let known = Known { begins: BTreeMap::new(), ends: BTreeMap::new(), sizes: BTreeMap::new() };
+        let shown = |replicas: Vec<i32>| {
+            let partition = Partition { index: 0, leader: None, in_sync: replicas.clone(), replicas };
+            row(&partition, &TopicPartition::new("t", 0), &known).into_string()
+        };
+        assert!(shown(vec![3]).contains("<td>node 3</td>"));
+        assert!(shown(vec![3, 1]).contains("<td>nodes 3, 1</td>"));
+    }
 }

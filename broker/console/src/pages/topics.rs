@@ -28,7 +28,7 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
     let heads = [
         ("Topic", false),
         ("Partitions", true),
-        ("Copies", true),
+        ("Replication factor", true),
         ("Without a leader", true),
         ("Size", true),
     ];

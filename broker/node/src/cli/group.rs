@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::str::FromStr;
 
-use aquifer_kafka_client::{At, Client, ClientError, Group, TopicPartition};
+use aquifer_kafka_client::{At, Client, ClientError, Group, TopicPartition, TotalLag, whole_topics};
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
@@ -115,6 +115,11 @@ struct Described {
     members: usize,
     /// Over all partitions whose lag is known; absent if none is.
     lag: Option<i64>,
+    /// Partitions that `lag` leaves out: they have no committed offset, or their end is unknown.
+    partitions_without_lag: usize,
+    #[serde(skip)]
+    caveat: Option<String>,
+    /// All partitions of the topics that the group reads.
     partitions: Vec<Progress>,
 }
 
@@ -192,12 +197,15 @@ async fn describe(client: &Client, name: &str) -> Result<Described, ClientError>
     let committed = client.committed(name).await?;
     let committed: BTreeMap<_, _> = committed.into_iter().map(|(place, at)| (place, at.offset)).collect();
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
-    let places: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
-    let places: Vec<_> = places.into_iter().collect();
-    let ends = client.known_ends(&places).await?;
+    let topics = client.metadata(None).await?.topics;
+    let places = whole_topics(&topics, committed.keys().chain(assigned));
+    let ends = client.known_offsets(&topics, &places, At::End).await;
     let partitions: Vec<_> = places.iter().map(|place| progress(&group, place, &committed, &ends)).collect();
+    let total = TotalLag::of(&places, &committed, &ends);
     Ok(Described {
-        lag: partitions.iter().filter_map(|partition| partition.lag).reduce(|a, b| a + b),
+        lag: total.records,
+        partitions_without_lag: total.without_commit + total.without_end,
+        caveat: total.caveat(),
         members: group.members.len(),
         group: group.id,
         state: group.state,
@@ -313,11 +321,11 @@ fn described(group: &Described) -> String {
         ]);
     }
     let Described { group: name, state, members, lag, .. } = group;
-    let unknown = group.partitions.iter().filter(|partition| partition.lag.is_none()).count();
-    let lag = match (lag, unknown) {
-        (None, _) => "not known, as nothing was committed".to_owned(),
-        (Some(lag), 0) => lag.to_string(),
-        (Some(lag), unknown) => format!("{lag}, and not known for {unknown} partitions"),
+    let lag = match (lag, &group.caveat) {
+        (None, None) => "not known, as nothing was committed".to_owned(),
+        (None, Some(caveat)) => format!("not known ({caveat})"),
+        (Some(lag), None) => lag.to_string(),
+        (Some(lag), Some(caveat)) => format!("{lag}, {caveat}"),
     };
     format!("group '{name}': {state}, members: {members}, lag: {lag}\n{table}")
 }

@@ -58,6 +58,8 @@ pub(crate) struct PartitionLag {
     pub(crate) committed: i64,
     /// Records that are left; `None` if the partition's leader did not answer.
     pub(crate) lag: Option<i64>,
+    /// Partitions of its topic, with or without a committed offset.
+    pub(crate) topic_partitions: i32,
 }
 
 /// Where partitions end.
@@ -143,6 +145,7 @@ impl Lags {
                         index,
                         committed: offset.offset,
                         lag: end.map(|end| (end - offset.offset).max(0)),
+                        topic_partitions: topic.partition_count,
                     }
                 })
             });

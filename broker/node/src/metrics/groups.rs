@@ -16,6 +16,15 @@ pub(super) fn by_topic(group: &GroupLag) -> BTreeMap<&str, i64> {
     topics.into_iter().filter_map(|(topic, sum)| Some((topic, sum?))).collect()
 }
 
+/// How many partitions of each topic the group has committed no offset for. Its lag leaves them out.
+fn uncommitted(group: &GroupLag) -> impl Iterator<Item = (&str, i32)> {
+    let mut topics: BTreeMap<&str, i32> = BTreeMap::new();
+    for partition in &group.partitions {
+        *topics.entry(&partition.topic).or_insert(partition.topic_partitions) -= 1;
+    }
+    topics.into_iter().filter(|(_, partitions)| *partitions > 0)
+}
+
 pub(super) fn write(text: &mut String, lags: &Lags, most: usize) -> Result {
     let name = "aquifer_group_lag_records";
     let help = "Records that a consumer group has not read yet, as its coordinator knows it.";
@@ -26,6 +35,20 @@ pub(super) fn write(text: &mut String, lags: &Lags, most: usize) -> Result {
         .flat_map(|group| by_topic(group).into_iter().map(move |(topic, lag)| (&*group.group, topic, lag)));
     for (group, topic, lag) in rows.take(most) {
         series(text, name, &[("group", group), ("topic", topic)], lag)?;
+    }
+    let name = "aquifer_group_uncommitted_partitions";
+    family(
+        text,
+        name,
+        "gauge",
+        "Partitions that a group's lag leaves out because it has committed no offset for them.",
+    )?;
+    let rows = lags
+        .groups
+        .iter()
+        .flat_map(|group| uncommitted(group).map(move |(topic, count)| (&*group.group, topic, count)));
+    for (group, topic, count) in rows.take(most) {
+        series(text, name, &[("group", group), ("topic", topic)], count)?;
     }
     let name = "aquifer_group_members";
     family(text, name, "gauge", "Members of a consumer group.")?;
@@ -43,4 +66,29 @@ pub(super) fn left_out(lags: &Lags, most: usize) -> usize {
         series <= most
     });
     lags.left_out + lags.groups.len() - whole.count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lag::PartitionLag;
+
+    #[test]
+    fn partitions_that_the_lag_leaves_out_are_counted() {
+        let committed = |topic: &str, topic_partitions| PartitionLag {
+            topic: topic.into(),
+            index: 0,
+            committed: 1,
+            lag: Some(0),
+            topic_partitions,
+        };
+        let partitions = vec![committed("partly", 3), committed("whole", 1)];
+        let lags =
+            Lags { groups: vec![GroupLag { group: "g".to_owned(), members: 0, partitions }], left_out: 0 };
+        let mut text = String::new();
+        write(&mut text, &lags, 10).expect("written");
+        let series: Vec<_> =
+            text.lines().filter(|line| line.starts_with("aquifer_group_uncommitted")).collect();
+        assert_eq!(series, [r#"aquifer_group_uncommitted_partitions{group="g",topic="partly"} 2"#]);
+    }
 }

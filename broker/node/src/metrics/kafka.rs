@@ -202,7 +202,8 @@ mod tests {
     use super::*;
 
     fn group(name: &str, lags: &[Option<i64>]) -> GroupLag {
-        let partition = |(index, &lag)| PartitionLag { topic: "t".into(), index, committed: 1, lag };
+        let partition =
+            |(index, &lag)| PartitionLag { topic: "t".into(), index, committed: 1, lag, topic_partitions: 1 };
         let partitions = (0..).zip(lags).map(partition).collect();
         GroupLag { group: name.to_owned(), members: 1, partitions }
     }
