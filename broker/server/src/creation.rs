@@ -6,8 +6,8 @@ use aquifer_client::ProposeError;
 use aquifer_controller::place;
 use aquifer_groups::OFFSETS_TOPIC;
 use aquifer_image::{
-    Broker, Command, CreateTopic, Image, MAX_MOVES_PER_COMMAND, MAX_PARTITIONS_PER_TOPIC, MovePartition,
-    MovePartitions, check_topic_name,
+    Broker, Command, CreateTopic, Image, MAX_MOVES_PER_COMMAND, MovePartition, MovePartitions,
+    check_topic_name,
 };
 use aquifer_partition::config::{ConfigSources, check_topic_configs};
 use aquifer_transactions::TRANSACTIONS_TOPIC;
@@ -19,8 +19,26 @@ use crate::errors::{Failure, invalid};
 use crate::server::Context;
 use crate::view::METADATA_TOPIC;
 
-/// New partitions of one request, over all its topics: what is decided about together is in memory twice for a moment.
-const MAX_PARTITIONS_PER_REQUEST: usize = MAX_PARTITIONS_PER_TOPIC;
+/// New partitions of one request, over all its topics. It is Kafka's limit, and keeps a mistyped count from overloading the cluster.
+const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
+
+/// Checks the total of the partition `counts` that one request adds. Counts below 1 are errors of their own.
+pub(crate) fn check_request_size(counts: impl IntoIterator<Item = i32>) -> Result<(), Failure> {
+    let total =
+        counts.into_iter().filter_map(|count| usize::try_from(count).ok()).fold(0, usize::saturating_add);
+    check_total(total)
+}
+
+fn check_total(total: usize) -> Result<(), Failure> {
+    if total <= MAX_PARTITIONS_PER_REQUEST {
+        return Ok(());
+    }
+    let message = format!(
+        "The request adds {total} partitions, and the limit is {MAX_PARTITIONS_PER_REQUEST} per request: \
+         create fewer, and add the rest with further requests."
+    );
+    Err(Failure::new(Code::PolicyViolation, message))
+}
 
 /// A topic as its creator wants it, with the defaults filled in.
 #[derive(Clone, Debug)]
@@ -91,12 +109,7 @@ impl Plan {
             let message = "Replication factor must be larger than 0, or -1 to use the default value.";
             return Err(Failure::new(Code::InvalidReplicationFactor, message));
         }
-        if self.partitions.saturating_add(count) > MAX_PARTITIONS_PER_REQUEST {
-            let message = format!(
-                "More than {MAX_PARTITIONS_PER_REQUEST} partitions were asked for in one request: ask for some of them later."
-            );
-            return Err(Failure::new(Code::PolicyViolation, message));
-        }
+        check_total(self.partitions.saturating_add(count))?;
         let config = &self.context.config;
         let sources = ConfigSources::new(&self.image, config.node, &config.options, None);
         let given = configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));

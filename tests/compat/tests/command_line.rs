@@ -78,6 +78,10 @@ async fn all_commands(target: Target) {
     groups(&line).await;
     configs(&line).await;
     rights(&line).await;
+    if !target.is_kafka() {
+        let log = node.log();
+        assert!(log.lines().any(|line| line.contains("deleted a topic") && line.contains("gone")), "{log}");
+    }
     let status = line.json(&["cluster", "status"]).await;
     assert_eq!(
         (&status["well"], &status["nodes"][0]["quorum"]),

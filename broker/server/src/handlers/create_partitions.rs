@@ -1,6 +1,6 @@
 //! CreatePartitions: more partitions for existing topics, one result per topic.
 
-use aquifer_access::Operation;
+use aquifer_access::{Operation, Resource};
 use aquifer_controller::place;
 use aquifer_groups::OFFSETS_TOPIC;
 use aquifer_image::CreatePartitions;
@@ -24,9 +24,17 @@ pub(super) fn handle(call: Call) -> Answer {
     call.later(|call, request: CreatePartitionsRequest| async move {
         let mut mentions: Mentions<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
         let mut results = Vec::with_capacity(request.topics.len());
+        let image = call.context.image();
+        let allowed =
+            request.topics.iter().filter(|asked| call.may(Operation::Alter, Resource::Topic(&asked.name)));
+        let added = allowed.filter_map(|asked| {
+            Some(asked.count.saturating_sub(image.topic_by_name(&asked.name)?.partition_count))
+        });
+        let size = creation::check_request_size(added);
         for topic in request.topics {
             let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
             let done = match mentions.next(&topic.name) {
+                Mention::Only if size.is_err() => size.clone(),
                 Mention::Only => one(&call, &topic, request.validate_only).await,
                 Mention::First => Err(invalid("Duplicate topic name.")),
                 Mention::Again => continue,

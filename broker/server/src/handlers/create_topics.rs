@@ -12,7 +12,7 @@ use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, Cr
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 
 use super::mentions::{Mention, Mentions};
-use crate::creation::{NewTopic, Plan, PlannedTopic};
+use crate::creation::{NewTopic, Plan, PlannedTopic, check_request_size};
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, invalid};
 use crate::handlers::describe_configs;
@@ -34,10 +34,13 @@ pub(super) fn handle(call: Call) -> Answer {
         let mut mentions: Mentions<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
         let mut plan = Plan::new(&call.context);
         let (mut results, mut planned) = (Vec::with_capacity(request.topics.len()), Vec::new());
+        let size = check_request_size(request.topics.iter().map(|topic| partition_count(&call, topic)));
         for topic in request.topics {
             let name = topic.name.clone();
             let decided = match mentions.next(&name) {
-                Mention::Only => decide(&call, &mut plan, topic, request.validate_only),
+                Mention::Only => {
+                    size.clone().and_then(|()| decide(&call, &mut plan, topic, request.validate_only))
+                }
                 Mention::First => Err(invalid("Duplicate topic name.")),
                 Mention::Again => continue,
             };
@@ -67,6 +70,14 @@ pub(super) fn handle(call: Call) -> Answer {
         }
         CreateTopicsResponse::default().with_topics(results)
     })
+}
+
+fn partition_count(call: &Call, asked: &CreatableTopic) -> i32 {
+    match (asked.assignments.len(), asked.num_partitions) {
+        (0, -1) => NewTopic::with_defaults(&asked.name, &call.context.config).partitions,
+        (0, count) => count,
+        (assigned, _) => i32::try_from(assigned).unwrap_or(i32::MAX),
+    }
 }
 
 fn refused(name: TopicName, failure: Failure) -> CreatableTopicResult {

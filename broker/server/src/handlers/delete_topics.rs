@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use tracing::info;
 use uuid::Uuid;
 
 use super::mentions::{Mention, Mentions};
@@ -95,6 +96,11 @@ async fn delete(call: &Call, id: TopicId) -> Result<(), Failure> {
     call.allow_change(usize::try_from(partitions).unwrap_or(0), QUOTA_FROM)?;
     let now_ms = call.context.services.clock.wall_ms();
     call.context.services.metadata.propose(DeleteTopic { id, now_ms }).await?;
+    // The audit log is optional, and a deletion must be traceable without it.
+    let topic = image.topic(id).map_or("", |topic| &*topic.name);
+    let (user, client_id) =
+        (call.peer.principal().to_string(), call.client_id.as_deref().unwrap_or_default());
+    info!(topic, id = %id.0, partitions, user, peer = %call.peer.ip, client_id, "deleted a topic");
     Ok(())
 }
 

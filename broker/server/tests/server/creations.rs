@@ -3,8 +3,9 @@
 use aquifer_image::FenceBroker;
 use aquifer_types::NodeId;
 use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, MetadataRequest};
+use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, CreateTopicsRequest, MetadataRequest};
 
 use crate::client::{Client, topic};
 use crate::node::Node;
@@ -54,9 +55,24 @@ async fn topics_of_one_request_are_spread_over_the_brokers() {
 #[tokio::test(start_paused = true)]
 async fn too_many_partitions_in_one_request_are_refused_before_they_are_made() {
     let node = Node::start().await;
-    let large = |name| creatable(name).with_num_partitions(60_000);
-    let codes = create(&mut node.client(), vec![large("a"), large("b")], true).await;
-    assert_eq!(codes, [0, Code::PolicyViolation.code()]);
+    let mut client = node.client();
+    let refused = Code::PolicyViolation.code();
+    let large = |name, count| creatable(name).with_num_partitions(count);
+    assert_eq!(create(&mut client, vec![large("a", 10_000)], true).await, [0]);
+    assert_eq!(create(&mut client, vec![large("a", 5_000), large("b", 5_001)], false).await, [refused; 2]);
+    assert!(leaders(&mut client).await.is_empty(), "as in Kafka, the whole request is refused");
+
+    assert_eq!(create(&mut client, vec![creatable("a"), creatable("b")], false).await, [0; 2]);
+    for (count, code) in [(5_001, 0), (5_002, refused)] {
+        let grown = |name| {
+            CreatePartitionsTopic::default().with_name(topic(name)).with_count(count).with_assignments(None)
+        };
+        let request = CreatePartitionsRequest::default()
+            .with_topics(vec![grown("a"), grown("b")])
+            .with_validate_only(true);
+        let results = client.call(3, &request).await.results;
+        assert_eq!(results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [code; 2]);
+    }
     node.stop().await;
 }
 
