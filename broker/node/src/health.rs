@@ -16,7 +16,7 @@ use indicatif::BinaryBytes;
 use tokio::time::{Instant, sleep};
 
 use crate::http::Health;
-use crate::metrics::Page;
+use crate::metrics::{Page, readiness_gauge};
 use crate::waiting::Readiness;
 
 /// A member of the quorum that did not hear its leader for so long may show what is not so any more.
@@ -85,7 +85,8 @@ impl Health for GrowingHealth {
     }
 
     fn metrics(&self) -> String {
-        self.0.get().map_or_else(|| Page::default().render(), Health::metrics)
+        let layers = self.0.get().map_or_else(|| Page::default().render(), Health::metrics);
+        readiness_gauge(self.ready().is_ok()) + &layers
     }
 }
 
@@ -204,6 +205,7 @@ mod tests {
         let health = GrowingHealth::default();
         assert!(health.ready().is_err_and(|reason| reason.contains("starting")));
         assert!(health.metrics().contains("aquifer_build_info"), "{}", health.metrics());
+        assert!(health.metrics().lines().any(|line| line == "aquifer_ready 0"), "{}", health.metrics());
     }
 
     #[test]

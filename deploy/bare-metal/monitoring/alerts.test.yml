@@ -6,6 +6,11 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="aquifer", instance="n1"}', values: 1x120}
+      - {series: 'aquifer_ready{job="aquifer", instance="n1"}', values: 1x120}
+      - {series: 'aquifer_ready{job="aquifer", instance="n2"}', values: 1x30 0 0 1x88}
+      - {series: 'aquifer_quorum_silence_seconds{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_spool_single_copy_objects{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_audit_dropped_events_total{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_partitions_without_leader{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_takeovers_blocked{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_wal_unoffloaded_bytes{job="aquifer", instance="n1"}', values: 50x120}
@@ -33,10 +38,50 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 2h, exp_samples: [{labels: '{}', value: 0}]}
 
+  - name: all nodes hang in their start
+    interval: 1m
+    input_series:
+      - {series: 'up{job="aquifer", instance="n1"}', values: 1x20}
+      - {series: 'aquifer_ready{job="aquifer", instance="n1"}', values: 0x20}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="AquiferNodeNotReady"}', value: 1}
+          - {labels: '{alertname="AquiferNoNodeReady"}', value: 1}
+          - {labels: '{alertname="AquiferQuorumWithoutLeader"}', value: 1}
+
+  - name: no node is scraped
+    interval: 1m
+    input_series:
+      - {series: 'up{job="other", instance="n1"}', values: 1x20}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="AquiferNoNodeReady"}', value: 1}
+          - {labels: '{alertname="AquiferQuorumWithoutLeader"}', value: 1}
+
+  - name: the last controller still takes itself for the leader
+    interval: 1m
+    input_series:
+      - {series: 'aquifer_ready{job="aquifer", instance="n4"}', values: 1x20}
+      - {series: 'aquifer_quorum_leader{job="aquifer", instance="n1"}', values: 1x20}
+      - {series: 'aquifer_quorum_silence_seconds{job="aquifer", instance="n1"}', values: 0+60x20}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="AquiferQuorumMajorityLost"}', value: 1}
+
   - name: each alert fires
     interval: 1m
     input_series:
       - {series: 'up{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_ready{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_spool_single_copy_objects{job="aquifer", instance="n1"}', values: 3x120}
+      - {series: 'aquifer_compaction_failing{job="aquifer", instance="n1", topic="t", partition="0"}', values: 1x120}
+      - {series: 'aquifer_audit_dropped_events_total{job="aquifer", instance="n1"}', values: 0+1x120}
       - {series: 'aquifer_partitions_without_leader{job="aquifer", instance="n1"}', values: 4x120}
       - {series: 'aquifer_takeovers_blocked{job="aquifer", instance="n1"}', values: 1x120}
       - {series: 'aquifer_wal_unoffloaded_bytes{job="aquifer", instance="n1"}', values: 70x120}
@@ -64,6 +109,11 @@ tests:
         eval_time: 1h
         exp_samples:
           - {labels: '{alertname="AquiferNodeDown"}', value: 1}
+          - {labels: '{alertname="AquiferNodeNotReady"}', value: 1}
+          - {labels: '{alertname="AquiferNoNodeReady"}', value: 1}
+          - {labels: '{alertname="AquiferSpoolSingleCopy"}', value: 1}
+          - {labels: '{alertname="AquiferCompactionFails"}', value: 1}
+          - {labels: '{alertname="AquiferAuditEventsDropped"}', value: 1}
           - {labels: '{alertname="AquiferPartitionsWithoutLeader"}', value: 1}
           - {labels: '{alertname="AquiferTakeoverBlocked"}', value: 1}
           - {labels: '{alertname="AquiferUploadsBehind"}', value: 1}

@@ -10,6 +10,22 @@ groups:
           summary: "{{ $labels.instance }} does not answer."
           action: "Read its log: journalctl -u aquifer. Its partitions are led by others meanwhile."
 
+      - alert: AquiferNodeNotReady
+        expr: aquifer_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs but is not ready."
+          action: "Its /readyz and its log give the reason."
+
+      - alert: AquiferNoNodeReady
+        expr: absent(aquifer_ready{job="aquifer"} == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node is ready: all are down, still starting or unable to serve."
+          action: "Read the nodes' logs: a start that takes long reports what it waits for."
+
       - alert: AquiferPartitionsWithoutLeader
         expr: max by (job) (aquifer_partitions_without_leader) > 0
         for: 1m
@@ -57,6 +73,14 @@ groups:
           summary: "Neither the store nor a live node has {{ $value }} objects: consumers wait for their records."
           action: "Start the nodes that are down. If their disks are lost for good: `aquifer recover ID`."
 
+      - alert: AquiferSpoolSingleCopy
+        expr: max by (job) (aquifer_spool_single_copy_objects) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} objects that are not in the store yet have only one live copy."
+          action: "Bring the store back, or start the nodes that are down. Replace no disk meanwhile."
+
       - alert: AquiferStoreFails
         expr: sum by (job, instance) (rate(aquifer_store_failures_total[5m])) > 0.1
         for: 5m
@@ -95,8 +119,24 @@ groups:
           summary: "Nobody ends {{ $value }} transactions in partitions of {{ $labels.instance }}: consumers of committed records wait."
           action: "`kafka-transactions.sh find-hanging` names them, `abort` ends them."
 
+      - alert: AquiferCompactionFails
+        expr: aquifer_compaction_failing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Compaction of {{ $labels.topic }}-{{ $labels.partition }} fails, so the partition grows."
+          action: "The log of {{ $labels.instance }} gives the reason."
+
+      - alert: AquiferQuorumMajorityLost
+        expr: aquifer_quorum_leader == 1 and aquifer_quorum_silence_seconds > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} leads the metadata quorum but cannot reach a majority."
+          action: "Start enough controllers for a majority, or repair the network between them."
+
       - alert: AquiferQuorumWithoutLeader
-        expr: sum by (job) (aquifer_quorum_leader) == 0
+        expr: sum by (job) (aquifer_quorum_leader) == 0 or absent(aquifer_quorum_leader{job="aquifer"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -116,7 +156,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of the listener {{ $labels.listener }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
-          action: "Replace its keystore. Only the internal port needs a restart."
+          action: "Replace its keystore. The node reloads it without a restart."
 
       - alert: AquiferTicketEnds
         expr: aquifer_store_ticket_end_timestamp_seconds - time() < 3600
@@ -142,6 +182,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the files it may open."
           action: "Raise LimitNOFILE= of its unit, or `max.connections.per.ip` keeps clients from opening too many."
+
+      - alert: AquiferAuditEventsDropped
+        expr: increase(aquifer_audit_dropped_events_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Events are missing from the audit log of {{ $labels.instance }}."
+          action: "Check the free space and the speed of the disk that holds the audit log."
 
       - alert: AquiferOldClients
         expr: increase(aquifer_server_unsupported_requests_total[1h]) > 0

@@ -299,10 +299,21 @@ impl BrokerLayers {
     }
 }
 
+/// The answer of `/readyz` as a metric. It exists before any layer does, so that a start that hangs can raise an alert.
+pub(crate) fn readiness_gauge(is_ready: bool) -> String {
+    let mut text = String::new();
+    let help = "1 if /readyz answers 200; 0 while the node starts, stops or cannot serve.";
+    single(&mut text, "aquifer_ready", false, help, is_ready.into())
+        .expect("writing to a string does not fail");
+    text
+}
+
 fn write_quorum(text: &mut String, quorum: &Quorum) -> Result {
     let status = quorum.status();
     let leads = u64::from(status.role == Role::Leader);
     single(text, "aquifer_quorum_leader", false, "Whether this member leads the quorum.", leads)?;
+    let help = "Time since this member heard from the quorum's leader; on the leader, from a majority.";
+    single(text, "aquifer_quorum_silence_seconds", false, help, quorum.silence().as_secs())?;
     single(text, "aquifer_quorum_voters", false, "Voters of the quorum.", status.voters.len() as u64)?;
     single(text, "aquifer_quorum_applied_index", false, "Last entry applied.", status.applied.get())?;
     if let Some(free) = status.free_bytes {
