@@ -19,6 +19,7 @@
 
 mod checkers;
 mod clients;
+mod idle_compaction;
 mod late_epochs;
 mod liveness;
 mod machine;

@@ -48,6 +48,8 @@ pub enum Planted {
     SharedKeys,
     /// Mirrors take fewer segments than placement assumes, and readiness ignores whether the WAL commits.
     FullMirrors,
+    /// Compaction removes abort markers that the stored checkpoint still lists.
+    ErasedMarkers,
     /// Nodes of an older release say that they support what only the new one does.
     BoastfulRelease,
     /// The disks of the spools acknowledge what a power cut takes away.
@@ -64,7 +66,7 @@ pub enum Planted {
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 26] = [
+    pub const ALL: [Planted; 27] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -85,6 +87,7 @@ impl Planted {
         Planted::CredulousReader,
         Planted::SharedKeys,
         Planted::FullMirrors,
+        Planted::ErasedMarkers,
         Planted::BoastfulRelease,
         Planted::LyingSpool,
         Planted::SingleCopy,
@@ -129,6 +132,7 @@ impl Planted {
             Self::CredulousReader => "credulous-reader",
             Self::SharedKeys => "shared-keys",
             Self::FullMirrors => "full-mirrors",
+            Self::ErasedMarkers => "erased-markers",
             Self::BoastfulRelease => "boastful-release",
             Self::LyingSpool => "lying-spool",
             Self::SingleCopy => "single-copy",

@@ -236,8 +236,9 @@ pub(crate) async fn start(
     let streams = Streams::open(streams_config(machine), parts).await?;
     let options = [("log.cleaner.backoff.ms".to_owned(), "1500".to_owned())].into();
     let retention_interval = Duration::from_secs(5);
+    let forget_aborted_after = crate::idle_compaction::FORGET_ABORTED_AFTER;
     let partitions = Partitions::start(
-        PartitionsConfig { retention_interval, options, ..PartitionsConfig::new(node) },
+        PartitionsConfig { retention_interval, forget_aborted_after, options, ..PartitionsConfig::new(node) },
         streams.clone(),
         metadata.clone(),
         machine.clock.clone(),

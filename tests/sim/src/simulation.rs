@@ -16,6 +16,7 @@ use crate::clients::{
     offsets_topic, prices_topic, read_all, read_offsets, read_prices, topic_id, transaction_topics,
 };
 use crate::event;
+use crate::idle_compaction;
 use crate::liveness;
 use crate::machine::Order;
 use crate::nemesis;
@@ -108,6 +109,7 @@ async fn phases(world: &Arc<World>) {
     if world.scenario.outage.is_some() && world.random.below(2) == 0 {
         caught_up(world).await;
     }
+    Box::pin(idle_compaction::run(world)).await;
     if world.scenario.last_blackout {
         for machine in world.machines.values() {
             let _ = machine.order(Order::CutPower { down: Duration::from_millis(200) });
@@ -183,7 +185,7 @@ async fn create_topics(world: &Arc<World>) -> bool {
     true
 }
 
-async fn create_topic(world: &World, topic: CreateTopic) -> bool {
+pub(crate) async fn create_topic(world: &World, topic: CreateTopic) -> bool {
     let deadline = Instant::now() + FORMING_LIMIT;
     while Instant::now() < deadline {
         if let Some(process) = world.process(world.first_node())
