@@ -8,6 +8,7 @@
 //!
 //! It does not know: sockets, requests, error codes.
 
+mod acl_host;
 mod authorizer;
 mod bucket;
 mod jaas;
@@ -25,6 +26,7 @@ mod scram_client;
 mod tls_names;
 mod tokens;
 
+pub use acl_host::{AclHost, InvalidAclHost};
 pub use authorizer::{AllowAll, Asker, Authorizer};
 pub use bucket::{Allowance, Bucket};
 pub use jaas::{JaasError, LoginModule, parse_jaas};

@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use aquifer_image::{Acl, Image};
 use aquifer_types::LogIndex;
 
-use crate::{Asker, Authorizer, Operation, Resource};
+use crate::{AclHost, Asker, Authorizer, Operation, Resource};
 
 /// Kafka's numbers in ACLs.
 pub mod acl {
@@ -113,36 +113,10 @@ struct Kind {
 #[derive(Debug)]
 struct Rule {
     principal: String,
-    host: Host,
+    /// `None` for a stored host that cannot match; new ACLs with such a host are rejected.
+    host: Option<AclHost>,
     operation: i8,
     allows: bool,
-}
-
-/// Where a rule holds. Addresses are compared, not texts: an IPv6 address has several.
-#[derive(Debug)]
-enum Host {
-    Any,
-    One(IpAddr),
-    /// No address: the rule holds nowhere.
-    Nowhere,
-}
-
-impl Host {
-    fn of(text: &str) -> Self {
-        match text.parse::<IpAddr>() {
-            _ if text == acl::ANY => Self::Any,
-            Ok(ip) => Self::One(ip.to_canonical()),
-            Err(_) => Self::Nowhere,
-        }
-    }
-
-    fn has(&self, ip: IpAddr) -> bool {
-        match self {
-            Self::Any => true,
-            Self::One(host) => *host == ip,
-            Self::Nowhere => false,
-        }
-    }
 }
 
 impl Index {
@@ -158,7 +132,7 @@ impl Index {
             };
             names.entry(acl.resource_name.clone()).or_default().push(Rule {
                 principal: acl.principal.clone(),
-                host: Host::of(&acl.host),
+                host: acl.host.parse().ok(),
                 operation: acl.operation,
                 allows: acl.permission == acl::ALLOW,
             });
@@ -214,7 +188,7 @@ impl Index {
 impl Rule {
     fn concerns(&self, principal: &str, host: IpAddr, operation: Operation) -> bool {
         (self.principal == principal || self.principal == "User:*")
-            && self.host.has(host)
+            && self.host.is_some_and(|hosts| hosts.contains(host))
             && self.covers(operation)
     }
 
@@ -296,6 +270,16 @@ mod tests {
         assert_eq!(decide(&[only_there], "ann", Read, "t"), Some(false));
         let prefix = [acl("ann", "é", acl::PREFIXED, Read as i8, acl::ALLOW)];
         assert_eq!(decide(&prefix, "ann", Read, "ü"), None, "a prefix that would end within a letter");
+    }
+
+    #[test]
+    fn a_deny_rule_for_a_network_overrides_an_allow_rule() {
+        let from = |host: &str| {
+            let denied =
+                Acl { host: host.to_owned(), ..acl("ann", "t", acl::LITERAL, Read as i8, acl::DENY) };
+            decide(&[acl("ann", "t", acl::LITERAL, Read as i8, acl::ALLOW), denied], "ann", Read, "t")
+        };
+        assert_eq!((from("10.0.0.0/8"), from("10.1.0.0/16")), (Some(false), Some(true)));
     }
 
     #[test]

@@ -4,15 +4,26 @@
 
 use std::sync::Arc;
 
-use aquifer_access::{Asker, Operation, Resource};
+use aquifer_access::{AclHost, Asker, Operation, Resource};
 use aquifer_image::{Image, Topic};
 use aquifer_partition::Partition;
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
+use tracing::warn;
 
 use crate::dispatch::Call;
 use crate::errors::{Failure, unknown_partition, unknown_topic_id};
 use crate::view::NO_OPERATIONS;
+
+/// Logs the stored ACLs whose host cannot match: a DENY among them protects nothing.
+pub(crate) fn warn_of_unmatchable_acls(image: &Image) {
+    let mut invalid =
+        image.security().acls.iter().filter_map(|acl| Some((acl, acl.host.parse::<AclHost>().err()?)));
+    if let Some((acl, error)) = invalid.next() {
+        let (principal, resource, count) = (&acl.principal, &acl.resource_name, 1 + invalid.count());
+        warn!(count, principal, resource, "stored ACLs have no effect, replace them; the first one: {error}");
+    }
+}
 
 impl Call {
     fn asker(&self) -> Asker<'_> {

@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
+use crate::access::warn_of_unmatchable_acls;
 use crate::budget::{FetchMemory, RequestMemory};
 use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
 use crate::connection::{self, ConnectionError};
@@ -125,6 +126,7 @@ impl Server {
         services: Services,
         tasks: &TaskGroup,
     ) -> Self {
+        warn_of_unmatchable_acls(&services.metadata.image());
         let requests = RequestMemory::new(config.limits.request_memory_bytes);
         let fetches = FetchMemory::new(config.limits.fetch_memory_bytes);
         let sessions = FetchSessions::new(config.limits.max_fetch_sessions, services.random.clone());

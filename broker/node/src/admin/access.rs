@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use aquifer_access::{NewUser, Operation, Resource, SALT_BYTES, ScramMechanism, acl};
+use aquifer_access::{AclHost, NewUser, Operation, Resource, SALT_BYTES, ScramMechanism, acl};
 use aquifer_client::MetadataClient;
 use aquifer_image::{Acl, AclFilter, AlterAcls, AlterScram, Image, ScramChange, Security};
 use aquifer_runtime::{Random, blocking};
@@ -237,6 +237,10 @@ impl AclWish {
         if self.operations.is_empty() {
             return wrong("needs operations, such as [\"Read\"]");
         }
+        // A stored ACL with such a host can still be removed.
+        if let (Some(Err(error)), false) = (self.host.as_deref().map(str::parse::<AclHost>), self.absent) {
+            return wrong(&format!("is invalid: {error}"));
+        }
         let rule = |name: &String| match operation(name) {
             Some(operation) => Ok(Acl {
                 resource_type: resource.number(),
@@ -407,6 +411,17 @@ mod tests {
         assert_eq!(plan(&file(false), &Security::default()).expect("it is sound").acls.add.len(), 1);
         let error = plan(&file(true), &Security::default()).expect_err("it contradicts itself");
         assert!(error.contains("both wanted and absent"), "{error}");
+    }
+
+    #[test]
+    fn a_host_that_cannot_match_can_be_removed_but_not_added() {
+        let with = |host: &str, absent: bool| {
+            let rule = format!(r#""principal": "User:a", "operations": ["Read"], "topic": "t", "host": "{host}""#);
+            plan(&format!(r#"{{"acls": [{{{rule}, "absent": {absent}}}]}}"#), &Security::default())
+        };
+        assert_eq!(with("10.0.0.0/8", false).expect("a network").acls.add.len(), 1);
+        assert!(with("db.example.org", false).expect_err("a name").contains("can never match"));
+        with("db.example.org", true).expect("removal is allowed");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aquifer_access::{Operation, Resource, acl};
+use aquifer_access::{AclHost, Operation, Resource, acl};
 use aquifer_image::{Acl, AclFilter, AlterAcls, Outcome};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -143,6 +143,8 @@ fn new_acl(creation: &AclCreation) -> Result<Acl, Failure> {
         "Could not parse principal: it must be like User:alice"
     } else if acl.host.is_empty() {
         "Invalid empty host"
+    } else if let Err(error) = acl.host.parse::<AclHost>() {
+        return Err(invalid(error.to_string()));
     } else {
         return Ok(acl);
     };

@@ -1,6 +1,7 @@
 //! A whole node in one process, spoken to over a pipe as a Kafka client speaks: the quorum, the WAL's disk
 //! and the object store are the simulated twins.
 
+mod acl_hosts;
 mod admin;
 mod audit;
 mod client;

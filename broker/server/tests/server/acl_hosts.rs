@@ -1,0 +1,53 @@
+//! ACLs that name a host or a network.
+
+use std::sync::Arc;
+
+use aquifer_access::{Asker, Authorizer, Operation, Resource};
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::CreateAclsRequest;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+
+use crate::client::text;
+use crate::node::{Node, Setup};
+
+/// Stores ACLs, and allows everything to clients on the loopback address 127.0.0.1 or in 192.0.2.0/24.
+#[derive(Debug)]
+pub(crate) struct ByAddress;
+
+impl Authorizer for ByAddress {
+    fn allows(&self, asker: Asker<'_>, _: Operation, _: Resource<'_>) -> bool {
+        let host = asker.host.to_string();
+        host == "127.0.0.1" || host.starts_with("192.0.2.")
+    }
+
+    fn keeps_acls(&self) -> bool {
+        true
+    }
+
+    fn is_unlimited(&self, _: Asker<'_>) -> bool {
+        false
+    }
+}
+
+/// Denies `User:ann` to read a topic from a host.
+pub(crate) fn denial(topic: &str, host: &str) -> AclCreation {
+    AclCreation::default()
+        .with_resource_type(2)
+        .with_resource_name(text(topic))
+        .with_resource_pattern_type(3)
+        .with_principal(text("User:ann"))
+        .with_host(text(host))
+        .with_operation(3)
+        .with_permission_type(2)
+}
+
+#[tokio::test(start_paused = true)]
+async fn networks_are_stored_and_hosts_that_cannot_match_are_rejected() {
+    let node = Node::start_as(Setup { authorizer: Arc::new(ByAddress), ..Setup::default() }).await;
+    let creations = ["10.0.0.0/8", "10.0.0.0/33", "db.example.org"].map(|host| denial("t", host));
+    let response = node.client().call(3, &CreateAclsRequest::default().with_creations(creations.into())).await;
+    let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
+    assert_eq!(codes, [0, Code::InvalidRequest.code(), Code::InvalidRequest.code()]);
+    assert_eq!(node.metadata.image().security().acls.len(), 1);
+    node.stop().await;
+}
