@@ -190,6 +190,10 @@ options! {
         /// Fetch sessions (KIP-227) kept at once.
         pub max_fetch_sessions: usize =
             kafka("max.incremental.fetch.session.cache.slots", NATURAL).default("1000"),
+        /// Memory for all fetch sessions, in bytes; a partition in a session takes about 350. One session may use a quarter of it.
+        /// A consumer whose session does not fit is served with full fetch requests.
+        pub fetch_session_bytes: usize =
+            ours("memory.fetch.sessions.bytes", Kind::Bytes { min: 1 << 20, max: i64::MAX }).default("64MiB"),
         /// The most a Fetch response carries, in bytes, whatever the client asks for; the first batch is always sent whole
         /// (KIP-74).
         pub fetch_max_bytes: usize =

@@ -37,6 +37,7 @@ mod quotas;
 mod refusals;
 mod reply;
 mod server;
+mod session_cache;
 mod sessions;
 mod slabs;
 mod throttle;

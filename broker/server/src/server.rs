@@ -129,7 +129,8 @@ impl Server {
         warn_of_unmatchable_acls(&services.metadata.image());
         let requests = RequestMemory::new(config.limits.request_memory_bytes);
         let fetches = FetchMemory::new(config.limits.fetch_memory_bytes);
-        let sessions = FetchSessions::new(config.limits.max_fetch_sessions, services.random.clone());
+        let (slots, session_bytes) = (config.limits.max_fetch_sessions, config.limits.fetch_session_bytes);
+        let sessions = FetchSessions::new(slots, session_bytes, services.random.clone());
         let metrics = Metrics::default();
         let slabs = Slabs::default();
         let trimmed = slabs.clone().keep_trimmed(tasks.stopping().child_token());
@@ -288,6 +289,11 @@ impl Server {
     /// Memory that fetched records hold until they are sent, in bytes.
     pub fn fetch_memory_bytes(&self) -> usize {
         self.0.context.fetches.claimed()
+    }
+
+    /// Estimated memory of fetch sessions, in bytes.
+    pub fn fetch_session_bytes(&self) -> usize {
+        self.0.context.sessions.bytes()
     }
 
     pub(crate) fn tasks(&self) -> &TaskGroup {

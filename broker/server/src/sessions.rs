@@ -7,12 +7,15 @@ use aquifer_access::Principal;
 use aquifer_runtime::Random;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::StrBytes;
-use tokio::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// A session that was not used for this long gives way to a new one when all slots are taken
-/// (`min.incremental.fetch.session.eviction.ms`).
-const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
+use crate::session_cache::SessionCache;
+
+/// Memory of one partition in a session's two maps, including their unused capacity.
+const PARTITION_BYTES: usize = 320;
+
+/// One session may take at most one part in this many of the budget.
+const SESSION_SHARE: usize = 4;
 
 /// A topic as the request's version names it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -63,33 +66,44 @@ pub(crate) struct Fetching {
     pub(crate) wanted: Vec<Wanted>,
 }
 
-/// All sessions of the server. A full house serves further consumers without a session.
+/// All sessions of the server, limited in number and in memory. A consumer that gets no session is served with full fetches.
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
-    slots: usize,
+    /// The most memory that one session may take.
+    max_session_bytes: usize,
     random: Random,
-    sessions: Mutex<HashMap<i32, Arc<Mutex<Session>>>>,
+    cache: Mutex<SessionCache<Arc<Mutex<Session>>>>,
 }
 
 #[derive(Debug)]
 struct Session {
-    /// Nobody else may use it: what it fetches was allowed to this one.
-    owner: Principal,
     epoch: i32,
     topic_ids: bool,
-    used: Instant,
+    /// Estimated memory of its partitions.
+    bytes: usize,
     /// By turn: whoever got records goes to the end, so that none starves.
     turns: BTreeMap<u64, (Wanted, Option<Told>)>,
     by_key: HashMap<(TopicKey, i32), u64>,
     next_turn: u64,
 }
 
+impl TopicKey {
+    /// Estimated memory of one partition of this topic in a session. Each of the two maps may hold its own copy of the name.
+    fn partition_bytes(&self) -> usize {
+        match self {
+            Self::Name(name) => PARTITION_BYTES + 2 * name.len(),
+            Self::Id(_) => PARTITION_BYTES,
+        }
+    }
+}
+
 const FINAL_EPOCH: i32 = -1;
 const INITIAL_EPOCH: i32 = 0;
 
 impl FetchSessions {
-    pub(crate) fn new(slots: usize, random: Random) -> Self {
-        Self { slots, random, sessions: Mutex::default() }
+    pub(crate) fn new(slots: usize, budget_bytes: usize, random: Random) -> Self {
+        let cache = Mutex::new(SessionCache::new(slots, budget_bytes));
+        Self { max_session_bytes: budget_bytes / SESSION_SHARE, random, cache }
     }
 
     /// Takes up a request: what to fetch, and under which session.
@@ -111,7 +125,7 @@ impl FetchSessions {
     /// Notes what an answer tells; `told` also says which partitions had records. Says which of them are
     /// worth telling in an incremental answer.
     pub(crate) fn tell(&self, session: i32, told: &[Telling<'_>]) -> Vec<bool> {
-        let Some(session) = self.lock().get(&session).cloned() else { return vec![true; told.len()] };
+        let Some(session) = self.lock().get(session).cloned() else { return vec![true; told.len()] };
         let mut session = lock(&session);
         told.iter().map(|telling| session.tell(telling)).collect()
     }
@@ -122,60 +136,60 @@ impl FetchSessions {
         self.lock().len()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<i32, Arc<Mutex<Session>>>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Estimated memory of all sessions.
+    pub(crate) fn bytes(&self) -> usize {
+        self.lock().bytes()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, SessionCache<Arc<Mutex<Session>>>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Forgets a session, if it is this one's.
     pub(crate) fn close(&self, owner: &Principal, id: i32) {
-        let mut sessions = self.lock();
-        if sessions.get(&id).is_some_and(|session| lock(session).owner == *owner) {
-            sessions.remove(&id);
+        let mut cache = self.lock();
+        if cache.owned(owner, id).is_some() {
+            cache.remove(id);
         }
     }
 
     fn open(&self, owner: &Principal, request: &SessionRequest) -> Option<i32> {
-        if request.wanted.is_empty() {
+        let bytes: usize = request.wanted.iter().map(|wanted| wanted.topic.partition_bytes()).sum();
+        if request.wanted.is_empty() || bytes > self.max_session_bytes {
             return None;
         }
-        let mut sessions = self.lock();
-        if sessions.len() >= self.slots {
-            let oldest = sessions.iter().map(|(id, session)| (lock(session).used, *id)).min()?;
-            if oldest.0.elapsed() < EVICTABLE_AFTER {
-                return None;
-            }
-            sessions.remove(&oldest.1);
-        }
-        let id = loop {
-            // Positive, and hard to guess: another client must not meet it by chance.
-            let id = (self.random.next_u64() & 0x7fff_ffff) as i32;
-            if id != 0 && !sessions.contains_key(&id) {
-                break id;
-            }
-        };
-        let mut session = Session {
-            owner: owner.clone(),
+        let session = Arc::new(Mutex::new(Session {
             epoch: 1,
             topic_ids: request.topic_ids,
-            used: Instant::now(),
+            bytes: 0,
             turns: BTreeMap::new(),
             by_key: HashMap::new(),
             next_turn: 0,
+        }));
+        // The memory is reserved first, and the session is filled without the lock of the cache.
+        let mut filled = lock(&session);
+        let mut cache = self.lock();
+        let id = loop {
+            // Positive, and hard to guess: another client must not meet it by chance.
+            let id = (self.random.next_u64() & 0x7fff_ffff) as i32;
+            if id != 0 && cache.get(id).is_none() {
+                break id;
+            }
         };
-        for wanted in &request.wanted {
-            session.want(wanted.clone());
+        if !cache.insert(id, owner, bytes, session.clone()) {
+            return None;
         }
-        sessions.insert(id, Arc::new(Mutex::new(session)));
+        drop(cache);
+        for wanted in &request.wanted {
+            filled.want(wanted.clone());
+        }
         Some(id)
     }
 
     fn go_on(&self, owner: &Principal, request: SessionRequest) -> Result<Fetching, Code> {
         let id = request.id;
-        let session = self.lock().get(&id).cloned().ok_or(Code::FetchSessionIdNotFound)?;
+        let session = self.lock().owned(owner, id).cloned().ok_or(Code::FetchSessionIdNotFound)?;
         let mut session = lock(&session);
-        if session.owner != *owner {
-            return Err(Code::FetchSessionIdNotFound);
-        }
         if session.epoch != request.epoch {
             return Err(Code::InvalidFetchSessionEpoch);
         }
@@ -183,16 +197,20 @@ impl FetchSessions {
             return Err(Code::FetchSessionTopicIdError);
         }
         session.epoch = if request.epoch == i32::MAX { 1 } else { request.epoch + 1 };
-        session.used = Instant::now();
-        for wanted in request.wanted {
+        let fits = request.wanted.into_iter().all(|wanted| {
             session.want(wanted);
-        }
+            session.bytes <= self.max_session_bytes
+        });
         for key in request.forgotten {
             session.forget(&key);
         }
+        if !fits || !self.lock().touch(id, session.bytes) {
+            // As after an eviction, the client continues with a full fetch.
+            self.close(owner, id);
+            return Err(Code::FetchSessionIdNotFound);
+        }
         let wanted = session.turns.values().map(|(wanted, _)| wanted.clone()).collect();
         if session.turns.is_empty() {
-            drop(session);
             self.close(owner, id);
             return Ok(Fetching { session: 0, incremental: false, wanted });
         }
@@ -200,6 +218,7 @@ impl FetchSessions {
     }
 }
 
+/// May be held while the cache is locked; the cache never locks a session.
 fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
     session.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -225,6 +244,7 @@ impl Session {
             }
             return;
         }
+        self.bytes += key.0.partition_bytes();
         self.by_key.insert(key, self.next_turn);
         self.turns.insert(self.next_turn, (wanted, None));
         self.next_turn += 1;
@@ -233,6 +253,10 @@ impl Session {
     fn forget(&mut self, key: &(TopicKey, i32)) {
         if let Some(turn) = self.by_key.remove(key) {
             self.turns.remove(&turn);
+            self.bytes -= key.0.partition_bytes();
+            if self.by_key.capacity() > 3 * self.by_key.len() {
+                self.by_key.shrink_to_fit();
+            }
         }
     }
 
@@ -252,9 +276,10 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::session_cache::EVICTABLE_AFTER;
 
     fn sessions(slots: usize) -> FetchSessions {
-        FetchSessions::new(slots, Random::seeded(1))
+        FetchSessions::new(slots, 1 << 20, Random::seeded(1))
     }
 
     fn begin(sessions: &FetchSessions, request: SessionRequest) -> Result<Fetching, Code> {
@@ -336,6 +361,37 @@ mod tests {
         assert!(tell(&sessions, id, 1, told(6), false), "and so is its end");
         assert!(tell(&sessions, id, 1, told(6), true));
         assert_eq!(indexes(&begin(&sessions, request(id, 1, &[])).expect("goes on")), [2, 1]);
+    }
+
+    #[tokio::test]
+    async fn a_session_that_outgrows_its_share_is_closed_and_its_client_served_without_one() {
+        let sessions = sessions(10);
+        let (first, more): (Vec<i32>, Vec<i32>) = ((0..500).collect(), (500..1000).collect());
+        let id = begin(&sessions, request(0, 0, &first)).expect("opens").session;
+        let bytes = sessions.bytes();
+        begin(&sessions, request(id, 1, &first)).expect("known partitions take no more");
+        assert!(bytes > 0 && sessions.bytes() == bytes);
+        assert_eq!(
+            begin(&sessions, request(id, 2, &more)).expect_err("too large"),
+            Code::FetchSessionIdNotFound
+        );
+        assert_eq!(sessions.bytes(), 0);
+        let full = begin(&sessions, request(id, 0, &[first, more].concat())).expect("served");
+        assert_eq!((full.session, full.wanted.len(), sessions.bytes()), (0, 1000, 0));
+    }
+
+    #[tokio::test]
+    async fn topic_names_count_and_forgotten_partitions_free_their_memory() {
+        let sessions = sessions(10);
+        let id = begin(&sessions, request(0, 0, &[1])).expect("opens").session;
+        let before = sessions.bytes();
+        let topic = TopicKey::Name(StrBytes::from_string("n".repeat(30_000)));
+        let long = vec![Wanted { topic: topic.clone(), ..wanted(0, 0) }];
+        begin(&sessions, SessionRequest { wanted: long, ..request(id, 1, &[]) }).expect("fits");
+        assert!(sessions.bytes() > before + 30_000);
+        begin(&sessions, SessionRequest { forgotten: vec![(topic, 0)], ..request(id, 2, &[]) })
+            .expect("fits");
+        assert_eq!(sessions.bytes(), before);
     }
 
     #[tokio::test(start_paused = true)]

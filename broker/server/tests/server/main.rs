@@ -22,5 +22,6 @@ mod reassignments;
 mod records;
 mod rights;
 mod sequences;
+mod sessions;
 mod transactions;
 mod versions;
