@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aquifer_console::{Console, Visitor};
+use aquifer_runtime::PendingSlot;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
@@ -11,8 +12,10 @@ use hyper::{Request, Response, StatusCode};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// Requests of browsers at once; a page asks for three or four. More are told to come again.
+/// Requests of browsers at once; a page asks for three or four. Further ones wait in order.
 const MOST_REQUESTS: usize = 32;
+/// How long a request waits for a place.
+const PLACE_LIMIT: Duration = Duration::from_secs(5);
 /// The largest form.
 const MOST_FORM_BYTES: usize = 64 << 10;
 /// How long an answer may take, the time in which the form arrives included.
@@ -28,11 +31,9 @@ impl ConsolePort {
         Self { console, places: Semaphore::new(MOST_REQUESTS) }
     }
 
-    pub(crate) async fn answer(&self, request: Request<Incoming>, visitor: Visitor) -> Response<Full<Bytes>> {
-        let answered = match self.places.try_acquire() {
-            Ok(_place) => timeout(ANSWER_LIMIT, self.answer_whole(request, visitor)).await,
-            Err(_) => Ok(short(StatusCode::SERVICE_UNAVAILABLE, "too many people look at once; try again\n")),
-        };
+    /// Answers a request on the connection that holds `slot`.
+    pub(crate) async fn answer(&self, request: Request<Incoming>, visitor: Visitor, slot: &PendingSlot) -> Response<Full<Bytes>> {
+        let answered = timeout(ANSWER_LIMIT, self.answer_whole(request, visitor, slot)).await;
         let late = || short(StatusCode::GATEWAY_TIMEOUT, "the cluster did not answer in time; try again\n");
         let mut response = answered.unwrap_or_else(|_| late());
         // Browsers would hold their connections, of which the port has few.
@@ -40,15 +41,18 @@ impl ConsolePort {
         response
     }
 
-    async fn answer_whole(&self, request: Request<Incoming>, visitor: Visitor) -> Response<Full<Bytes>> {
+    async fn answer_whole(&self, request: Request<Incoming>, visitor: Visitor, slot: &PendingSlot) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
-        match Limited::new(body, MOST_FORM_BYTES).collect().await {
-            Ok(body) => {
-                let request = Request::from_parts(head, body.to_bytes());
-                Box::pin(self.console.answer(&request, visitor)).await.map(Full::new)
-            }
-            Err(_) => short(StatusCode::PAYLOAD_TOO_LARGE, "the form is too large, or did not arrive\n"),
-        }
+        // A form that arrives slowly holds no place, and its connection can be evicted.
+        let Ok(body) = Limited::new(body, MOST_FORM_BYTES).collect().await else {
+            return short(StatusCode::PAYLOAD_TOO_LARGE, "the form is too large, or did not arrive\n");
+        };
+        let Ok(_place) = timeout(PLACE_LIMIT, self.places.acquire()).await else {
+            return short(StatusCode::SERVICE_UNAVAILABLE, "too many people look at once; try again\n");
+        };
+        let _busy = slot.busy();
+        let request = Request::from_parts(head, body.to_bytes());
+        Box::pin(self.console.answer(&request, visitor)).await.map(Full::new)
     }
 }
 

@@ -4,12 +4,12 @@
 //! read metrics.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use aquifer_console::{Console, Visitor};
 use aquifer_options::Secret;
-use aquifer_runtime::{CancellationToken, OnEnd, TaskGroup};
+use aquifer_runtime::{CancellationToken, OnEnd, PendingConnections, PendingSlot, TaskGroup};
 use aquifer_tls::Tls;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,8 +23,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use subtle::ConstantTimeEq as _;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Duration, sleep, timeout};
 
 use crate::console_port::ConsolePort;
@@ -61,8 +60,12 @@ enum Standing {
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 /// How long a TLS handshake may take.
 const LONGEST_HANDSHAKE: Duration = Duration::from_secs(10);
-/// Scrapers and probes are few; more connections than this wait in the listen queue.
-const MOST_CONNECTIONS: usize = 64;
+/// Connections beside those that the console is answering. One more closes an idle one, so that a probe never waits.
+const MOST_CONNECTIONS: usize = 128;
+/// The largest request head, and so the most memory that an unfinished request holds.
+const MOST_HEAD_BYTES: usize = 64 << 10;
+/// Pause after a failed accept, as when file descriptors ran out.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a connection may live: a scrape takes milliseconds, and a peer that never speaks must not stay.
 const LONGEST_CONNECTION: Duration = Duration::from_secs(60);
 
@@ -78,7 +81,7 @@ pub(crate) fn serve(
     tasks: &TaskGroup,
 ) -> std::io::Result<SocketAddr> {
     let address = listener.local_addr()?;
-    let console = console.map(|console| Arc::new(ConsolePort::new(console)));
+    let console = console.map(ConsolePort::new);
     if let Some(tls) = protection.tls.clone() {
         let stopping = tasks.stopping().child_token();
         tasks.spawn("http certificates", OnEnd::Continue, async move {
@@ -89,51 +92,72 @@ pub(crate) fn serve(
             Ok::<_, Infallible>(())
         });
     }
-    let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
-    let group = tasks.clone();
+    let port = Arc::new(HttpPort { health, console, protection });
+    let (group, connections) = (tasks.clone(), PendingConnections::default());
     tasks.spawn("http listener", OnEnd::StopGroup, async move {
         loop {
-            let place = places.clone().acquire_owned().await.expect("the semaphore is never closed");
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = group.stopping().cancelled() => return Ok::<_, Infallible>(()),
             };
-            // Errors of accept concern the one connection, or pass (out of file descriptors).
-            let Ok((stream, from)) = accepted else { continue };
-            let (health, console, password) = (health.clone(), console.clone(), protection.password.clone());
-            let (tls, stopping) = (protection.tls.clone(), group.stopping().clone());
+            let Ok((stream, from)) = accepted else {
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            let slot = Arc::new(connections.admit(Some(from.ip()), MOST_CONNECTIONS));
+            let (port, stopping) = (port.clone(), group.stopping().clone());
             group.spawn("http connection", OnEnd::Continue, async move {
-                let encrypted = tls.is_some();
-                let service = service_fn(move |request: Request<Incoming>| {
-                    let (health, standing) = (health.clone(), standing(&request, password.as_ref()));
-                    let console = console.clone().filter(|_| Console::has(request.uri().path()));
-                    let password = password.is_some().then_some(standing == Standing::Trusted);
-                    let visitor = Visitor { address: from.ip(), encrypted, password };
-                    async move {
-                        if standing == Standing::Wrong {
-                            sleep(REFUSED_PAUSE).await;
-                        }
-                        Ok::<_, Infallible>(match console {
-                            Some(console) => console.answer(request, visitor).await,
-                            None => respond(&request, &*health, standing),
-                        })
-                    }
-                });
-                match tls {
-                    None => serve_connection(stream, service, &stopping).await,
-                    // Who does not finish the handshake is gone.
-                    Some(tls) => {
-                        if let Ok(Ok((stream, _))) = timeout(LONGEST_HANDSHAKE, tls.accept(stream)).await {
-                            serve_connection(stream, service, &stopping).await;
-                        }
-                    }
+                tokio::select! {
+                    () = Box::pin(port.serve(stream, from.ip(), slot.clone(), &stopping)) => {}
+                    () = slot.evicted() => {}
                 }
-                drop(place);
                 Ok::<_, Infallible>(())
             });
         }
     });
     Ok(address)
+}
+
+/// What all connections of the port share.
+struct HttpPort {
+    health: Arc<dyn Health>,
+    console: Option<ConsolePort>,
+    protection: Protection,
+}
+
+impl HttpPort {
+    async fn serve(self: Arc<Self>, stream: TcpStream, from: IpAddr, slot: Arc<PendingSlot>, stopping: &CancellationToken) {
+        let tls = self.protection.tls.clone();
+        let service = service_fn(move |request| {
+            let (port, slot) = (self.clone(), slot.clone());
+            async move { Ok::<_, Infallible>(port.answer(request, from, &slot).await) }
+        });
+        match tls {
+            None => serve_connection(stream, service, stopping).await,
+            Some(tls) => {
+                if let Ok(Ok((stream, _))) = timeout(LONGEST_HANDSHAKE, tls.accept(stream)).await {
+                    serve_connection(stream, service, stopping).await;
+                }
+            }
+        }
+    }
+
+    async fn answer(&self, request: Request<Incoming>, from: IpAddr, slot: &PendingSlot) -> Response<Full<Bytes>> {
+        slot.touch();
+        let Protection { tls, password } = &self.protection;
+        let standing = standing(&request, password.as_ref());
+        if standing == Standing::Wrong {
+            sleep(REFUSED_PAUSE).await;
+        }
+        match self.console.as_ref().filter(|_| Console::has(request.uri().path())) {
+            Some(console) => {
+                let password = password.is_some().then_some(standing == Standing::Trusted);
+                let visitor = Visitor { address: from, encrypted: tls.is_some(), password };
+                console.answer(request, visitor, slot).await
+            }
+            None => respond(&request, &*self.health, standing),
+        }
+    }
 }
 
 /// Serves one connection until it ends, at most so long, or until `stopping`.
@@ -143,7 +167,7 @@ where
     S: Service<Request<Incoming>, Response = Response<Full<Bytes>>, Error = Infallible>,
 {
     let connection =
-        http1::Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service);
+        http1::Builder::new().timer(TokioTimer::new()).max_buf_size(MOST_HEAD_BYTES).serve_connection(TokioIo::new(stream), service);
     tokio::select! {
         // A client that breaks off is its own affair.
         _ = timeout(LONGEST_CONNECTION, connection) => {}
@@ -214,7 +238,45 @@ fn respond(request: &Request<Incoming>, health: &dyn Health, standing: Standing)
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
+
+    struct Ready;
+
+    impl Health for Ready {
+        fn ready(&self) -> Result<(), String> {
+            Ok(())
+        }
+
+        fn metrics(&self) -> String {
+            String::new()
+        }
+    }
+
+    async fn get(address: SocketAddr, path: &str, headers: &str) -> String {
+        let mut stream = TcpStream::connect(address).await.expect("it listens");
+        let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n{headers}\r\n");
+        stream.write_all(request.as_bytes()).await.expect("open");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.expect("answered");
+        answer
+    }
+
+    #[tokio::test]
+    async fn idle_connections_are_closed_in_favor_of_a_probe() {
+        let (listener, tasks) = (TcpListener::bind("127.0.0.1:0").await.expect("a port"), TaskGroup::new());
+        let address = serve(listener, Arc::new(Ready), None, Protection::default(), &tasks).expect("bound");
+        let mut idle = Vec::new();
+        for _ in 0..MOST_CONNECTIONS {
+            idle.push(TcpStream::connect(address).await.expect("it listens"));
+        }
+        assert!(get(address, "/livez", "").await.starts_with("HTTP/1.1 200"));
+        assert_eq!(idle[0].read(&mut [0]).await.expect("closed"), 0);
+        let next = idle[1].try_read(&mut [0]).map_err(|error| error.kind());
+        assert_eq!(next, Err(std::io::ErrorKind::WouldBlock), "only the oldest is closed");
+        tasks.shutdown(Duration::from_secs(5)).await.expect("it stops");
+    }
 
     #[test]
     fn the_password_comes_by_basic_authentication_or_as_a_token() {

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::frame::SMALL_FRAME_BYTES;
+
 /// A claim that may be cut down to what is free is not cut below this.
 const LEAST_SHARE: usize = 1 << 20;
 
@@ -71,6 +73,38 @@ impl RequestMemory {
     pub(crate) fn claimed(&self) -> usize {
         let budgets = [&self.produces.all, &self.others.all, &self.decoded, &self.waiting, &self.replies];
         budgets.map(Budget::claimed).into_iter().sum()
+    }
+}
+
+/// Memory for the requests of all connections that have not logged in. It is separate from [`RequestMemory`], so that such connections
+/// never delay authenticated clients.
+#[derive(Clone, Debug)]
+pub(crate) struct LoginMemory {
+    /// For frames of the size that real logins have, which thus never queue behind larger ones.
+    small: FrameMemory,
+    large: FrameMemory,
+    decoded: Budget,
+}
+
+impl Default for LoginMemory {
+    fn default() -> Self {
+        Self {
+            small: FrameMemory::new(8 << 20),
+            large: FrameMemory::new(4 << 20),
+            decoded: Budget::new(4 << 20),
+        }
+    }
+}
+
+impl LoginMemory {
+    /// Where a frame of `size` bytes claims.
+    pub(crate) fn of_frame(&self, size: usize) -> &FrameMemory {
+        if size <= SMALL_FRAME_BYTES { &self.small } else { &self.large }
+    }
+
+    /// Where a request claims its decoded size.
+    pub(crate) fn decoded(&self) -> &Budget {
+        &self.decoded
     }
 }
 

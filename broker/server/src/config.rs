@@ -82,7 +82,8 @@ options! {
     /// Limits on new connections. They can change while the broker runs, so they are read for each connection.
     #[derive(Clone, Debug)]
     pub struct ConnectionLimits {
-        /// Connections accepted at once; further ones are closed at once. A listener may have a lower limit of its own.
+        /// Connections accepted at once. At the limit a new connection replaces one that has not logged in yet, or is closed if there is
+        /// none. A listener may have a lower limit of its own.
         pub all: usize = kafka("max.connections", POSITIVE)
             .default("10000")
             .update(Update::ClusterWide)
@@ -206,6 +207,8 @@ options! {
     } and {
         /// A frame of which no further byte arrives for this long closes the connection.
         pub stall: Duration = Duration::from_secs(30),
+        /// A connection that has not logged in after this long, or after the idle time if that is shorter, is closed.
+        pub login: Duration = Duration::from_secs(30),
     }
 }
 

@@ -13,11 +13,12 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use aquifer_access::Quota;
 use aquifer_guard::parse_prefix;
-use aquifer_runtime::CancellationToken;
+use aquifer_runtime::{CancellationToken, PendingSlot};
 use bytes::{Buf, Bytes};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -25,7 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::budget::Claim;
+use crate::budget::{Claim, LoginMemory};
 use crate::dispatch::{self, Answer, ClientId, Refusal};
 use crate::frame::{Frame, FrameError, FrameReader};
 use crate::handlers::sasl;
@@ -61,6 +62,12 @@ pub(crate) enum ConnectionError {
     /// The same, for no reason that is known.
     #[error("the connection was not open after {OPENING_LIMIT:?}")]
     NeverOpened,
+    /// The client did not log in before the deadline.
+    #[error("the client did not log in within {0:?}")]
+    LoginTimeout(Duration),
+    /// It was closed in favor of a new connection.
+    #[error("the client had not logged in when max.connections was reached")]
+    Evicted,
     /// Reading failed.
     #[error(transparent)]
     Frame(#[from] FrameError),
@@ -135,10 +142,11 @@ struct Outgoing {
     asked: Asked,
 }
 
-/// Serves a connection until either side ends it.
+/// Serves a connection until either side ends it. It holds `slot` until its client has authenticated.
 pub(crate) async fn serve<R, W>(
     context: Arc<Context>,
     arrival: Arrival,
+    slot: Option<PendingSlot>,
     opening: impl Future<Output = io::Result<(R, W)>> + Send,
     stopping: CancellationToken,
 ) -> Result<(), ConnectionError>
@@ -146,7 +154,11 @@ where
     R: AsyncRead + Send + Unpin,
     W: AsyncWrite + Send + Unpin,
 {
-    let opened = timeout(OPENING_LIMIT, opening).await.map_err(|_| ConnectionError::NeverOpened)?;
+    let opened = tokio::select! {
+        biased;
+        opened = timeout(OPENING_LIMIT, opening) => opened.map_err(|_| ConnectionError::NeverOpened)?,
+        () = evicted(slot.as_ref()) => return Err(ConnectionError::Evicted),
+    };
     let (reader, writer) = opened.map_err(ConnectionError::Opening)?;
     let peer = Arc::new(Peer::new(&arrival));
     let (queue, replies) = mpsc::channel(MAX_PENDING_REPLIES);
@@ -166,7 +178,29 @@ where
             Ok(Err(error)) => read.and(Err(error)),
         }
     };
+    tokio::pin!(served);
+    if !peer.is_known() {
+        let limit = context.config.limits.login.min(context.config.limits.idle);
+        let until_login = std::future::poll_fn(|waker| match served.as_mut().poll(waker) {
+            Poll::Pending if peer.is_known() => Poll::Ready(None),
+            polled => polled.map(Some),
+        });
+        tokio::select! {
+            biased;
+            ended = until_login => if let Some(ended) = ended { return ended },
+            () = evicted(slot.as_ref()) => return Err(ConnectionError::Evicted),
+            () = sleep(limit) => return Err(ConnectionError::LoginTimeout(limit)),
+        }
+    }
+    drop(slot);
     measured(&context, &peer, served).await
+}
+
+async fn evicted(slot: Option<&PendingSlot>) {
+    match slot {
+        Some(slot) => slot.evicted().await,
+        None => std::future::pending().await,
+    }
 }
 
 /// Measures how long threads work for the connection, if somebody has a quota of that.
@@ -198,8 +232,8 @@ async fn read<R: AsyncRead + Unpin>(
     let stopped = stopping.cancelled();
     tokio::pin!(stopped);
     loop {
-        let limits = &context.config.limits;
-        frames.limit(if peer.is_known() { limits.max_request_bytes } else { peer.max_login_bytes() });
+        let login_memory = (!peer.is_known()).then_some(&context.login_memory);
+        frames.before_login(login_memory.map(|memory| (memory.clone(), peer.max_login_bytes())));
         let frame = tokio::select! {
             biased;
             () = &mut stopped => return Ok(()),
@@ -234,10 +268,11 @@ async fn read<R: AsyncRead + Unpin>(
         let [memory, turn] = claim;
         let mut claims = [memory, turn, Claim::default()];
         if decoded > 0 {
+            let budget = login_memory.map_or(context.requests.decoded(), LoginMemory::decoded);
             claims[2] = tokio::select! {
                 biased;
                 () = &mut stopped => return Ok(()),
-                claim = context.requests.decoded().claim(decoded) => claim,
+                claim = budget.claim(decoded) => claim,
             };
         }
         let mut answer = request.handle();

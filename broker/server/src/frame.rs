@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, timeout};
 
-use crate::budget::{Claim, FrameClaim, RequestMemory};
+use crate::budget::{Claim, FrameClaim, LoginMemory, RequestMemory};
 use crate::config::Limits;
 use crate::pace::{HURRY, HURRY_SMALL, Hurry, Pace, Verdict};
 use crate::slabs::Slabs;
@@ -55,6 +55,11 @@ pub(crate) enum FrameError {
         /// The option.
         limit: usize,
     },
+    /// The announced size is negative or beyond what a login may take.
+    #[error(
+        "a request of {0} bytes was announced before the login, and sasl.server.max.receive.size is {1}; check the client's security.protocol"
+    )]
+    SizeBeforeLogin(i32, usize),
     /// Nothing arrived for the idle time.
     #[error("no request for {0:?}")]
     Idle(Duration),
@@ -80,6 +85,8 @@ pub(crate) struct FrameReader<R> {
     idle: Duration,
     stall: Duration,
     memory: RequestMemory,
+    /// Used instead of `memory` and `max_request_bytes` until the client has logged in.
+    login: Option<(LoginMemory, usize)>,
     slabs: Slabs,
 }
 
@@ -93,13 +100,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             idle: limits.idle,
             stall: limits.stall,
             memory,
+            login: None,
             slabs,
         }
     }
 
-    /// Takes no frame beyond that from now on.
-    pub(crate) fn limit(&mut self, max_request_bytes: usize) {
-        self.max_request_bytes = max_request_bytes;
+    /// With `Some`, frames claim that memory and are limited to that size; `None` lifts both.
+    pub(crate) fn before_login(&mut self, limits: Option<(LoginMemory, usize)>) {
+        self.login = limits;
     }
 
     /// The next frame; `None` when the peer closed between two frames.
@@ -107,7 +115,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let Some(size) = self.size().await? else { return Ok(None) };
         self.fill(size.min(BEGUN_BYTES), &FrameClaim::default()).await?;
         let whole = self.buffer.len() >= size;
-        let claim = self.memory.of_frame(self.api_key(size)).claim(size, whole).await;
+        let memory = match &self.login {
+            Some((login, _)) => login.of_frame(size),
+            None => self.memory.of_frame(self.api_key(size)),
+        };
+        let claim = memory.claim(size, whole).await;
         if size <= SMALL_FRAME_BYTES {
             self.fill(size, &claim).await?;
             return Ok(Some(Frame { bytes: self.buffer.split_to(size), alone: false, claim }));
@@ -133,8 +145,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         self.fill(4, &FrameClaim::default()).await?;
         let size = self.buffer.get_i32();
+        let limit = self.login.as_ref().map_or(self.max_request_bytes, |(_, limit)| *limit);
         match usize::try_from(size) {
-            Ok(bytes) if bytes <= self.max_request_bytes => Ok(Some(bytes)),
+            Ok(bytes) if bytes <= limit => Ok(Some(bytes)),
+            _ if self.login.is_some() => Err(FrameError::SizeBeforeLogin(size, limit)),
             _ => Err(FrameError::Size { size, limit: self.max_request_bytes }),
         }
     }

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use aquifer_runtime::{PendingConnections, PendingSlot};
 use aquifer_tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::{info, warn};
@@ -41,6 +42,8 @@ struct OpenCounts {
     total: usize,
     per_listener: HashMap<Arc<str>, usize>,
     per_ip: HashMap<IpAddr, usize>,
+    /// Connections that have not authenticated yet, by listener.
+    pending: HashMap<Arc<str>, PendingConnections>,
 }
 
 /// One counted connection; uncounted on drop.
@@ -49,10 +52,12 @@ pub(crate) struct OpenGuard {
     open: Arc<Open>,
     listener: Arc<str>,
     ip: IpAddr,
+    /// Present on listeners where clients authenticate; the connection takes it.
+    pub(crate) slot: Option<PendingSlot>,
 }
 
 impl Open {
-    /// Counts a connection, or says which option forbids it.
+    /// Counts a connection, or says which option forbids it. At `max.connections` it replaces one that has not authenticated.
     pub(crate) fn admit(
         self: &Arc<Self>,
         arrival: &Arrival,
@@ -61,18 +66,32 @@ impl Open {
     ) -> Result<OpenGuard, &'static str> {
         let (ip, listener) = (arrival.ip, arrival.listener.clone());
         let counts = &mut *self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let of_listener = counts.per_listener.entry(listener.clone()).or_default();
-        if counts.total >= limits.all || own.all.is_some_and(|most| *of_listener >= most) {
-            return Err("max.connections");
-        }
         let of_ip = counts.per_ip.get(&ip).copied().unwrap_or(0);
         if of_ip >= limits.overrides.get(ip).unwrap_or(limits.per_ip) {
             return Err("max.connections.per.ip");
         }
+        let pending = counts.pending.entry(listener.clone()).or_default().clone();
+        let of_listener = counts.per_listener.entry(listener.clone()).or_default();
+        // An evicted connection still counts until its task has closed it.
+        let fits = if own.all.is_some_and(|most| *of_listener >= most) {
+            pending.evict()
+        } else if counts.total >= limits.all {
+            counts
+                .pending
+                .values()
+                .max_by_key(|pending| pending.count())
+                .is_some_and(PendingConnections::evict)
+        } else {
+            true
+        };
+        if !fits {
+            return Err("max.connections");
+        }
         counts.per_ip.insert(ip, of_ip + 1);
         *of_listener += 1;
         counts.total += 1;
-        Ok(OpenGuard { open: self.clone(), listener, ip })
+        let slot = arrival.must_authenticate().then(|| pending.add(Some(ip)));
+        Ok(OpenGuard { open: self.clone(), listener, ip, slot })
     }
 }
 
@@ -126,7 +145,8 @@ fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStrea
     }
     // An IPv4 client of a socket for both is known by its IPv4 address.
     let ip = peer.ip().to_canonical();
-    let arrival = Arrival::new(name.clone(), ip, listener.sasl.clone());
+    let mut arrival = Arrival::new(name.clone(), ip, listener.sasl.clone());
+    arrival.encrypted = listener.tls.is_some();
     let Some(tls) = listener.tls.clone() else {
         // Halves that own the socket need no lock, and take many parts of a reply at once.
         return server.receive(arrival, ready(Ok(socket.into_split())));
@@ -163,6 +183,20 @@ mod tests {
         assert_eq!(admit(2).expect_err("full"), "max.connections");
         drop(first);
         assert!(admit(1).is_ok());
+    }
+
+    #[test]
+    fn a_full_listener_evicts_only_its_own_unauthenticated_connections() {
+        let (open, limits) = (Arc::new(Open::default()), ConnectionLimits::default());
+        let admit = |listener| {
+            let mut arrival = from(listener, 1);
+            arrival.encrypted = true;
+            open.admit(&arrival, &limits, ListenerLimits { all: Some(1), creation_rate: None })
+        };
+        let (_other, first) = (admit("B").expect("room"), admit("A").expect("room"));
+        let mut second = admit("A").expect("it replaces the first");
+        drop((first, second.slot.take()));
+        assert_eq!(admit("A").expect_err("the second has authenticated"), "max.connections");
     }
 
     #[test]

@@ -70,6 +70,8 @@ pub(crate) struct Arrival {
     pub(crate) ip: IpAddr,
     /// Whom its certificate names, once the handshake is done.
     pub(crate) certified: Arc<OnceLock<Principal>>,
+    /// Whether it begins with a TLS handshake.
+    pub(crate) encrypted: bool,
     sasl: Option<Arc<Sasl>>,
     /// Whether it ever fetched.
     fetches: Arc<AtomicBool>,
@@ -77,7 +79,12 @@ pub(crate) struct Arrival {
 
 impl Arrival {
     pub(crate) fn new(listener: Arc<str>, ip: IpAddr, sasl: Option<Arc<Sasl>>) -> Self {
-        Self { listener, ip, certified: Arc::default(), sasl, fetches: Arc::default() }
+        Self { listener, ip, certified: Arc::default(), encrypted: false, sasl, fetches: Arc::default() }
+    }
+
+    /// Whether a handshake or a login has to succeed before requests are served.
+    pub(crate) fn must_authenticate(&self) -> bool {
+        self.encrypted || self.sasl.is_some()
     }
 
     /// Whether it ever asked for records; clients have a connection of its own for that.
@@ -149,7 +156,7 @@ pub(crate) enum NotLoggedIn {
 
 impl Peer {
     pub(crate) fn new(arrival: &Arrival) -> Self {
-        let Arrival { listener, ip, certified, sasl, fetches } = arrival.clone();
+        let Arrival { listener, ip, certified, sasl, fetches, .. } = arrival.clone();
         let session = sasl.map(|sasl| Session {
             sasl,
             exchange: Mutex::default(),

@@ -13,6 +13,7 @@ pub struct Metrics {
     pub(crate) connections: Counter,
     pub(crate) connections_closed: Counter,
     pub(crate) connections_refused: Counter,
+    pub(crate) unauthenticated_closed: Counter,
     pub(crate) connection_panics: Counter,
     pub(crate) logins: Counter,
     pub(crate) failed_logins: Counter,
@@ -96,6 +97,11 @@ impl Metrics {
                 "aquifer_server_connections_refused_total",
                 "Client connections closed at once because of a connection limit.",
                 &self.connections_refused,
+            ),
+            counter(
+                "aquifer_server_unauthenticated_connections_closed_total",
+                "Client connections closed before their login, at its deadline or to admit a new connection.",
+                &self.unauthenticated_closed,
             ),
             counter(
                 "aquifer_server_connection_panics_total",

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::access::warn_of_unmatchable_acls;
-use crate::budget::{FetchMemory, RequestMemory};
+use crate::budget::{FetchMemory, LoginMemory, RequestMemory};
 use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
 use crate::connection::{self, ConnectionError};
 use crate::control::{Decommissioner, Loggers};
@@ -88,6 +88,8 @@ pub(crate) struct Context {
     pub(crate) services: Services,
     /// Memory of requests.
     pub(crate) requests: RequestMemory,
+    /// Memory of requests before the login.
+    pub(crate) login_memory: LoginMemory,
     pub(crate) slabs: Slabs,
     /// Memory of fetched records that are not sent yet.
     pub(crate) fetches: FetchMemory,
@@ -143,6 +145,7 @@ impl Server {
             config,
             services,
             requests,
+            login_memory: LoginMemory::default(),
             slabs,
             fetches,
             sessions,
@@ -216,7 +219,7 @@ impl Server {
         let inner = &self.0;
         let (limits, own) = inner.context.connection_limits(&arrival.listener);
         let metrics = &inner.context.metrics;
-        let counted = match inner.open.admit(&arrival, &limits, own) {
+        let mut counted = match inner.open.admit(&arrival, &limits, own) {
             Ok(counted) => counted,
             Err(option) => {
                 metrics.connections_refused.add(1);
@@ -229,12 +232,13 @@ impl Server {
         // A token of its own: polling it for each request must not meet other connections at one lock.
         let stopping = inner.tasks.stopping().child_token();
         let pause = context.quotas.connect(ip);
+        let slot = counted.slot.take();
         if !pause.is_zero() {
             return self.turn_away(ip, pause, (opening, counted));
         }
         inner.tasks.spawn("kafka connection", OnEnd::Continue, async move {
             let _counted = counted;
-            let served = connection::serve(context.clone(), arrival.clone(), opening, stopping);
+            let served = connection::serve(context.clone(), arrival.clone(), slot, opening, stopping);
             let fetches = arrival.clone();
             let served = context.services.readers.run(served, move || fetches.fetches());
             match AssertUnwindSafe(served).catch_unwind().await {
@@ -315,6 +319,9 @@ fn report(context: &Context, Arrival { ip, listener, .. }: &Arrival, error: &Con
         if let Some(times) = context.refusals.note((*ip, asked.key, asked.version), Instant::now()) {
             warn!(peer = %ip, %listener, times, "closed a connection: {refusal}");
         }
+    } else if matches!(error, ConnectionError::Evicted | ConnectionError::LoginTimeout(_)) {
+        context.metrics.unauthenticated_closed.add(1);
+        info!(peer = %ip, %listener, "closed a connection: {error}");
     } else if error.is_ordinary() {
         debug!(peer = %ip, %listener, "a connection ended: {error}");
     } else {

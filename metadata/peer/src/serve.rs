@@ -7,12 +7,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_runtime::OnEnd;
+use aquifer_runtime::{OnEnd, PendingConnections};
 use aquifer_types::NodeId;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::channel::Channel;
@@ -27,8 +27,8 @@ use crate::peers::{DIAL_LIMIT, Inner, Peers, lock};
 use crate::stream::{StreamReceiver, StreamSender};
 use crate::transport::Arrival;
 
-/// Connections that may be in their handshake at once; more wait to be accepted.
-const HANDSHAKES: usize = 64;
+/// Connections that may be in their handshake at once; one more evicts an old one, so that silent connections delay no node.
+const HANDSHAKES: usize = 512;
 /// Pause after a connection could not be accepted, as when file descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -128,11 +128,10 @@ impl fmt::Debug for Listener {
 }
 
 async fn accept(inner: Arc<Inner>) -> io::Result<()> {
-    let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
+    let handshakes = PendingConnections::default();
     let stopping = inner.tasks.stopping().clone();
     loop {
-        let permit = handshakes.clone().acquire_owned().await.expect("never closed");
-        let arrival = tokio::select! {
+        let (address, arrival) = tokio::select! {
             () = stopping.cancelled() => return Ok(()),
             accepted = inner.transport.accept() => match accepted {
                 Ok(arrival) => arrival,
@@ -143,19 +142,26 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
                 }
             },
         };
+        let slot = handshakes.admit(address, HANDSHAKES);
         let (inner, stopping) = (inner.clone(), stopping.clone());
         inner.tasks.clone().spawn("peer-connection", OnEnd::Continue, async move {
+            let peer = address.map(tracing::field::display);
             let welcomed = tokio::select! {
+                biased;
                 welcomed = timeout(DIAL_LIMIT, inner.welcome(arrival)) => welcomed,
+                () = slot.evicted() => {
+                    tracing::info!(peer, "closed a connection to the internal port: too many are in their handshake");
+                    return Ok(());
+                }
                 // Nobody is known to be there who would be told.
                 () = stopping.cancelled() => return Ok(()),
             };
-            drop(permit);
+            drop(slot);
             match welcomed {
                 Ok(Ok(welcomed)) => inner.converse(welcomed).await,
                 // Strangers and port scans are no failure of ours.
-                Ok(Err(error)) => tracing::info!(%error, "a connection to the internal port was turned away"),
-                Err(_) => tracing::info!("a connection to the internal port did not say who it is"),
+                Ok(Err(error)) => tracing::info!(peer, %error, "a connection to the internal port was turned away"),
+                Err(_) => tracing::info!(peer, "a connection to the internal port did not say who it is"),
             }
             Ok::<_, io::Error>(())
         });

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::future::Future as _;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
@@ -242,11 +243,11 @@ impl Transport for Endpoint {
         .boxed()
     }
 
-    fn accept(&self) -> BoxFuture<'_, io::Result<Arrival>> {
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Option<IpAddr>, Arrival)>> {
         async move {
             let arrival = self.arrivals.lock().await.recv().await;
             let wire = arrival.ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected))?;
-            Ok(async move { Ok(wire) }.boxed())
+            Ok((None, async move { Ok(wire) }.boxed()))
         }
         .boxed()
     }

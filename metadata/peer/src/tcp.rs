@@ -1,7 +1,7 @@
 //! Real connections: TCP with mutual TLS, or plain within one machine.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -172,11 +172,11 @@ impl Transport for TcpTransport {
         .boxed()
     }
 
-    fn accept(&self) -> BoxFuture<'_, io::Result<Arrival>> {
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Option<IpAddr>, Arrival)>> {
         async move {
-            let (socket, _) = self.listener.accept().await?;
+            let (socket, from) = self.listener.accept().await?;
             let acceptor = self.tls.as_ref().map(|tls| tls.acceptor());
-            Ok(async move {
+            let handshake = async move {
                 prepare(&socket)?;
                 let Some(acceptor) = acceptor else {
                     return Ok(Wire { io: Box::new(socket), proven: None, sealed: false });
@@ -184,8 +184,8 @@ impl Transport for TcpTransport {
                 let stream = acceptor.accept(socket).await.map_err(RejectedCertificate::unwrapped)?;
                 let node = proven(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
                 Ok(Wire { io: Box::new(stream), proven: Some(node), sealed: true })
-            }
-            .boxed())
+            };
+            Ok((Some(from.ip().to_canonical()), handshake.boxed()))
         }
         .boxed()
     }

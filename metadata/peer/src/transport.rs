@@ -4,6 +4,7 @@
 //! real TCP and over the simulated network.
 
 use std::io;
+use std::net::IpAddr;
 
 use aquifer_types::NodeId;
 use futures::future::BoxFuture;
@@ -38,9 +39,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Connects to `address`. May hang when the host is silent; the caller limits it.
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Wire, DialError>>;
 
-    /// The next connection. The handshake is in the future that it gives, so that a slow one delays nobody.
+    /// The next connection, with its address if the network has any. The handshake is in the future that it gives, so that a slow one delays nobody.
     ///
     /// # Errors
     /// This one connection failed; the next call may succeed.
-    fn accept(&self) -> BoxFuture<'_, io::Result<Arrival>>;
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Option<IpAddr>, Arrival)>>;
 }

@@ -9,6 +9,7 @@
 //!   TaskGroup ── spawn(name, rule, future) ──> joined at shutdown, first failure stops the node
 //!   blocking ── work ──> a thread of tokio's pool; in place where there is but one thread
 //!   Pool ── run(future, moves) ──> other threads, from the moment on at which it is bulky
+//!   PendingConnections ── admit(address) ──> a slot; an old connection is evicted when the port is full
 //!   Times ── add(how long it took) ──> a histogram for the metrics page
 //! ```
 //!
@@ -16,6 +17,7 @@
 
 mod blocking;
 mod clock;
+mod pending;
 mod pool;
 mod random;
 mod tasks;
@@ -23,6 +25,7 @@ mod times;
 
 pub use blocking::{Unfinished, blocking, in_place};
 pub use clock::{Clock, SimulatedClock};
+pub use pending::{BusyGuard, PendingConnections, PendingSlot};
 pub use pool::Pool;
 pub use random::Random;
 pub use tasks::{Failure, OnEnd, TaskGroup};

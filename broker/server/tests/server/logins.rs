@@ -48,10 +48,15 @@ async fn secured() -> (Node, std::net::SocketAddr) {
     secured_by(Arc::new(AllowAll)).await
 }
 
-async fn secured_by(authorizer: Arc<dyn Authorizer>) -> (Node, std::net::SocketAddr) {
+pub(crate) async fn secured_by(authorizer: Arc<dyn Authorizer>) -> (Node, std::net::SocketAddr) {
     let tokens = TokenOptions { secret: Some(Secret::new("key")), ..TokenOptions::default() };
     let config = ServerConfig { tokens, ..ServerConfig::new(NODE) };
-    let node = Node::start_as(Setup { config, authorizer, ..Setup::default() }).await;
+    secured_as(Setup { config, authorizer, ..Setup::default() }).await
+}
+
+/// A node with a listener where ann, bob and eve log in by PLAIN.
+pub(crate) async fn secured_as(setup: Setup) -> (Node, std::net::SocketAddr) {
+    let node = Node::start_as(setup).await;
     let users =
         parse_jaas("PlainLoginModule required user_ann=a user_bob=b user_eve=e;").expect("well formed");
     let sasl = Sasl {
@@ -68,7 +73,7 @@ async fn secured_by(authorizer: Arc<dyn Authorizer>) -> (Node, std::net::SocketA
     (node, address)
 }
 
-async fn connected(node: &Node, address: std::net::SocketAddr) -> Client {
+pub(crate) async fn connected(node: &Node, address: std::net::SocketAddr) -> Client {
     let (ours, mut theirs) = tokio::io::duplex(1 << 16);
     let mut stream = TcpStream::connect(address).await.expect("it listens");
     let stopping = node.tasks.stopping().child_token();
@@ -80,7 +85,7 @@ async fn connected(node: &Node, address: std::net::SocketAddr) -> Client {
     Client::new(ours)
 }
 
-async fn log_in(client: &mut Client, mechanism: &str, token: &[u8]) -> SaslAuthenticateResponse {
+pub(crate) async fn log_in(client: &mut Client, mechanism: &str, token: &[u8]) -> SaslAuthenticateResponse {
     let chosen = client.call(1, &SaslHandshakeRequest::default().with_mechanism(text(mechanism))).await;
     assert_eq!(chosen.error_code, 0);
     client.call(2, &SaslAuthenticateRequest::default().with_auth_bytes(token.to_vec().into())).await

@@ -4,6 +4,7 @@
 mod acl_hosts;
 mod admin;
 mod audit;
+mod before_login;
 mod client;
 mod cold;
 mod connections;

@@ -101,6 +101,20 @@ async fn a_stop_does_not_wait_for_a_connection_that_says_nothing() {
 }
 
 #[tokio::test]
+async fn silent_connections_do_not_delay_a_node() {
+    let authority = Authority::new();
+    let (one, two) = (node(1, authority.node(1)).await, node(2, authority.node(2)).await);
+    let mut silent = Vec::new();
+    for _ in 0..300 {
+        silent.push(tokio::net::TcpStream::connect(&two.address).await.expect("accepted"));
+    }
+    let found = one.peers.discover(&two.address, LONG).await;
+    assert!(found.is_ok(), "{found:?}");
+    let oldest = silent[0].try_read(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(oldest, Err(std::io::ErrorKind::WouldBlock), "the node did not wait for their deadline");
+}
+
+#[tokio::test]
 async fn a_node_of_another_ca_is_not_talked_to() {
     let (one, two) = (node(1, Authority::new().node(1)).await, node(2, Authority::new().node(2)).await);
     let found = one.peers.discover(&two.address, LONG).await;
@@ -133,7 +147,7 @@ async fn plain_connections_stay_on_the_machine() {
 /// Whether the server accepts the client's certificate, and the client the server's.
 async fn handshake(client: &TcpTransport, server: &TcpTransport) -> (Result<(), String>, Result<(), String>) {
     let address = server.local_address().expect("bound").to_string();
-    let accepting = async { server.accept().await.expect("a connection").await };
+    let accepting = async { server.accept().await.expect("a connection").1.await };
     let (accepted, dialled) = tokio::join!(accepting, client.dial(&address));
     (
         accepted.map(drop).map_err(|error| error.to_string()),
