@@ -6,7 +6,7 @@ use serde::Serialize;
 const MAX_TEXT: usize = 1000;
 
 /// What an event is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// Somebody wanted to log in and was refused.
@@ -18,7 +18,7 @@ pub enum Kind {
 }
 
 /// Who did something, and from where.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct Actor {
     /// The principal, such as `User:ann`. Of a refused login what the client said.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -35,7 +35,7 @@ pub struct Actor {
 }
 
 /// One line of the audit log, but for its time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct Event {
     /// What it is about.
     #[serde(rename = "event")]
@@ -57,6 +57,19 @@ pub struct Event {
 }
 
 impl Event {
+    /// A refused login.
+    pub fn refused_login(actor: Actor, reason: String) -> Self {
+        let (action, resource, details) = ("Login".to_owned(), String::new(), String::new());
+        Self { kind: Kind::Login, actor, action, resource, details, error: Some(reason) }
+    }
+
+    /// The memory that it takes.
+    pub(crate) fn bytes(&self) -> usize {
+        let Actor { user, address, listener, client_id } = &self.actor;
+        let texts = [user, address, listener, client_id, &self.action, &self.resource, &self.details];
+        size_of::<Self>() + texts.into_iter().chain(&self.error).map(String::capacity).sum::<usize>()
+    }
+
     /// The same with texts that are not too long.
     pub(crate) fn shortened(mut self) -> Self {
         let Actor { user, address: _, listener: _, client_id } = &mut self.actor;
@@ -73,6 +86,7 @@ fn shorten(text: &mut String) {
         let bytes = text.len();
         text.truncate(text.floor_char_boundary(MAX_TEXT));
         let _ = write!(text, "… ({bytes} bytes)");
+        text.shrink_to_fit();
     }
 }
 

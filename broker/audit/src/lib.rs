@@ -1,15 +1,16 @@
 //! The audit log: who was refused, and who changed what, as lines of JSON in a file or in the journal.
 //!
 //! ```text
-//!   requests, logins, operators ──> Audit::tell ──> bounded queue ──> one task ──> file or journal
-//!                                       └─ full: the event is dropped and counted
+//!   changes ───> kept until they are written ──┬──> one task ──> file or journal
+//!   refusals ──> folded by client ─────────────┘        └─ unwritable: changes wait, then go to the node's log
 //! ```
 //!
 //! A full disk or a slow one holds up no request. The crate does not know: requests, rights, sockets of clients.
 
 mod event;
 mod log;
-mod repeats;
+mod queue;
+mod refusals;
 mod target;
 
 pub use event::{Actor, Event, Kind};

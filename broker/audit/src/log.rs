@@ -1,28 +1,26 @@
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use aquifer_options::{Kind as OptionKind, options, ours};
 use aquifer_runtime::{CancellationToken, Clock, OnEnd, TaskGroup, blocking};
 use serde::Serialize;
-use tokio::sync::mpsc;
-use tokio::time::interval;
-use tracing::warn;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tracing::{error, warn};
 
 use crate::event::{Event, Kind};
-use crate::repeats::Repeats;
+use crate::queue::{Entry, Queue};
 use crate::target::Target;
 
-/// Events that wait to be written. Further ones are dropped and counted.
-const MAX_WAITING: usize = 4096;
 /// Lines that are written at once.
 const MAX_LINES: usize = 512;
 /// Made by systemd when it starts the node (`LogsDirectory=`).
 const UNIT_LOGS: &str = "/var/log/aquifer";
-/// How often it is looked for what was repeated.
+/// How often the writer checks for counts that are due, and retries after a failure.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 options! {
@@ -86,7 +84,10 @@ pub struct Audit(Option<Arc<Inner>>);
 
 #[derive(Debug)]
 struct Inner {
-    queue: mpsc::Sender<(i64, Event)>,
+    node: u32,
+    queue: Mutex<Queue>,
+    /// Wakes the writer.
+    queued: Notify,
     clock: Clock,
     counts: Counts,
 }
@@ -99,9 +100,7 @@ struct Counts {
 
 /// The one that writes.
 struct Writer {
-    node: u32,
     target: Option<Target>,
-    repeats: Repeats,
     inner: Arc<Inner>,
     /// Dropped events that the log tells of.
     told_dropped: u64,
@@ -112,6 +111,8 @@ struct Writer {
 /// A line as it is written, but for its time.
 #[derive(Serialize)]
 struct Line<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    times: Option<u64>,
     node: u32,
     #[serde(flatten)]
     event: &'a Event,
@@ -137,17 +138,10 @@ impl Audit {
                 Target::file(path.clone()).map_err(|source| AuditError::File { path, source })?
             }
         };
-        let (queue, events) = mpsc::channel(MAX_WAITING);
-        let inner = Arc::new(Inner { queue, clock, counts: Counts::default() });
-        let writer = Writer {
-            node,
-            target: Some(target),
-            repeats: Repeats::default(),
-            inner: inner.clone(),
-            told_dropped: 0,
-            fails: false,
-        };
-        tasks.spawn("audit log", OnEnd::Continue, writer.run(events, tasks.stopping().clone()));
+        let (queue, queued, counts) = (Mutex::default(), Notify::new(), Counts::default());
+        let inner = Arc::new(Inner { node, queue, queued, clock, counts });
+        let writer = Writer { target: Some(target), inner: inner.clone(), told_dropped: 0, fails: false };
+        tasks.spawn("audit log", OnEnd::Continue, writer.run(tasks.stopping().clone()));
         Ok(Self(Some(inner)))
     }
 
@@ -156,12 +150,20 @@ impl Audit {
         self.0.is_some()
     }
 
-    /// Adds an event, which is made only if there is a log. Never waits.
+    /// Adds an event, which is made only if there is a log. Never waits. A change is never folded or dropped; other events are refusals.
     pub fn tell(&self, event: impl FnOnce() -> Event) {
         let Some(inner) = &self.0 else { return };
-        inner.counts.told.fetch_add(1, Ordering::Relaxed);
-        if inner.queue.try_send((inner.clock.wall_ms(), event().shortened())).is_err() {
-            inner.counts.dropped.fetch_add(1, Ordering::Relaxed);
+        let event = event();
+        match event.kind {
+            Kind::Change => inner.add_change(event.shortened()),
+            Kind::Login | Kind::Access => inner.add_refusal(event.shortened()),
+        }
+    }
+
+    /// Adds a change that was refused and certainly had no effect. Any client can cause these, so they are folded like other refusals.
+    pub fn tell_refused(&self, event: impl FnOnce() -> Event) {
+        if let Some(inner) = &self.0 {
+            inner.add_refusal(event().shortened());
         }
     }
 
@@ -174,58 +176,82 @@ impl Audit {
     }
 }
 
-impl Writer {
-    async fn run(
-        mut self,
-        mut events: mpsc::Receiver<(i64, Event)>,
-        stopping: CancellationToken,
-    ) -> Result<(), Infallible> {
-        let mut looks = interval(LOOK_EVERY);
-        loop {
-            let mut taken = Vec::new();
-            let stops = tokio::select! {
-                biased;
-                () = stopping.cancelled() => true,
-                _ = events.recv_many(&mut taken, MAX_LINES) => false,
-                _ = looks.tick() => false,
-            };
-            while stops && let Ok(event) = events.try_recv() {
-                taken.push(event);
-            }
-            let mut lines: Vec<String> =
-                taken.iter().filter_map(|(at, event)| self.line(*at, event)).collect();
-            let now_ms = self.inner.clock.wall_ms();
-            for (event, times) in self.repeats.take(now_ms, stops) {
-                lines.push(timed(now_ms, &format!("{{\"times\":{times},{}", &event[1..])));
-            }
-            if !lines.is_empty() {
-                self.write(lines).await;
-            }
-            if stops {
-                return Ok(());
-            }
+impl Inner {
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add_change(&self, event: Event) {
+        self.counts.told.fetch_add(1, Ordering::Relaxed);
+        let overflow = self.queue().push_change(self.clock.wall_ms(), event);
+        match overflow {
+            Some(entry) => self.divert(&entry),
+            None => self.queued.notify_one(),
         }
     }
 
-    /// The line of an event, unless it only repeats another.
-    fn line(&mut self, at_ms: i64, event: &Event) -> Option<String> {
+    fn add_refusal(&self, event: Event) {
+        self.counts.told.fetch_add(1, Ordering::Relaxed);
+        if self.queue().push_refusal(self.clock.wall_ms(), event) {
+            self.queued.notify_one();
+        }
+    }
+
+    /// Writes a change to the node's log, because the audit log cannot take it.
+    fn divert(&self, entry: &Entry) {
+        self.counts.dropped.fetch_add(1, Ordering::Relaxed);
+        error!("a change could not be written to the audit log: {}", self.line(entry));
+    }
+
+    fn line(&self, Entry { at_ms, event, times, .. }: &Entry) -> String {
         let outcome = match (event.kind, &event.error) {
             (Kind::Login | Kind::Access, _) => "refused",
             (Kind::Change, Some(_)) => "failed",
             (Kind::Change, None) => "done",
         };
-        let line = serde_json::to_string(&Line { node: self.node, event, outcome }).ok()?;
-        let repeats = event.kind != Kind::Change && !self.repeats.is_new(&line, at_ms);
-        (!repeats).then(|| timed(at_ms, &line))
+        let line = Line { times: *times, node: self.node, event, outcome };
+        timed(*at_ms, &serde_json::to_string(&line).expect("texts and numbers always encode"))
+    }
+}
+
+impl Writer {
+    async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
+        let inner = self.inner.clone();
+        loop {
+            let stops = tokio::select! {
+                biased;
+                () = stopping.cancelled() => true,
+                // After a failure new events do not hasten the retry.
+                () = inner.queued.notified(), if !self.fails => false,
+                () = sleep(LOOK_EVERY) => false,
+            };
+            inner.queue().push_counts(inner.clock.wall_ms(), stops);
+            let batches = inner.queue().len().div_ceil(MAX_LINES);
+            for _ in 0..batches {
+                let batch = inner.queue().take(MAX_LINES);
+                let unwritten = self.write(batch).await;
+                if !unwritten.is_empty() {
+                    let dropped = inner.queue().keep_changes(unwritten);
+                    inner.counts.dropped.fetch_add(dropped, Ordering::Relaxed);
+                    break;
+                }
+            }
+            if stops {
+                let left = inner.queue().take(usize::MAX);
+                left.iter().filter(|entry| entry.is_change).for_each(|entry| inner.divert(entry));
+                return Ok(());
+            }
+        }
     }
 
-    /// Writes lines. What is missing before them is told first, in the log itself.
-    async fn write(&mut self, mut lines: Vec<String>) {
-        let Some(mut target) = self.target.take() else { return };
+    /// Writes lines, and returns those that were not written. A line about missing events comes first.
+    async fn write(&mut self, mut entries: Vec<Entry>) -> Vec<Entry> {
+        let Some(mut target) = self.target.take() else { return entries };
+        let mut lines: Vec<String> = entries.iter().map(|entry| self.inner.line(entry)).collect();
         let dropped = self.inner.counts.dropped.load(Ordering::Relaxed);
         let missing = dropped - self.told_dropped;
         if missing > 0 {
-            let line = format!("{{\"node\":{},\"event\":\"dropped\",\"times\":{missing}}}", self.node);
+            let line = format!("{{\"node\":{},\"event\":\"dropped\",\"times\":{missing}}}", self.inner.node);
             lines.insert(0, timed(self.inner.clock.wall_ms(), &line));
         }
         let writing = blocking(move || {
@@ -233,25 +259,20 @@ impl Writer {
             (target, written)
         });
         // Otherwise the runtime shuts down.
-        let Ok((target, written)) = writing.await else { return };
+        let Ok((target, written)) = writing.await else { return entries };
         self.target = Some(target);
-        match written {
-            Ok(()) => {
-                if missing > 0 {
-                    warn!(missing, "the audit log lacks events: they could not be written in time");
-                }
-                (self.told_dropped, self.fails) = (dropped, false);
-            }
-            Err((lost, error)) => {
-                // The line about those that are missing is none of them.
-                let lost = lost - usize::from(missing > 0).min(lost);
-                self.inner.counts.dropped.fetch_add(lost as u64, Ordering::Relaxed);
-                if !self.fails {
-                    warn!("the audit log cannot be written, its events are dropped until it can: {error}");
-                }
-                self.fails = true;
-            }
+        let unwritten = written.as_ref().map_or_else(|(unwritten, _)| *unwritten, |()| 0);
+        if missing > 0 && unwritten <= entries.len() {
+            warn!(missing, "the audit log lacks events: they could not be written in time");
+            self.told_dropped = dropped;
         }
+        if let (Err((_, error)), false) = (&written, self.fails) {
+            warn!(
+                "the audit log cannot be written; changes wait and refusals are dropped until it can: {error}"
+            );
+        }
+        self.fails = written.is_err();
+        entries.split_off(entries.len().saturating_sub(unwritten))
     }
 }
 
@@ -265,10 +286,11 @@ fn timed(ms: i64, line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
-    use tokio::time::sleep;
 
     use super::*;
     use crate::event::Actor;
+    use crate::queue::MAX_CHANGE_BYTES;
+    use crate::refusals::MAX_PER_CLIENT;
 
     #[test]
     fn a_log_that_could_not_be_written_is_known_before() {
@@ -331,17 +353,55 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_cannot_be_written_is_dropped_and_counted() {
-        let (audit, tasks) = start("/dev/full");
-        audit.tell(|| event(Kind::Change, "a"));
-        sleep(Duration::from_secs(2)).await;
-        assert_eq!(audit.counts(), (1, 1));
-        // Nobody writes while nobody else runs.
-        for _ in 0..MAX_WAITING + 5 {
-            audit.tell(|| event(Kind::Change, "b"));
+    async fn a_burst_of_changes_is_complete_beside_a_flood_of_refusals() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("audit.log").display().to_string();
+        let (audit, tasks) = start(&path);
+        // The writer does not run before the first await.
+        for number in 0..10_000 {
+            audit.tell(|| event(Kind::Access, &number.to_string()));
+            audit.tell_refused(|| Event { kind: Kind::Change, ..event(Kind::Access, &number.to_string()) });
+            audit.tell(|| event(Kind::Change, &number.to_string()));
         }
-        assert_eq!(audit.counts().1, 1 + 5);
         tasks.shutdown(Duration::from_secs(5)).await.expect("it ends");
+        let (done, refused): (Vec<_>, Vec<_>) =
+            read(&path).into_iter().partition(|line| line["outcome"] == "done");
+        assert_eq!((done.len(), refused.len()), (10_000, MAX_PER_CLIENT + 2));
+        assert_eq!(refused.iter().map(|line| line["times"].as_u64().unwrap_or(1)).sum::<u64>(), 20_000);
+        assert_eq!(audit.counts(), (30_000, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn changes_wait_until_the_log_can_be_written_again() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let logs = dir.path().join("logs");
+        fs::create_dir(&logs).expect("created");
+        let path = logs.join("audit.log").display().to_string();
+        let (audit, tasks) = start(&path);
+        fs::remove_dir_all(&logs).expect("removed");
+        for (kind, action) in [(Kind::Change, "a"), (Kind::Access, "b"), (Kind::Change, "c")] {
+            audit.tell(|| event(kind, action));
+            sleep(Duration::from_secs(2)).await;
+        }
+        fs::create_dir(&logs).expect("created");
+        sleep(Duration::from_secs(2)).await;
+        let lines = read(&path);
+        assert_eq!((&lines[0]["event"], &lines[0]["times"]), (&"dropped".into(), &1.into()));
+        assert_eq!(lines[1..].iter().map(|line| &line["action"]).collect::<Vec<_>>(), ["a", "c"]);
+        assert_eq!(audit.counts(), (3, 1));
+        tasks.shutdown(Duration::from_secs(5)).await.expect("it ends");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn changes_beyond_the_limit_and_those_left_at_a_stop_go_to_the_nodes_log() {
+        let (audit, tasks) = start("/dev/full");
+        let large = || Event { details: "d".repeat(1000), ..event(Kind::Change, &"a".repeat(1000)) };
+        let kept = MAX_CHANGE_BYTES.div_ceil(large().bytes()) as u64;
+        (0..kept + 5).for_each(|_| audit.tell(large));
+        sleep(Duration::from_secs(2)).await;
+        assert_eq!(audit.counts(), (kept + 5, 5));
+        tasks.shutdown(Duration::from_secs(5)).await.expect("it ends");
+        assert_eq!(audit.counts(), (kept + 5, kept + 5));
     }
 
     #[tokio::test]

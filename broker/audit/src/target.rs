@@ -50,7 +50,7 @@ impl Target {
     /// How many were not written, and why.
     pub(crate) fn write(&mut self, lines: &[String]) -> Result<(), (usize, io::Error)> {
         match self {
-            Self::File(file) => file.write(lines).map_err(|error| (lines.len(), error)),
+            Self::File(file) => file.write(lines),
             Self::Journal { socket, path } => {
                 for (written, line) in lines.iter().enumerate() {
                     // 5 is "notice".
@@ -67,9 +67,9 @@ impl Target {
 }
 
 impl LogFile {
-    fn write(&mut self, lines: &[String]) -> io::Result<()> {
+    fn write(&mut self, lines: &[String]) -> Result<(), (usize, io::Error)> {
         if !self.open.as_ref().is_some_and(|file| self.is_at_its_place(file)) {
-            self.open = Some(open(&self.path)?);
+            self.open = Some(open(&self.path).map_err(|error| (lines.len(), error))?);
             self.torn = false;
         }
         let Some(file) = &mut self.open else { return Ok(()) };
@@ -78,9 +78,24 @@ impl LogFile {
             text.push_str(line);
             text.push('\n');
         }
-        let written = file.write_all(text.as_bytes());
-        self.torn = written.is_err();
-        written
+        let mut rest = text.as_bytes();
+        while !rest.is_empty() {
+            let error = match file.write(rest) {
+                Ok(0) => io::ErrorKind::WriteZero.into(),
+                Ok(written) => {
+                    rest = &rest[written..];
+                    continue;
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => error,
+            };
+            self.torn = true;
+            // Complete lines must not be written again.
+            let unwritten = rest.iter().filter(|byte| **byte == b'\n').count();
+            return Err((unwritten.min(lines.len()), error));
+        }
+        self.torn = false;
+        Ok(())
     }
 
     /// Whether the path still leads to this file.

@@ -224,14 +224,7 @@ impl Host for ConsoleHost {
     }
 
     fn refused(&self, user: &str, address: &str, reason: &str) {
-        self.audit.tell(|| Event {
-            kind: Kind::Login,
-            actor: actor(user, address),
-            action: "Login".to_owned(),
-            resource: String::new(),
-            details: String::new(),
-            error: Some(reason.to_owned()),
-        });
+        self.audit.tell(|| Event::refused_login(actor(user, address), reason.to_owned()));
     }
 }
 

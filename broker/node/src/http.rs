@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use aquifer_audit::{Actor, Audit, Event};
 use aquifer_console::{Console, Visitor};
 use aquifer_options::Secret;
 use aquifer_runtime::{CancellationToken, OnEnd, PendingConnections, PendingSlot, TaskGroup};
@@ -78,6 +79,7 @@ pub(crate) fn serve(
     health: Arc<dyn Health>,
     console: Option<Console>,
     protection: Protection,
+    audit: Audit,
     tasks: &TaskGroup,
 ) -> std::io::Result<SocketAddr> {
     let address = listener.local_addr()?;
@@ -92,7 +94,7 @@ pub(crate) fn serve(
             Ok::<_, Infallible>(())
         });
     }
-    let port = Arc::new(HttpPort { health, console, protection });
+    let port = Arc::new(HttpPort { health, console, protection, audit });
     let (group, connections) = (tasks.clone(), PendingConnections::default());
     tasks.spawn("http listener", OnEnd::StopGroup, async move {
         loop {
@@ -123,10 +125,17 @@ struct HttpPort {
     health: Arc<dyn Health>,
     console: Option<ConsolePort>,
     protection: Protection,
+    audit: Audit,
 }
 
 impl HttpPort {
-    async fn serve(self: Arc<Self>, stream: TcpStream, from: IpAddr, slot: Arc<PendingSlot>, stopping: &CancellationToken) {
+    async fn serve(
+        self: Arc<Self>,
+        stream: TcpStream,
+        from: IpAddr,
+        slot: Arc<PendingSlot>,
+        stopping: &CancellationToken,
+    ) {
         let tls = self.protection.tls.clone();
         let service = service_fn(move |request| {
             let (port, slot) = (self.clone(), slot.clone());
@@ -142,11 +151,21 @@ impl HttpPort {
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>, from: IpAddr, slot: &PendingSlot) -> Response<Full<Bytes>> {
+    async fn answer(
+        &self,
+        request: Request<Incoming>,
+        from: IpAddr,
+        slot: &PendingSlot,
+    ) -> Response<Full<Bytes>> {
         slot.touch();
         let Protection { tls, password } = &self.protection;
         let standing = standing(&request, password.as_ref());
         if standing == Standing::Wrong {
+            self.audit.tell(|| {
+                let (address, listener) = (from.to_canonical().to_string(), "http".to_owned());
+                let actor = Actor { address, listener, ..Actor::default() };
+                Event::refused_login(actor, "wrong http.password".to_owned())
+            });
             sleep(REFUSED_PAUSE).await;
         }
         match self.console.as_ref().filter(|_| Console::has(request.uri().path())) {
@@ -166,8 +185,10 @@ where
     I: AsyncRead + AsyncWrite + Unpin,
     S: Service<Request<Incoming>, Response = Response<Full<Bytes>>, Error = Infallible>,
 {
-    let connection =
-        http1::Builder::new().timer(TokioTimer::new()).max_buf_size(MOST_HEAD_BYTES).serve_connection(TokioIo::new(stream), service);
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .max_buf_size(MOST_HEAD_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
     tokio::select! {
         // A client that breaks off is its own affair.
         _ = timeout(LONGEST_CONNECTION, connection) => {}
@@ -266,7 +287,8 @@ mod tests {
     #[tokio::test]
     async fn idle_connections_are_closed_in_favor_of_a_probe() {
         let (listener, tasks) = (TcpListener::bind("127.0.0.1:0").await.expect("a port"), TaskGroup::new());
-        let address = serve(listener, Arc::new(Ready), None, Protection::default(), &tasks).expect("bound");
+        let address = serve(listener, Arc::new(Ready), None, Protection::default(), Audit::default(), &tasks)
+            .expect("bound");
         let mut idle = Vec::new();
         for _ in 0..MOST_CONNECTIONS {
             idle.push(TcpStream::connect(address).await.expect("it listens"));
@@ -276,6 +298,28 @@ mod tests {
         let next = idle[1].try_read(&mut [0]).map_err(|error| error.kind());
         assert_eq!(next, Err(std::io::ErrorKind::WouldBlock), "only the oldest is closed");
         tasks.shutdown(Duration::from_secs(5)).await.expect("it stops");
+    }
+
+    #[tokio::test]
+    async fn a_wrong_password_is_audited_without_the_password() {
+        let (listener, tasks) = (TcpListener::bind("127.0.0.1:0").await.expect("a port"), TaskGroup::new());
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let options = aquifer_audit::AuditOptions { log: Some(file.path().display().to_string()) };
+        let audit = Audit::start(&options, 1, aquifer_runtime::Clock::system(), &tasks).expect("writable");
+        let protection = Protection { tls: None, password: Some(Secret::new("right")) };
+        let address = serve(listener, Arc::new(Ready), None, protection, audit, &tasks).expect("bound");
+        assert!(
+            get(address, "/metrics", "Authorization: Bearer right\r\n").await.starts_with("HTTP/1.1 200")
+        );
+        assert!(
+            get(address, "/metrics", "Authorization: Bearer guess\r\n").await.starts_with("HTTP/1.1 401")
+        );
+        tasks.shutdown(Duration::from_secs(5)).await.expect("it stops");
+        let log = std::fs::read_to_string(file.path()).expect("written");
+        assert!(
+            log.lines().count() == 1 && log.contains("wrong http.password") && !log.contains("guess"),
+            "{log}"
+        );
     }
 
     #[test]

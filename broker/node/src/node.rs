@@ -127,7 +127,9 @@ impl Node {
         let host = ConsoleHost::new(node, clock.clone(), health.clone(), audit.clone());
         let console = settings.http.console.then(|| host.console(&settings.listeners, &clients.endpoints()));
         let http = http_socket
-            .map(|(socket, protection)| http::serve(socket, health.clone(), console, protection, serving))
+            .map(|(socket, protection)| {
+                http::serve(socket, health.clone(), console, protection, audit.clone(), serving)
+            })
             .transpose()?;
         let (port, internal_tls) = port::open(&settings, incarnation, deciding).await?;
         let internal_name = port.as_ref().map(|port| port.endpoint.listener.clone());

@@ -1,23 +1,100 @@
 //! What the audit log is told of requests: what was denied, and what became of changes.
 
-use aquifer_access::{Operation, Resource};
-use aquifer_audit::{Actor, Event, Kind};
+use std::net::IpAddr;
+
+use aquifer_access::{Operation, Resource, acl};
+use aquifer_audit::{Actor, Audit, Event, Kind};
+use aquifer_image::Acl;
 use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::ApiKey;
 
 use crate::dispatch::Call;
 use crate::errors::NONE;
 
+/// Errors after which a change may have taken effect all the same.
+const UNCERTAIN: [Code; 6] = [
+    Code::RequestTimedOut,
+    Code::UnknownServerError,
+    Code::KafkaStorageError,
+    Code::NotLeaderOrFollower,
+    Code::NotCoordinator,
+    Code::CoordinatorNotAvailable,
+];
+
+/// APIs whose requests can make an audited change.
+const CHANGING: [ApiKey; 22] = [
+    ApiKey::Metadata,
+    ApiKey::FindCoordinator,
+    ApiKey::CreateTopics,
+    ApiKey::DeleteTopics,
+    ApiKey::DeleteRecords,
+    ApiKey::WriteTxnMarkers,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterConfigs,
+    ApiKey::CreatePartitions,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::DeleteGroups,
+    ApiKey::ElectLeaders,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::AlterPartitionReassignments,
+    ApiKey::OffsetDelete,
+    ApiKey::AlterClientQuotas,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::UpdateFeatures,
+    ApiKey::UnregisterBroker,
+];
+
+/// Whether a request with this API key has to be carried to its end when its connection closes, so that its change is audited.
+pub(crate) fn may_change(key: i16) -> bool {
+    CHANGING.iter().any(|api| *api as i16 == key)
+}
+
+/// Records a refused login or TLS handshake. `user` is the name that the client gave, if any.
+pub(crate) fn refused_login(audit: &Audit, ip: IpAddr, listener: &str, user: &str, reason: String) {
+    audit.tell(|| {
+        let user = if user.is_empty() { String::new() } else { format!("User:{user}") };
+        let (address, listener) = (ip.to_string(), listener.to_owned());
+        Event::refused_login(Actor { user, address, listener, client_id: String::new() }, reason)
+    });
+}
+
+/// An ACL as the audit log shows it: its resource, and its rule.
+pub fn audited_acl(acl: &Acl) -> (String, String) {
+    let kind = match acl.resource_type {
+        2 => "topic",
+        3 => "group",
+        4 => "cluster",
+        5 => "transactional-id",
+        6 => "token",
+        _ => "user",
+    };
+    let pattern = if acl.pattern_type == acl::PREFIXED { "*" } else { "" };
+    let permission = if acl.permission == acl::DENY { "deny" } else { "allow" };
+    let operation = Operation::numbered(acl.operation).map_or("All".to_owned(), |one| format!("{one:?}"));
+    let rule = format!("{permission} {} {operation} from {}", acl.principal, acl.host);
+    (format!("acl:{kind}:{}{pattern}", acl.resource_name), rule)
+}
+
 impl Call {
     /// Tells what became of a change that the caller asked for: the code that it is answered, the resource, and what it was to become.
     pub(crate) fn audit(&self, code: i16, change: impl FnOnce() -> (String, String)) {
-        self.context.services.audit.tell(|| {
+        let event = || {
             let (resource, details) = change();
             let error = (code != NONE).then(|| match Code::try_from_code(code) {
                 Some(error) => format!("{error:?}"),
                 None => format!("error {code}"),
             });
             self.event(Kind::Change, self.api.shape.api.to_owned(), resource, details, error)
-        });
+        };
+        let audit = &self.context.services.audit;
+        if code == NONE || UNCERTAIN.iter().any(|uncertain| uncertain.code() == code) {
+            audit.tell(event);
+        } else {
+            audit.tell_refused(event);
+        }
     }
 
     /// Tells that the caller may not do this.

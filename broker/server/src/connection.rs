@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::audit;
 use crate::budget::{Claim, LoginMemory};
 use crate::dispatch::{self, Answer, ClientId, Refusal};
 use crate::frame::{Frame, FrameError, FrameReader};
@@ -52,6 +53,9 @@ const OPENING_LIMIT: Duration = Duration::from_secs(10);
 
 /// How long replies in flight may take once the node stops.
 const DRAIN: Duration = Duration::from_secs(5);
+
+/// How long a change in progress may take once the node stops, so that the audit log gets its outcome.
+const CHANGE_DRAIN: Duration = Duration::from_secs(3);
 
 /// Why a connection ended other than by its peer.
 #[derive(Debug, thiserror::Error)]
@@ -162,15 +166,22 @@ where
     let (reader, writer) = opened.map_err(ConnectionError::Opening)?;
     let peer = Arc::new(Peer::new(&arrival));
     let (queue, replies) = mpsc::channel(MAX_PENDING_REPLIES);
-    let unsent = Unsent::default();
+    let (unsent, changing) = (Unsent::default(), AtomicBool::new(false));
     let served = async {
-        let reading = read(&context, &peer, reader, queue, &unsent, &stopping);
+        let reading = read(&context, &peer, reader, queue, &unsent, &changing, &stopping);
         let writing = write(&context, writer, replies, &unsent);
         tokio::pin!(reading, writing);
         // Both halves live in one task: a request and its reply need no hop between threads.
         let read = tokio::select! {
             read = &mut reading => read,
-            written = &mut writing => return written,
+            written = &mut writing => {
+                // A client must not keep its change out of the audit log by closing the connection. The reader ends after the change,
+                // because the queue is closed.
+                if changing.load(Ordering::Relaxed) {
+                    let _ = reading.await;
+                }
+                return written;
+            }
         };
         // The reader dropped its end of the queue: what is pending still goes out.
         match timeout(DRAIN, writing).await {
@@ -224,6 +235,7 @@ async fn read<R: AsyncRead + Unpin>(
     reader: R,
     queue: mpsc::Sender<Outgoing>,
     unsent: &Unsent,
+    changing: &AtomicBool,
     stopping: &CancellationToken,
 ) -> Result<(), ConnectionError> {
     let mut frames =
@@ -288,12 +300,19 @@ async fn read<R: AsyncRead + Unpin>(
         }
         let (pending, pause) = match answer {
             Answer::Ready(reply) => Pending::now(reply.map_err(refused)?),
-            Answer::Later(answer) | Answer::Detached(answer) => {
+            Answer::Later(mut answer) | Answer::Detached(mut answer) => {
+                changing.store(audit::may_change(asked.key), Ordering::Relaxed);
                 let reply = tokio::select! {
                     biased;
-                    reply = answer => reply.map_err(refused)?,
-                    () = &mut stopped => return Ok(()),
+                    reply = &mut answer => reply.map_err(refused)?,
+                    () = &mut stopped => {
+                        if changing.load(Ordering::Relaxed) {
+                            let _ = timeout(CHANGE_DRAIN, answer).await;
+                        }
+                        return Ok(());
+                    }
                 };
+                changing.store(false, Ordering::Relaxed);
                 Pending::now(reply)
             }
             Answer::Pipelined { reply, pause } => (Some(Pending::Waiting(reply)), pause),

@@ -15,7 +15,8 @@ use aquifer_types::{NodeId, TopicId};
 use kafka_protocol::ResponseError as Code;
 
 use crate::config::ServerConfig;
-use crate::errors::{Failure, invalid};
+use crate::dispatch::Call;
+use crate::errors::{Failure, NONE, invalid};
 use crate::server::Context;
 use crate::view::METADATA_TOPIC;
 
@@ -140,10 +141,20 @@ impl PlannedTopic {
     }
 }
 
-/// Creates one topic.
-pub(crate) async fn create(context: &Arc<Context>, topic: NewTopic) -> Result<TopicId, Failure> {
-    let planned = Plan::new(context).add(topic)?;
-    planned.create(context).await
+/// Creates a topic with the defaults because a request names it. It is no error if another request has just created it.
+pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), Failure> {
+    let topic = NewTopic::with_defaults(name, &call.context.config);
+    let created = async {
+        let planned = Plan::new(&call.context).add(topic)?;
+        planned.create(&call.context).await.map(drop)
+    };
+    let created = created.await;
+    let code = created.as_ref().map_or_else(|failure| failure.code, |()| NONE);
+    if code == Code::TopicAlreadyExists.code() {
+        return Ok(());
+    }
+    call.audit(code, || (format!("topic:{name}"), "created automatically".to_owned()));
+    created
 }
 
 /// Who leads new partitions, of which `from` is the first, whose replicas a user assigned: the first that can.

@@ -46,6 +46,7 @@ mod view;
 mod wire;
 
 pub use api::Api;
+pub use audit::audited_acl;
 pub use config::{BrokerOption, ConnectionLimits, Limits, LoginLimits, ServerConfig, TokenOptions};
 pub use control::{Decommissioner, Loggers, ROOT_LOGGER};
 pub use handlers::APIS;

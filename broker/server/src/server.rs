@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::access::warn_of_unmatchable_acls;
+use crate::audit::refused_login;
 use crate::budget::{FetchMemory, LoginMemory, RequestMemory};
 use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
 use crate::connection::{self, ConnectionError};
@@ -306,6 +307,12 @@ impl Server {
 }
 
 fn report(context: &Context, Arrival { ip, listener, .. }: &Arrival, error: &ConnectionError) {
+    // Other kinds mean that the peer went away, as the probes of load balancers do.
+    if let ConnectionError::Opening(reason) = error
+        && matches!(reason.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)
+    {
+        refused_login(&context.services.audit, *ip, listener, "", format!("TLS handshake failed: {reason}"));
+    }
     if let ConnectionError::Refused { asked, refusal } = error {
         match refusal {
             Refusal::UnknownApi { .. } | Refusal::UnknownVersion { .. } => {

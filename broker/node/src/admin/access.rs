@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use aquifer_access::{AclHost, NewUser, Operation, Resource, SALT_BYTES, ScramMechanism, acl};
+use aquifer_audit::{Actor, Audit};
 use aquifer_client::MetadataClient;
 use aquifer_image::{Acl, AclFilter, AlterAcls, AlterScram, Image, ScramChange, Security};
 use aquifer_runtime::{Random, blocking};
@@ -12,6 +13,7 @@ use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::error::Category;
 
+use super::access_audit::{Change, record};
 use super::router::{Call, Reply};
 use crate::port::salt;
 
@@ -95,6 +97,8 @@ pub(crate) struct Changes {
 struct Plan {
     scram: Vec<ScramChange>,
     acls: AlterAcls,
+    /// `acls` for the audit log.
+    audited: Vec<Change>,
     changes: Changes,
 }
 
@@ -144,6 +148,7 @@ impl Wishes {
                 if present.acls.contains(&acl) == wish.absent {
                     let done = if wish.absent { "removed" } else { "added" };
                     plan.changes.changes.push(format!("ACL {done}: {}", described(&acl)));
+                    plan.audited.push(Change::of_acl(&acl, wish.absent));
                     match wish.absent {
                         true => plan.acls.remove.push(AclFilter::from(acl)),
                         false => plan.acls.add.push(acl),
@@ -313,7 +318,7 @@ fn described(acl: &Acl) -> String {
 }
 
 /// Brings about what the call's body wants; with `preview` it only tells what that would be.
-pub(super) async fn answer(open: &OpenMetadata, call: Call, preview: bool) -> Reply {
+pub(super) async fn answer(open: &OpenMetadata, audit: &Audit, call: Call, preview: bool) -> Reply {
     let wishes = match Wishes::read(call.body()) {
         Ok(wishes) => wishes,
         Err(reason) => return Reply::error(StatusCode::BAD_REQUEST, reason),
@@ -323,21 +328,26 @@ pub(super) async fn answer(open: &OpenMetadata, call: Call, preview: bool) -> Re
             "this node is no broker, or has not joined its cluster yet: ask a broker".to_owned(),
         ));
     };
-    Reply::from(apply(metadata, wishes, preview).await)
+    Reply::from(apply(metadata, audit, &call.actor, wishes, preview).await)
 }
 
-async fn apply(metadata: &MetadataClient, wishes: Wishes, preview: bool) -> Result<Changes, String> {
+async fn apply(metadata: &MetadataClient, audit: &Audit, actor: &Actor, wishes: Wishes, preview: bool) -> Result<Changes, String> {
     let (image, random) = (metadata.image(), Random::from_os());
     let planned = blocking(move || wishes.plan(image.security(), || salt(&random))).await;
-    let Plan { scram, acls, changes } = planned.map_err(|error| error.to_string())??;
+    let Plan { scram, acls, audited, changes } = planned.map_err(|error| error.to_string())??;
     if preview {
         return Ok(changes);
     }
     if !scram.is_empty() {
-        metadata.propose(AlterScram { changes: scram }).await.map_err(|error| error.to_string())?;
+        let audited = scram.iter().map(Change::of_credential).collect();
+        let done = metadata.propose(AlterScram { changes: scram }).await.map_err(|error| error.to_string());
+        record(audit, actor, audited, done.as_ref().err());
+        done?;
     }
     if !acls.add.is_empty() || !acls.remove.is_empty() {
-        metadata.propose(acls).await.map_err(|error| error.to_string())?;
+        let done = metadata.propose(acls).await.map_err(|error| error.to_string());
+        record(audit, actor, audited, done.as_ref().err());
+        done?;
     }
     Ok(changes)
 }

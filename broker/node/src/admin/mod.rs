@@ -10,6 +10,7 @@
 //! [`routes`].
 
 mod access;
+mod access_audit;
 mod client;
 mod desk;
 mod recovery;
@@ -148,7 +149,7 @@ pub(crate) fn start(
 
 /// All that the socket answers.
 fn routes(operators: &Operators, looks: Looks, open: OpenLayers) -> Router {
-    let OpenLayers { metadata, health, .. } = open;
+    let OpenLayers { metadata, health, audit, .. } = open;
     let ask = |action: Action| {
         let operators = operators.clone();
         move |call: Call| {
@@ -189,10 +190,10 @@ fn routes(operators: &Operators, looks: Looks, open: OpenLayers) -> Router {
         }
     };
     let access = |preview: bool| {
-        let metadata = metadata.clone();
+        let (metadata, audit) = (metadata.clone(), audit.clone());
         move |call: Call| {
-            let metadata = metadata.clone();
-            async move { access::answer(&metadata, call, preview).await }
+            let (metadata, audit) = (metadata.clone(), audit.clone());
+            async move { access::answer(&metadata, &audit, call, preview).await }
         }
     };
     Router::default()

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 
+use aquifer_audit::Actor;
 use aquifer_types::NodeId;
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
@@ -13,6 +14,8 @@ use serde_json::{Value, json};
 pub(crate) struct Call {
     parameters: Vec<(&'static str, String)>,
     body: Bytes,
+    /// Who sent it, for the audit log.
+    pub(crate) actor: Actor,
 }
 
 /// An answer.
@@ -79,12 +82,12 @@ impl Router {
     }
 
     /// The answer to a request.
-    pub(crate) async fn answer(&self, method: &Method, path: &str, body: Bytes) -> Reply {
+    pub(crate) async fn answer(&self, method: &Method, path: &str, body: Bytes, actor: Actor) -> Reply {
         let mut known = false;
         for (of, pattern, handler) in &self.routes {
             let Some(parameters) = matched(pattern, path) else { continue };
             if of == method {
-                return handler(Call { parameters, body }).await;
+                return handler(Call { parameters, body, actor }).await;
             }
             known = true;
         }
@@ -127,7 +130,7 @@ mod tests {
             "/v1/nodes/{node}/drain",
             |_| async { Reply::from(Ok::<_, String>("drained")) },
         );
-        router.answer(&method, path, Bytes::new()).await
+        router.answer(&method, path, Bytes::new(), Actor::default()).await
     }
 
     #[tokio::test]

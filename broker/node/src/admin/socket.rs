@@ -19,7 +19,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -117,10 +117,13 @@ async fn accept(listener: &UnixListener, router: &Arc<Router>, audit: &Audit, gr
         }
         let user = stream.peer_cred().map_or(String::new(), |peer| format!("uid:{}", peer.uid()));
         let (router, audit, stopping) = (router.clone(), audit.clone(), group.stopping().clone());
+        let (tasks, actor) = (group.clone(), Actor { user, listener: SOCKET.to_owned(), ..Actor::default() });
         group.spawn("admin connection", OnEnd::Continue, async move {
             let service = service_fn(move |request| {
-                let (router, audit, user) = (router.clone(), audit.clone(), user.clone());
-                async move { Ok::<_, Infallible>(respond(&router, &audit, user, request).await) }
+                let (router, audit, actor) = (router.clone(), audit.clone(), actor.clone());
+                let response =
+                    detached(&tasks, async move { respond(&router, &audit, actor, request).await });
+                async move { Ok::<_, Infallible>(encoded(&response.await)) }
             });
             serve_connection(stream, service, &stopping).await;
             drop(place);
@@ -129,27 +132,43 @@ async fn accept(listener: &UnixListener, router: &Arc<Router>, audit: &Audit, gr
     }
 }
 
+/// Runs a request as a task of its own: an operator who interrupts a command ends neither the change nor its audit event.
+fn detached<F: Future<Output = Reply> + Send + 'static>(
+    tasks: &TaskGroup,
+    work: F,
+) -> impl Future<Output = Reply> + use<F> {
+    let ((done, reply), stopping) = (oneshot::channel(), tasks.stopping().clone());
+    tasks.spawn("admin request", OnEnd::Continue, async move {
+        if let Some(reply) = stopping.run_until_cancelled(work).await {
+            let _ = done.send(reply);
+        }
+        Ok::<_, Infallible>(())
+    });
+    let unfinished =
+        |_| Reply::error(StatusCode::SERVICE_UNAVAILABLE, "the request was not finished; see the node's log");
+    async move { reply.await.unwrap_or_else(unfinished) }
+}
+
 /// The user that runs this process, or root.
 fn is_ours(stream: &UnixStream) -> bool {
     let own = rustix::process::geteuid().as_raw();
     stream.peer_cred().is_ok_and(|peer| peer.uid() == own || peer.uid() == 0)
 }
 
-async fn respond(
-    router: &Router,
-    audit: &Audit,
-    user: String,
-    request: Request<Incoming>,
-) -> Response<Full<Bytes>> {
+async fn respond(router: &Router, audit: &Audit, actor: Actor, request: Request<Incoming>) -> Reply {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let reply = match Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await {
-        Ok(body) => router.answer(&method, &path, body.to_bytes()).await,
+        Ok(body) => router.answer(&method, &path, body.to_bytes(), actor.clone()).await,
         Err(error) => Reply::error(StatusCode::BAD_REQUEST, format!("the request cannot be read: {error}")),
     };
     info!(%method, path, status = reply.status.as_u16(), "admin");
     if method != Method::GET && !path.ends_with("/preview") {
-        audit.tell(|| changed(user, &path, &reply));
+        audit.tell(|| changed(actor, &path, &reply));
     }
+    reply
+}
+
+fn encoded(reply: &Reply) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(reply.body.to_string())));
     *response.status_mut() = reply.status;
     response.headers_mut().insert(CONTENT_TYPE, "application/json".parse().expect("a constant header value"));
@@ -157,12 +176,12 @@ async fn respond(
 }
 
 /// What the audit log is told of an operator's command, whose path is like `/v1/nodes/7/drain`.
-fn changed(user: String, path: &str, reply: &Reply) -> Event {
-    let (resource, action) = path.trim_start_matches("/v1/").rsplit_once('/').unwrap_or(("", path));
+fn changed(actor: Actor, path: &str, reply: &Reply) -> Event {
+    let (resource, action) = path.trim_start_matches("/v1/").rsplit_once('/').unwrap_or(("cluster", path));
     let error = reply.body["error"].as_str().filter(|_| !reply.status.is_success());
     Event {
         kind: Kind::Change,
-        actor: Actor { user, listener: SOCKET.to_owned(), ..Actor::default() },
+        actor,
         action: action.to_owned(),
         resource: resource.replace("nodes/", "node:"),
         details: String::new(),

@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use crate::audit::audited_acl;
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, NONE, invalid};
 use crate::view::text;
@@ -82,10 +83,10 @@ pub(super) fn create(call: Call) -> Answer {
         let checked: Vec<Result<Acl, Failure>> = request.creations.iter().map(new_acl).collect();
         let add = checked.iter().flatten().cloned().collect();
         let done = change(&call, AlterAcls { add, remove: Vec::new() }).await.map(drop);
-        for checked in &checked {
+        for (creation, checked) in request.creations.iter().zip(&checked) {
             let failure = checked.as_ref().err().or(done.as_ref().err());
             let code = failure.map_or(NONE, |failure| failure.code);
-            call.audit(code, || checked.as_ref().map(shown).unwrap_or_default());
+            call.audit(code, || audited_acl(&requested(creation)));
         }
         let result = |checked: Result<Acl, Failure>| match checked.map(drop).and(done.clone()) {
             Ok(()) => AclCreationResult::default().with_error_code(NONE).with_error_message(None),
@@ -97,26 +98,8 @@ pub(super) fn create(call: Call) -> Answer {
     })
 }
 
-/// A rule as the audit log shows it.
-fn shown(acl: &Acl) -> (String, String) {
-    let kind = match acl.resource_type {
-        2 => "topic",
-        3 => "group",
-        4 => "cluster",
-        5 => "transactional-id",
-        6 => "token",
-        _ => "user",
-    };
-    let pattern = if acl.pattern_type == acl::PREFIXED { "*" } else { "" };
-    let permission = if acl.permission == acl::DENY { "deny" } else { "allow" };
-    let operation = Operation::numbered(acl.operation).map_or("All".to_owned(), |one| format!("{one:?}"));
-    let rule = format!("{permission} {} {operation} from {}", acl.principal, acl.host);
-    (format!("acl:{kind}:{}{pattern}", acl.resource_name), rule)
-}
-
-/// An ACL that makes sense.
-fn new_acl(creation: &AclCreation) -> Result<Acl, Failure> {
-    let acl = Acl {
+fn requested(creation: &AclCreation) -> Acl {
+    Acl {
         resource_type: creation.resource_type,
         resource_name: creation.resource_name.to_string(),
         pattern_type: creation.resource_pattern_type,
@@ -124,7 +107,12 @@ fn new_acl(creation: &AclCreation) -> Result<Acl, Failure> {
         host: creation.host.to_string(),
         operation: creation.operation,
         permission: creation.permission_type,
-    };
+    }
+}
+
+/// An ACL that makes sense.
+fn new_acl(creation: &AclCreation) -> Result<Acl, Failure> {
+    let acl = requested(creation);
     let is_cluster = acl.resource_type == Resource::Cluster.number();
     let wrong = if !(2..=7).contains(&acl.resource_type) {
         "Invalid resourceType"
@@ -166,14 +154,18 @@ pub(super) fn delete(call: Call) -> Answer {
             Ok(_) => Ok(Vec::new().into_iter()),
             Err(failure) => Err(failure),
         };
-        let result = |checked: Result<(), Failure>| {
+        let result = |(checked, filter): (Result<(), Failure>, &DeleteAclsFilter)| {
             let acls = checked.and_then(|()| match &mut removed {
                 Ok(by_filter) => Ok(by_filter.next().unwrap_or_default()),
                 Err(failure) => Err(failure.clone()),
             });
             match &acls {
-                Ok(acls) => acls.iter().for_each(|acl| call.audit(NONE, || shown(acl))),
-                Err(failure) => call.audit(failure.code, || ("acl".to_owned(), String::new())),
+                Ok(acls) => acls.iter().for_each(|acl| call.audit(NONE, || audited_acl(acl))),
+                Err(failure) => call.audit(failure.code, || {
+                    let name = filter.resource_name_filter.as_deref().unwrap_or(acl::ANY);
+                    let principal = filter.principal_filter.as_deref().unwrap_or(acl::ANY);
+                    (format!("acl:{name}"), format!("rules of {principal}"))
+                }),
             }
             match acls {
                 Ok(acls) => DeleteAclsFilterResult::default()
@@ -184,7 +176,8 @@ pub(super) fn delete(call: Call) -> Answer {
                     .with_error_message(failure.text()),
             }
         };
-        DeleteAclsResponse::default().with_filter_results(checked.into_iter().map(result).collect())
+        let results = checked.into_iter().zip(&request.filters).map(result);
+        DeleteAclsResponse::default().with_filter_results(results.collect())
     })
 }
 

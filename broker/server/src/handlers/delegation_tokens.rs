@@ -99,30 +99,34 @@ async fn issue(
 pub(super) fn renew(call: Call) -> Answer {
     call.later(|call, request: RenewDelegationTokenRequest| async move {
         let lifetime_ms = limited(request.renew_period_ms, call.context.tokens.lifetime_ms);
-        let (code, until_ms) = told(end_in(&call, &request.hmac, lifetime_ms).await);
-        call.audit(code, || ("token".to_owned(), format!("until {until_ms}")));
+        let (code, until_ms) = change_end(&call, &request.hmac, lifetime_ms).await;
         RenewDelegationTokenResponse::default().with_error_code(code).with_expiry_timestamp_ms(until_ms)
     })
 }
 
 pub(super) fn expire(call: Call) -> Answer {
     call.later(|call, request: ExpireDelegationTokenRequest| async move {
-        let (code, until_ms) = told(end_in(&call, &request.hmac, request.expiry_time_period_ms).await);
-        call.audit(code, || ("token".to_owned(), format!("until {until_ms}")));
+        let (code, until_ms) = change_end(&call, &request.hmac, request.expiry_time_period_ms).await;
         ExpireDelegationTokenResponse::default().with_error_code(code).with_expiry_timestamp_ms(until_ms)
     })
 }
 
-fn told(ended: Result<i64, Failure>) -> (i16, i64) {
-    ended.map_or_else(|failure| (failure.code, NEVER), |until_ms| (NONE, until_ms))
+/// Moves the end of the token that a client shows; returns the error code and the new end.
+async fn change_end(call: &Call, hmac: &Bytes, lifetime_ms: i64) -> (i16, i64) {
+    let found = allow_requests(call).and_then(|()| find(secret(call)?, &call.context.image(), hmac));
+    let resource = found.as_ref().map_or_else(|_| "token".to_owned(), |(id, _)| format!("token:{id}"));
+    let ended = match found {
+        Ok((id, token)) => end_in(call, id, &token, lifetime_ms).await,
+        Err(failure) => Err(failure),
+    };
+    let (code, until_ms) = ended.map_or_else(|failure| (failure.code, NEVER), |until_ms| (NONE, until_ms));
+    call.audit(code, || (resource, format!("until {until_ms}")));
+    (code, until_ms)
 }
 
 /// Has a token end after so long, at once if that is negative; gives the time of its end.
-async fn end_in(call: &Call, hmac: &Bytes, lifetime_ms: i64) -> Result<i64, Failure> {
-    allow_requests(call)?;
-    let (secret, image) = (secret(call)?, call.context.image());
+async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i64) -> Result<i64, Failure> {
     let now_ms = call.context.services.clock.wall_ms();
-    let (id, token) = find(secret, &image, hmac)?;
     let caller = call.peer.principal().name();
     if token.owner != caller && !token.renewers.iter().any(|renewer| renewer == caller) {
         let message = "Only the owner of a delegation token and its renewers can change it.";
@@ -130,7 +134,7 @@ async fn end_in(call: &Call, hmac: &Bytes, lifetime_ms: i64) -> Result<i64, Fail
     }
     let (change, until_ms) = match lifetime_ms {
         ..0 => (TokenChange::Remove { id }, now_ms),
-        _ if has_ended(&token, now_ms) => {
+        _ if has_ended(token, now_ms) => {
             return Err(Failure::new(Code::DelegationTokenExpired, "The delegation token has ended."));
         }
         _ => {

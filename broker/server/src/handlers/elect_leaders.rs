@@ -97,8 +97,15 @@ async fn elect(
         Err(Failure::new(Code::RequestTimedOut, message))
     };
     let results = planned.into_iter().map(|(topic, partitions)| {
-        let partitions = partitions.into_iter().map(|(index, wish)| result(index, wish.and_then(&outcome)));
-        ReplicaElectionResult::default().with_topic(topic).with_partition_result(partitions.collect())
+        let partitions = partitions.into_iter().map(|(index, wish)| {
+            let result = result(index, wish.and_then(&outcome));
+            if result.error_code != Code::ElectionNotNeeded.code() {
+                call.audit(result.error_code, || (format!("partition:{}-{index}", &*topic.0), String::new()));
+            }
+            result
+        });
+        let partitions = partitions.collect();
+        ReplicaElectionResult::default().with_topic(topic).with_partition_result(partitions)
     });
     ElectLeadersResponse::default().with_error_code(NONE).with_replica_election_results(results.collect())
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::transactional;
-use crate::creation::{self, NewTopic};
+use crate::creation;
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, NONE, invalid};
 use crate::view;
@@ -90,13 +90,8 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<Found, Failure> {
     };
     let context = &call.context;
     if context.image().topic_by_name(name).is_none() {
-        let topic = NewTopic::with_defaults(name, &context.config);
-        match creation::create(context, topic).await {
-            Err(failure) if failure.code != Code::TopicAlreadyExists.code() => {
-                return Err(Failure::new(Code::CoordinatorNotAvailable, failure.message));
-            }
-            _ => {}
-        }
+        let created = creation::create_on_demand(call, name).await;
+        created.map_err(|failure| Failure::new(Code::CoordinatorNotAvailable, failure.message))?;
     }
     let image = context.image();
     let missing = || Failure::new(Code::CoordinatorNotAvailable, "The coordinator is not available.");

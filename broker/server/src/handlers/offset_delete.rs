@@ -17,6 +17,8 @@ pub(super) fn handle(call: Call) -> Answer {
         if let Err(failure) = call.allow(Operation::Delete, Resource::Group(&request.group_id)) {
             return OffsetDeleteResponse::default().with_error_code(failure.code);
         }
+        let group_id = request.group_id.clone();
+        let group = || format!("group:{}", &*group_id.0);
         let asked = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| (partition.partition_index, ()));
             (AskedTopic { name: topic.name, id: Uuid::nil() }, partitions)
@@ -28,9 +30,21 @@ pub(super) fn handle(call: Call) -> Answer {
         match call.context.services.groups.delete_offsets(request).await {
             Ok(results) => {
                 codes.fill(results.into_iter().map(|(_, result)| result));
-                OffsetDeleteResponse::default().with_topics(codes.into_topics(topic))
+                let topics = codes.into_topics(topic);
+                for topic in &topics {
+                    for partition in &topic.partitions {
+                        call.audit(partition.error_code, || {
+                            (group(), format!("offset of {}-{}", &*topic.name.0, partition.partition_index))
+                        });
+                    }
+                }
+                OffsetDeleteResponse::default().with_topics(topics)
             }
-            Err(error) => OffsetDeleteResponse::default().with_error_code(errors::group_code(error)),
+            Err(error) => {
+                let code = errors::group_code(error);
+                call.audit(code, || (group(), String::new()));
+                OffsetDeleteResponse::default().with_error_code(code)
+            }
         }
     })
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::SaslError;
-use aquifer_audit::{Actor, Event, Kind};
 use aquifer_runtime::blocking;
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Code;
@@ -14,6 +13,7 @@ use kafka_protocol::messages::{
 use tokio::time::Instant;
 use tracing::info;
 
+use crate::audit::refused_login;
 use crate::dispatch::{Answer, Call, Refusal};
 use crate::login::Peer;
 use crate::reply::{self, Reply};
@@ -32,7 +32,11 @@ pub(super) fn handshake(call: Call) -> Answer {
             Ok(enabled) => (0, enabled),
             // Without SASL there is nothing to choose from.
             Err([]) => (Code::IllegalSaslState.code(), &[][..]),
-            Err(enabled) => (Code::UnsupportedSaslMechanism.code(), enabled),
+            Err(enabled) => {
+                let reason = format!("the SASL mechanism '{}' is not enabled", &*request.mechanism);
+                refused_login(&call.context.services.audit, call.peer.ip, &call.peer.listener, "", reason);
+                (Code::UnsupportedSaslMechanism.code(), enabled)
+            }
         };
         SaslHandshakeResponse::default()
             .with_error_code(code)
@@ -75,19 +79,6 @@ pub(crate) async fn raw_token(
     Ok((!is_over).then(|| reply::bare(Bytes::from(token))))
 }
 
-fn refused(peer: &Peer, user: &str, error: &SaslError) -> Event {
-    let (address, listener) = (peer.ip.to_string(), peer.listener.to_string());
-    let user = if user.is_empty() { String::new() } else { format!("User:{user}") };
-    Event {
-        kind: Kind::Login,
-        actor: Actor { user, address, listener, client_id: String::new() },
-        action: "Login".to_owned(),
-        resource: String::new(),
-        details: String::new(),
-        error: Some(error.why()),
-    }
-}
-
 async fn step(
     context: &Arc<Context>,
     peer: &Arc<Peer>,
@@ -107,7 +98,7 @@ async fn step(
         Err(error) => {
             context.metrics.failed_logins.add(1);
             let user = peer.named().unwrap_or_default();
-            context.services.audit.tell(|| refused(peer, &user, error));
+            refused_login(&context.services.audit, peer.ip, &peer.listener, &user, error.why());
             if let Some(times) = context.refusals.note((peer.ip, AUTHENTICATE, -1), Instant::now()) {
                 info!(peer = %peer.ip, listener = %peer.listener, ?user, times, "a login was refused: {}", error.why());
             }

@@ -66,9 +66,11 @@ async fn write(call: &Call, allowed: &Result<(), Failure>, end: End) -> Writable
                 Ok(()) => write_one(call, name, index, marker, transaction_version).await,
                 Err(failure) => Err(failure.clone()),
             };
-            WritableTxnMarkerPartitionResult::default()
-                .with_partition_index(index)
-                .with_error_code(result.map_or_else(|failure| failure.code, |()| NONE))
+            let code = result.map_or_else(|failure| failure.code, |()| NONE);
+            call.audit(code, || {
+                (format!("partition:{name}-{index}"), format!("producer id {}", marker.producer_id))
+            });
+            WritableTxnMarkerPartitionResult::default().with_partition_index(index).with_error_code(code)
         });
         let partitions = stream::iter(written).buffered(MARKERS_AT_ONCE).collect().await;
         let name = TopicName(topic.into());

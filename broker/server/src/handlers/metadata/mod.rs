@@ -18,9 +18,9 @@ use tracing::info;
 use uuid::Uuid;
 
 use crate::budget::Claim;
-use crate::creation::{self, NewTopic};
+use crate::creation;
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::NONE;
 use crate::view;
 
 pub(crate) use self::whole::Whole;
@@ -165,7 +165,7 @@ async fn one(
     if let Err(failure) = call.allow_creation(&name) {
         return refused(Some(name), Uuid::nil(), failure.code);
     }
-    match auto_create(call, &name).await {
+    match creation::create_on_demand(call, &name).await {
         Ok(()) => {
             let image = call.context.image();
             match image.topic_by_name(&name) {
@@ -180,15 +180,6 @@ async fn one(
             let code = if retriable { Code::InvalidTopicException } else { Code::LeaderNotAvailable };
             refused(Some(name), asked.topic_id, code.code())
         }
-    }
-}
-
-async fn auto_create(call: &Call, name: &str) -> Result<(), Failure> {
-    let topic = NewTopic::with_defaults(name, &call.context.config);
-    let created = creation::create(&call.context, topic).await;
-    match created {
-        Err(failure) if failure.code == Code::TopicAlreadyExists.code() => Ok(()),
-        created => created.map(|_| ()),
     }
 }
 
