@@ -19,6 +19,7 @@ use crate::certs::{self, HostKeystore};
 use crate::cli::{Certs, Check, Cli, Command, Serve, Sets, StoreCommand};
 use crate::cli::{acl, cluster, config, consume, group, produce, quota, topic, user};
 use crate::doctor;
+use crate::escape::printable;
 use crate::file_modes;
 use crate::huge_pages::SmallPages;
 use crate::keys;
@@ -116,13 +117,13 @@ fn ask<T>(work: impl Future<Output = Result<T, Box<dyn Error>>>) -> Result<T, Bo
 /// Tells the operator why the command failed, with all causes.
 #[expect(clippy::print_stderr, reason = "the command line's own voice")]
 pub(crate) fn report(error: &dyn Error) {
-    eprintln!("aquifer: {error}");
+    eprintln!("aquifer: {}", printable(&error.to_string()));
     let mut shown = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let text = error.to_string();
         if !shown.contains(&text) {
-            eprintln!("  because: {text}");
+            eprintln!("  because: {}", printable(&text));
         }
         shown = text;
         cause = error.source();
@@ -132,7 +133,7 @@ pub(crate) fn report(error: &dyn Error) {
 /// The command line's own voice.
 pub(crate) fn show(text: &str) {
     // A reader that has gone, as `head` does, wants no more.
-    let _ = writeln!(std::io::stdout(), "{}", text.trim_end());
+    let _ = writeln!(std::io::stdout(), "{}", printable(text.trim_end()));
 }
 
 fn serve(arguments: &Serve) -> Outcome {

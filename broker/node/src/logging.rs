@@ -1,13 +1,16 @@
-//! Where log lines go: standard error, as text, filtered by `RUST_LOG`.
+//! Where log lines go: standard error, as text, filtered by `RUST_LOG`. Every line passes through [`mod@format`].
+
+mod format;
+mod repeats;
 
 use std::fs::File;
-use std::io::IsTerminal;
 use std::sync::Arc;
 
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, registry};
 
+use self::format::{EscapedFields, FoldedLines};
 use crate::log_levels::LogLevels;
 
 /// Raft and sled tell of every step, and raft warns of each heartbeat that has no answer: of a dead controller the quorum tells once.
@@ -22,12 +25,9 @@ pub(crate) fn start(level: &str) -> LogLevels {
         .with_writer(std::io::stderr)
         // A line that cannot be written, as on a full disk, is lost. Telling of that would panic in whoever logs.
         .log_internal_errors(false)
-        .with_ansi(std::io::stderr().is_terminal());
-    if std::env::var_os("JOURNAL_STREAM").is_some() {
-        registry().with(filter).with(layer.without_time()).init();
-    } else {
-        registry().with(filter).with(layer).init();
-    }
+        .fmt_fields(EscapedFields)
+        .event_format(FoldedLines::new(std::env::var_os("JOURNAL_STREAM").is_none()));
+    registry().with(filter).with(layer).init();
     levels
 }
 
@@ -37,12 +37,14 @@ pub(crate) fn start_with_file(level: &str, file: File) -> LogLevels {
     let terminal = fmt::layer()
         .with_writer(std::io::stderr)
         .log_internal_errors(false)
-        .with_ansi(std::io::stderr().is_terminal())
+        .fmt_fields(EscapedFields)
+        .event_format(FoldedLines::new(true))
         .with_filter(filter(level));
     let kept = fmt::layer()
         .with_writer(Arc::new(file))
         .log_internal_errors(false)
-        .with_ansi(false)
+        .fmt_fields(EscapedFields)
+        .event_format(FoldedLines::new(true))
         .with_filter(adjustable);
     registry().with(kept).with(terminal).init();
     levels

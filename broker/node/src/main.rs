@@ -19,6 +19,7 @@ mod console_port;
 mod demo;
 mod disk_id;
 mod doctor;
+mod escape;
 mod file_modes;
 mod health;
 mod http;

@@ -256,7 +256,7 @@ pub(crate) fn say(format: NodeFormat, answer: &impl Serialize, text: &str) {
 
 #[expect(clippy::print_stderr, reason = "the command line's own voice")]
 fn progress(text: &str) {
-    eprintln!("{text}");
+    eprintln!("{}", crate::escape::printable(text));
 }
 
 #[cfg(test)]

@@ -189,7 +189,7 @@ impl Consume {
     }
 
     fn print(&self, records: &[ConsumedRecord]) -> std::io::Result<()> {
-        let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+        let mut out = Vec::new();
         for record in records {
             match self.connect.format {
                 NodeFormat::Json => serde_json::to_writer(&mut out, &JsonRecord::new(&self.topic, record))?,
@@ -203,7 +203,13 @@ impl Consume {
             }
             out.write_all(b"\n")?;
         }
-        out.flush()
+        // A file or a pipe gets the records byte for byte.
+        let mut stdout = std::io::stdout().lock();
+        if stdout.is_terminal() {
+            out = crate::escape::printable(&String::from_utf8_lossy(&out)).into_bytes();
+        }
+        stdout.write_all(&out)?;
+        stdout.flush()
     }
 }
 

@@ -1,5 +1,12 @@
 use std::fmt;
 
+use crate::escape::single_line;
+
+/// A longer cell is truncated; `--format json` has the whole value.
+const MAX_CELL_BYTES: usize = 2048;
+/// A cell that is wider than the longest topic name does not widen its column.
+const MAX_COLUMN_WIDTH: usize = 256;
+
 /// Rows under headings, for people. Columns of numbers are aligned to the right.
 pub(crate) struct Table<const N: usize> {
     heads: [&'static str; N],
@@ -12,7 +19,7 @@ impl<const N: usize> Table<N> {
     }
 
     pub(crate) fn row(&mut self, cells: [String; N]) {
-        self.rows.push(cells);
+        self.rows.push(cells.map(|cell| single_line(cell, MAX_CELL_BYTES)));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -34,7 +41,11 @@ impl<const N: usize> fmt::Display for Table<N> {
         let is_number = |text: &String| text == NONE || text.parse::<f64>().is_ok();
         let widths: [usize; N] = std::array::from_fn(|column| {
             let cells = self.rows.iter().map(|row| letters(&row[column]));
-            cells.max().unwrap_or(0).max(letters(self.heads[column]))
+            cells
+                .filter(|width| *width <= MAX_COLUMN_WIDTH)
+                .max()
+                .unwrap_or(0)
+                .max(letters(self.heads[column]))
         });
         let right: [bool; N] =
             std::array::from_fn(|column| self.rows.iter().all(|row| is_number(&row[column])));
@@ -55,6 +66,16 @@ impl<const N: usize> fmt::Display for Table<N> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cell_stays_on_its_row_and_cannot_control_the_terminal() {
+        let mut table = Table::new(["GROUP", "STATE"]);
+        table.row(["g\u{1b}[2J\nb".into(), "Empty".into()]);
+        table.row(["x".repeat(30_000), "Empty".into()]);
+        let text = table.to_string();
+        assert!(text.starts_with("GROUP          STATE\ng\\u001b[2J\\nb  Empty\n"), "{text}");
+        assert!(text.ends_with("x… (27952 more bytes)  Empty\n"), "{text}");
+    }
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
