@@ -42,6 +42,7 @@ mod sessions;
 mod slabs;
 mod throttle;
 mod tokens;
+mod users;
 mod view;
 mod wire;
 
@@ -56,4 +57,5 @@ pub use login::Sasl;
 pub use metrics::{Metrics, Sample};
 pub use quotas::QuotaWindows;
 pub use server::{Server, Services};
+pub use users::{alter_credentials, audited_revocation};
 pub use view::Replicas;

@@ -7,8 +7,9 @@ use std::sync::{Arc, OnceLock};
 use aquifer_access::{AclHost, NewUser, Operation, Resource, SALT_BYTES, ScramMechanism, acl};
 use aquifer_audit::{Actor, Audit};
 use aquifer_client::MetadataClient;
-use aquifer_image::{Acl, AclFilter, AlterAcls, AlterScram, Image, ScramChange, Security};
+use aquifer_image::{Acl, AclFilter, AlterAcls, Image, ScramChange, Security};
 use aquifer_runtime::{Random, blocking};
+use aquifer_server::alter_credentials;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::error::Category;
@@ -331,7 +332,13 @@ pub(super) async fn answer(open: &OpenMetadata, audit: &Audit, call: Call, previ
     Reply::from(apply(metadata, audit, &call.actor, wishes, preview).await)
 }
 
-async fn apply(metadata: &MetadataClient, audit: &Audit, actor: &Actor, wishes: Wishes, preview: bool) -> Result<Changes, String> {
+async fn apply(
+    metadata: &MetadataClient,
+    audit: &Audit,
+    actor: &Actor,
+    wishes: Wishes,
+    preview: bool,
+) -> Result<Changes, String> {
     let (image, random) = (metadata.image(), Random::from_os());
     let planned = blocking(move || wishes.plan(image.security(), || salt(&random))).await;
     let Plan { scram, acls, audited, changes } = planned.map_err(|error| error.to_string())??;
@@ -340,7 +347,9 @@ async fn apply(metadata: &MetadataClient, audit: &Audit, actor: &Actor, wishes: 
     }
     if !scram.is_empty() {
         let audited = scram.iter().map(Change::of_credential).collect();
-        let done = metadata.propose(AlterScram { changes: scram }).await.map_err(|error| error.to_string());
+        let revoked =
+            |id: &str, owner: &str| record(audit, actor, vec![Change::of_revocation(id, owner)], None);
+        let done = alter_credentials(metadata, scram, revoked).await.map_err(|error| error.to_string());
         record(audit, actor, audited, done.as_ref().err());
         done?;
     }
@@ -426,7 +435,8 @@ mod tests {
     #[test]
     fn a_host_that_cannot_match_can_be_removed_but_not_added() {
         let with = |host: &str, absent: bool| {
-            let rule = format!(r#""principal": "User:a", "operations": ["Read"], "topic": "t", "host": "{host}""#);
+            let rule =
+                format!(r#""principal": "User:a", "operations": ["Read"], "topic": "t", "host": "{host}""#);
             plan(&format!(r#"{{"acls": [{{{rule}, "absent": {absent}}}]}}"#), &Security::default())
         };
         assert_eq!(with("10.0.0.0/8", false).expect("a network").acls.add.len(), 1);

@@ -3,7 +3,7 @@
 use aquifer_access::ScramMechanism;
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_image::{Acl, ScramChange};
-use aquifer_server::audited_acl;
+use aquifer_server::{audited_acl, audited_revocation};
 
 /// One change: action, resource and details.
 #[derive(Debug)]
@@ -14,6 +14,11 @@ impl Change {
         let mechanism = ScramMechanism::numbered(change.mechanism).map_or("?", ScramMechanism::name);
         let done = if change.keys.is_some() { "set" } else { "removed" };
         Self("AlterUserScramCredentials", format!("user:{}", change.user), format!("{mechanism} {done}"))
+    }
+
+    pub(super) fn of_revocation(id: &str, owner: &str) -> Self {
+        let (resource, details) = audited_revocation(id, owner);
+        Self("AlterUserScramCredentials", resource, details)
     }
 
     pub(super) fn of_acl(acl: &Acl, removed: bool) -> Self {

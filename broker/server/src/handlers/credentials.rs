@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aquifer_access::{ScramCredential, ScramMechanism};
-use aquifer_image::{AlterScram, Image, Outcome, ScramChange};
+use aquifer_image::{Image, Outcome, ScramChange};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -19,6 +19,7 @@ use kafka_protocol::messages::{
 
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, NONE};
+use crate::users::{alter_credentials, audited_revocation};
 use crate::view::text;
 
 pub(super) fn describe(call: Call) -> Answer {
@@ -100,7 +101,10 @@ pub(super) fn alter(call: Call) -> Answer {
         let changes: Vec<ScramChange> = users.values().flatten().flatten().cloned().collect();
         let done = match changes.is_empty() {
             true => Ok(Outcome::Done),
-            false => call.context.services.metadata.propose(AlterScram { changes }).await,
+            false => {
+                let revoked = |id: &str, owner: &str| call.audit(NONE, || audited_revocation(id, owner));
+                alter_credentials(&call.context.services.metadata, changes, revoked).await
+            }
         };
         let unknown = match done {
             Ok(Outcome::ScramAltered { unknown }) => Ok(unknown),

@@ -19,6 +19,7 @@ use kafka_protocol::messages::{
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, NONE};
 use crate::tokens::has_ended;
+use crate::users::has_credential;
 use crate::view::text;
 
 /// The only kind of principal there is.
@@ -81,6 +82,9 @@ async fn issue(
     let secret = secret(call)?;
     let issued_ms = services.clock.wall_ms();
     let latest_ms = issued_ms.saturating_add(limited(request.max_lifetime_ms, tokens.max_lifetime_ms));
+    let users_with_credentials = |image: &Image, token: &DelegationToken| {
+        [&token.owner, &token.requester].map(|user| has_credential(image.security(), user))
+    };
     let token = DelegationToken {
         owner,
         requester,
@@ -92,7 +96,14 @@ async fn issue(
     let id = services.random.uuid().simple().to_string();
     let hmac = secret.hmac(&id).into();
     let changes = vec![TokenChange::Issue { id: id.clone(), token: token.clone() }];
+    let before = users_with_credentials(&call.context.image(), &token);
     services.metadata.propose(AlterTokens { changes }).await?;
+    let after = users_with_credentials(&call.context.image(), &token);
+    // A deletion that was committed just before the token has not seen it.
+    if before.into_iter().zip(after).any(|(before, after)| before && !after) {
+        services.metadata.propose(AlterTokens { changes: vec![TokenChange::Remove { id }] }).await?;
+        return Err(Failure::new(Code::DelegationTokenRequestNotAllowed, "The user has been deleted."));
+    }
     Ok((id, token, hmac))
 }
 
@@ -128,7 +139,11 @@ async fn change_end(call: &Call, hmac: &Bytes, lifetime_ms: i64) -> (i16, i64) {
 async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i64) -> Result<i64, Failure> {
     let now_ms = call.context.services.clock.wall_ms();
     let caller = call.peer.principal().name();
-    if token.owner != caller && !token.renewers.iter().any(|renewer| renewer == caller) {
+    // Users of Kerberos or an identity provider are deleted elsewhere, so administrators must be able to revoke their tokens.
+    let may_revoke =
+        || call.context.services.authorizer.keeps_acls() && call.may(Operation::Alter, Resource::Cluster);
+    let is_own = token.owner == caller || token.renewers.iter().any(|renewer| renewer == caller);
+    if !(is_own || lifetime_ms < 0 && may_revoke()) {
         let message = "Only the owner of a delegation token and its renewers can change it.";
         return Err(Failure::new(Code::DelegationTokenOwnerMismatch, message));
     }

@@ -48,7 +48,7 @@ async fn secured() -> (Node, std::net::SocketAddr) {
     secured_by(Arc::new(AllowAll)).await
 }
 
-pub(crate) async fn secured_by(authorizer: Arc<dyn Authorizer>) -> (Node, std::net::SocketAddr) {
+async fn secured_by(authorizer: Arc<dyn Authorizer>) -> (Node, std::net::SocketAddr) {
     let tokens = TokenOptions { secret: Some(Secret::new("key")), ..TokenOptions::default() };
     let config = ServerConfig { tokens, ..ServerConfig::new(NODE) };
     secured_as(Setup { config, authorizer, ..Setup::default() }).await
@@ -236,5 +236,54 @@ async fn tokens_of_others_need_rights() {
         rights.set(&[right]);
         assert_eq!(bob.call(3, &all).await.tokens.len(), 1, "{right:?}");
     }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn tokens_are_revoked_when_their_owner_or_requester_loses_the_last_credential() {
+    use alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+    let (node, address) = secured().await;
+    let upsertions = [1, 2].map(|mechanism| {
+        ScramCredentialUpsertion::default()
+            .with_name(text("ann"))
+            .with_mechanism(mechanism)
+            .with_iterations(4096)
+            .with_salt(vec![1; 16].into())
+            .with_salted_password(vec![2; 32].into())
+    });
+    let mut admin = node.client();
+    let set =
+        admin.call(0, &AlterUserScramCredentialsRequest::default().with_upsertions(upsertions.into())).await;
+    assert_eq!(set.results[0].error_code, 0);
+    for (login, owner) in [(&b"\0ann\0a"[..], "ann"), (b"\0ann\0a", "eve"), (b"\0bob\0b", "bob")] {
+        let mut client = connected(&node, address).await;
+        assert_eq!(log_in(&mut client, "PLAIN", login).await.error_code, 0);
+        let request = CreateDelegationTokenRequest::default()
+            .with_owner_principal_type(Some(text("User")))
+            .with_owner_principal_name(Some(text(owner)));
+        assert_eq!(client.call(3, &request).await.error_code, 0);
+    }
+    // bob has no SCRAM credential, so deleting one fails and changes nothing.
+    for (user, mechanism, left) in [("bob", 1, 3), ("ann", 1, 3), ("ann", 2, 1)] {
+        let deletion = ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(mechanism);
+        admin.call(0, &AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])).await;
+        assert_eq!(node.metadata.image().security().tokens.len(), left, "{user} {mechanism}");
+    }
+    assert!(node.metadata.image().security().tokens.values().all(|token| token.owner == "bob"));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_administrator_can_revoke_the_token_of_another_user_but_not_renew_it() {
+    let (node, address) = secured_by(Arc::new(crate::acl_hosts::ByAddress)).await;
+    let (mut ann, mut admin) = (connected(&node, address).await, connected(&node, address).await);
+    assert_eq!(log_in(&mut ann, "PLAIN", b"\0ann\0a").await.error_code, 0);
+    assert_eq!(log_in(&mut admin, "PLAIN", b"\0bob\0b").await.error_code, 0);
+    let hmac = ann.call(3, &CreateDelegationTokenRequest::default()).await.hmac;
+    let expire =
+        |ms| ExpireDelegationTokenRequest::default().with_hmac(hmac.clone()).with_expiry_time_period_ms(ms);
+    assert_eq!(admin.call(2, &expire(60_000)).await.error_code, Code::DelegationTokenOwnerMismatch.code());
+    assert_eq!(admin.call(2, &expire(-1)).await.error_code, 0);
+    assert!(node.metadata.image().security().tokens.is_empty());
     node.stop().await;
 }
