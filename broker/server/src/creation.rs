@@ -18,7 +18,7 @@ use crate::config::ServerConfig;
 use crate::dispatch::Call;
 use crate::errors::{Failure, NONE, invalid};
 use crate::server::Context;
-use crate::view::METADATA_TOPIC;
+use crate::view::{METADATA_TOPIC, is_internal};
 
 /// New partitions of one request, over all its topics. It is Kafka's limit, and keeps a mistyped count from overloading the cluster.
 const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -145,7 +145,12 @@ impl PlannedTopic {
 pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), Failure> {
     let topic = NewTopic::with_defaults(name, &call.context.config);
     let created = async {
+        let partitions = usize::try_from(topic.partitions).unwrap_or(0);
         let planned = Plan::new(&call.context).add(topic)?;
+        // Internal topics are the cluster's own. Every version of a client retries a topic that does not exist yet.
+        if !is_internal(name) {
+            call.allow_change(partitions, 0)?;
+        }
         planned.create(&call.context).await.map(drop)
     };
     let created = created.await;

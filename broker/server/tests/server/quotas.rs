@@ -238,3 +238,21 @@ async fn what_makes_no_sense_is_refused_and_the_rest_is_done() {
     assert_eq!(described(&mut client, false, &[]).await, ["user=ann consumer_byte_rate=7"]);
     node.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn automatically_created_topics_count_against_the_mutation_quota() {
+    let node = Node::start().await;
+    limit(&node, "controller_mutation_rate", 1.0).await;
+    let named = |number| {
+        metadata_request::MetadataRequestTopic::default().with_name(Some(topic(&format!("t{number}"))))
+    };
+    let request = MetadataRequest::default().with_topics(Some((0..30).map(named).collect()));
+    let mut client = node.client();
+    let response = client.call(9, &request).await;
+    let created = node.metadata.image().topics().count();
+    assert!((11..15).contains(&created) && response.throttle_time_ms > 0, "{created}: {response:?}");
+    assert_eq!(response.topics[29].error_code, Code::LeaderNotAvailable.code(), "clients retry this error");
+    client.call(9, &request).await;
+    assert!(node.metadata.image().topics().count() > created, "the retry creates more");
+    node.stop().await;
+}

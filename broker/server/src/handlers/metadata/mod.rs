@@ -175,7 +175,9 @@ async fn one(
         }
         Err(failure) => {
             // What a client retries; the creation itself may have been a race that another one won.
-            info!(topic = %name.0, reason = %failure.message, "could not create a topic on demand");
+            if failure.code != Code::ThrottlingQuotaExceeded.code() {
+                info!(topic = %name.0, reason = %failure.message, "could not create a topic on demand");
+            }
             let retriable = failure.code == Code::InvalidTopicException.code();
             let code = if retriable { Code::InvalidTopicException } else { Code::LeaderNotAvailable };
             refused(Some(name), asked.topic_id, code.code())
