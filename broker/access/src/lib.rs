@@ -10,6 +10,7 @@
 
 mod acl_host;
 mod authorizer;
+mod browser;
 mod bucket;
 mod jaas;
 mod java_regex;
@@ -28,6 +29,7 @@ mod tokens;
 
 pub use acl_host::{AclHost, InvalidAclHost};
 pub use authorizer::{AllowAll, Asker, Authorizer};
+pub use browser::{browser_address, console_client_id};
 pub use bucket::{Allowance, Bucket};
 pub use jaas::{JaasError, LoginModule, parse_jaas};
 pub use kerberos_names::KerberosNames;

@@ -1,4 +1,5 @@
 use std::hash::{DefaultHasher, Hasher as _};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::admission::{Entrance, Refusal, Visitor};
+use crate::clients::Clients;
 use crate::fields::{Fields, link};
 use crate::host::Host;
 use crate::layout::{Notice, Page, User, document};
@@ -48,7 +50,7 @@ pub struct Console {
     host: Arc<dyn Host>,
     clock: Clock,
     /// Of an open cluster, for all who look.
-    open: Option<Arc<Client>>,
+    open: Option<Clients>,
     sessions: Mutex<Sessions<Session>>,
     signing_in: Semaphore,
     readers: Semaphore,
@@ -59,7 +61,7 @@ pub struct Console {
 /// Somebody who has signed in.
 #[derive(Clone)]
 struct Session {
-    client: Arc<Client>,
+    clients: Arc<Clients>,
     user: User,
     notice: Option<Notice>,
 }
@@ -71,7 +73,10 @@ impl Console {
     /// The way to the brokers cannot be used.
     pub fn new(entrance: Entrance, host: Arc<dyn Host>, clock: Clock) -> Result<Self, ClientError> {
         let open = match &entrance {
-            Entrance::Open(config) => Some(Arc::new(Client::new(config)?)),
+            Entrance::Open(config) => {
+                Client::new(config)?;
+                Some(Clients::new(config.clone()))
+            }
             Entrance::Login { config, .. } => {
                 // What is wrong with certificates is told now, not to whom signs in.
                 Client::new(&for_user(config, "SCRAM-SHA-256", "", ""))?;
@@ -147,8 +152,12 @@ impl Console {
             let text = "Nobody signs in here, so nothing can be changed. Let clients log in first.";
             return self.say(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
         }
-        let client = self.open.as_deref().expect("an open cluster has a client for all");
-        let ask = self.ask(client, None, request, visitor);
+        let clients = self.open.as_ref().expect("an open cluster has clients for all");
+        let client = match clients.for_browser(visitor.address) {
+            Ok(client) => client,
+            Err(error) => return self.say(StatusCode::BAD_GATEWAY, &Problem::Cluster(error).page()),
+        };
+        let ask = self.ask(&client, None, request, visitor);
         match Box::pin(pages::answer(&ask, &Method::GET, page, &Fields::default())).await {
             Ok(Outcome::Page(page)) => self.say(StatusCode::OK, &page),
             Ok(Outcome::Done { to, .. } | Outcome::Failed { to, .. }) => reply::redirect(&to),
@@ -160,7 +169,7 @@ impl Console {
     async fn work(&self, request: &Request<Bytes>, page: &str, visitor: Visitor) -> Reply {
         let is_refresh = request.headers().contains_key(REFRESH);
         let token = self.cookie(request.headers()).unwrap_or_default().to_owned();
-        let Some(Session { client, user, notice }) = self.session(&token, is_refresh) else {
+        let Some(Session { clients, user, notice }) = self.session(&token, is_refresh) else {
             return self.ask_to_sign_in(request, is_refresh);
         };
         let (method, form) = match is_read(request.method()) {
@@ -178,6 +187,10 @@ impl Console {
             }
             return reply::redirect(&link("sign-in", &[]));
         }
+        let client = match clients.for_browser(visitor.address) {
+            Ok(client) => client,
+            Err(error) => return self.say(StatusCode::BAD_GATEWAY, &Problem::Cluster(error).page()),
+        };
         let ask = self.ask(&client, Some(&user), request, visitor);
         let shown = |status, page: &Page| {
             reply::page(status, document(page, Some(&user), notice.as_ref(), self.host.node(), &self.assets))
@@ -254,11 +267,8 @@ impl Console {
             );
         };
         let address = visitor.address.to_canonical().to_string();
-        let mut config = config.clone();
-        // Where somebody is appears in the audit log beside what they do.
-        config.options.client_id = format!("console-{address}");
-        match log_in(&config, mechanisms, name, form.text("password")).await {
-            Ok(client) => self.begin(client, name, to, visitor),
+        match log_in(config, mechanisms, name, form.text("password"), visitor.address).await {
+            Ok(clients) => self.begin(clients, name, to, visitor),
             Err(error @ ClientError::Login { .. }) => {
                 self.host.refused(name, &address, &error.to_string());
                 sleep(REFUSED_PAUSE).await;
@@ -268,13 +278,13 @@ impl Console {
         }
     }
 
-    fn begin(&self, client: Client, name: &str, to: &str, visitor: Visitor) -> Reply {
+    fn begin(&self, clients: Clients, name: &str, to: &str, visitor: Visitor) -> Reply {
         let (Ok(token), Ok(form_token)) = (secret(), secret()) else {
             let text = "The system gives no random numbers.";
             return self.say(StatusCode::INTERNAL_SERVER_ERROR, &pages::refused(text));
         };
         let user = User { name: name.to_owned(), form_token };
-        let session = Session { client: Arc::new(client), user, notice: None };
+        let session = Session { clients: Arc::new(clients), user, notice: None };
         self.lock().begin(token.clone(), session, Instant::now());
         let overview = link("", &[]);
         // Anything else would lead to another site.
@@ -326,12 +336,14 @@ async fn log_in(
     mechanisms: &[String],
     user: &str,
     password: &str,
-) -> Result<Client, ClientError> {
+    browser: IpAddr,
+) -> Result<Clients, ClientError> {
     let mut refused = ClientError::Missing("a mechanism to log in with".to_owned());
     for mechanism in mechanisms {
-        let client = Client::new(&for_user(config, mechanism, user, password))?;
+        let clients = Clients::new(for_user(config, mechanism, user, password));
+        let client = clients.for_browser(browser)?;
         match client.metadata(Some(&[])).await {
-            Ok(_) => return Ok(client),
+            Ok(_) => return Ok(clients),
             Err(error @ ClientError::Login { .. }) => refused = error,
             Err(error) => return Err(error),
         }

@@ -11,6 +11,7 @@
 
 mod admission;
 mod chart;
+mod clients;
 mod console;
 mod fields;
 mod format;

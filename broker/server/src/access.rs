@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use aquifer_access::{AclHost, Asker, Operation, Resource};
+use aquifer_access::{AclHost, Asker, Operation, Resource, browser_address};
 use aquifer_image::{Image, Topic};
 use aquifer_partition::Partition;
 use aquifer_types::TopicId;
@@ -26,18 +26,20 @@ pub(crate) fn warn_of_unmatchable_acls(image: &Image) {
 }
 
 impl Call {
-    fn asker(&self) -> Asker<'_> {
-        Asker { principal: self.peer.principal(), host: self.peer.ip }
+    /// Whether `allows` holds for the connection's address and, for a request of the web console, also for the browser's.
+    fn at_every_address(&self, allows: impl Fn(Asker<'_>) -> bool) -> bool {
+        let from = |host| allows(Asker { principal: self.peer.principal(), host });
+        from(self.peer.ip) && self.client_id.as_deref().and_then(browser_address).is_none_or(from)
     }
 
     /// Whether the caller may do this.
     pub(crate) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.context.services.authorizer.allows(self.asker(), operation, resource)
+        self.at_every_address(|asker| self.context.services.authorizer.allows(asker, operation, resource))
     }
 
     /// Whether the caller may do everything, so that its answers are those of all others who may.
     pub(crate) fn is_unlimited(&self) -> bool {
-        self.context.services.authorizer.is_unlimited(self.asker())
+        self.at_every_address(|asker| self.context.services.authorizer.is_unlimited(asker))
     }
 
     /// Goes on only if the caller may do this.
@@ -121,7 +123,8 @@ impl Call {
     /// Goes on only if the caller may write somewhere: producers ask for an id before they name a topic.
     pub(crate) fn allow_producer_id(&self) -> Result<(), Failure> {
         let authorizer = &self.context.services.authorizer;
-        if authorizer.allows_any(self.asker(), Operation::Write, Resource::Topic("*")) {
+        if self.at_every_address(|asker| authorizer.allows_any(asker, Operation::Write, Resource::Topic("*")))
+        {
             return Ok(());
         }
         self.allow(Operation::IdempotentWrite, Resource::Cluster)

@@ -83,9 +83,9 @@ fn to(reply: &Reply) -> &str {
 
 /// Somebody who has signed in.
 fn signed_in(console: &Console) -> (&'static str, String) {
-    let client = Arc::new(Client::new(&config()).expect("sound"));
+    let clients = Arc::new(Clients::new(config()));
     let user = User { name: "ann".to_owned(), form_token: "right".to_owned() };
-    console.lock().begin("secret".to_owned(), Session { client, user, notice: None }, Instant::now());
+    console.lock().begin("secret".to_owned(), Session { clients, user, notice: None }, Instant::now());
     ("cookie", format!("other=1; {}=secret", console.cookie_name()))
 }
 
@@ -142,8 +142,7 @@ async fn a_session_begins_with_a_cookie_that_scripts_and_other_sites_do_not_get(
         ("//evil.example", "/console/"),
         ("", "/console/"),
     ] {
-        let client = Client::new(&config()).expect("sound");
-        let reply = console.begin(client, "ann", wanted, Visitor { encrypted: true, ..HERE });
+        let reply = console.begin(Clients::new(config()), "ann", wanted, Visitor { encrypted: true, ..HERE });
         assert_eq!(to(&reply), gone_to);
         let cookie = text_of(reply.headers(), header::SET_COOKIE);
         assert!(cookie.ends_with("; Path=/console; HttpOnly; SameSite=Strict; Secure"), "{cookie}");

@@ -67,7 +67,8 @@ struct Rules {
     /// What they do: read, write, create, describe, all, and so on.
     #[arg(long, value_name = "WORD,…", value_delimiter = ',')]
     operation: Vec<AclOperation>,
-    /// From which address. For users of the web console that is the address of the node that serves it.
+    /// The client's IP address, or a network such as 192.0.2.0/24. Users of the web console need permission from both the browser's
+    /// address and the node's.
     #[arg(long, value_name = "ADDRESS")]
     host: Option<String>,
 }

@@ -7,8 +7,8 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 
-use crate::client::text;
-use crate::node::{Node, Setup};
+use crate::client::{Client, batch, text};
+use crate::node::{LISTENER, Node, Setup};
 
 /// Stores ACLs, and allows everything to clients on the loopback address 127.0.0.1 or in 192.0.2.0/24.
 #[derive(Debug)]
@@ -45,9 +45,30 @@ pub(crate) fn denial(topic: &str, host: &str) -> AclCreation {
 async fn networks_are_stored_and_hosts_that_cannot_match_are_rejected() {
     let node = Node::start_as(Setup { authorizer: Arc::new(ByAddress), ..Setup::default() }).await;
     let creations = ["10.0.0.0/8", "10.0.0.0/33", "db.example.org"].map(|host| denial("t", host));
-    let response = node.client().call(3, &CreateAclsRequest::default().with_creations(creations.into())).await;
+    let response =
+        node.client().call(3, &CreateAclsRequest::default().with_creations(creations.into())).await;
     let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [0, Code::InvalidRequest.code(), Code::InvalidRequest.code()]);
     assert_eq!(node.metadata.image().security().acls.len(), 1);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_of_the_console_must_be_allowed_from_the_node_and_from_the_browser() {
+    let node = Node::start_as(Setup { authorizer: Arc::new(ByAddress), ..Setup::default() }).await;
+    node.client().create("t", 1).await;
+    let denied = Code::TopicAuthorizationFailed.code();
+    for (from, client_id, code) in [
+        ([127, 0, 0, 1], "console-192.0.2.7", 0),
+        ([127, 0, 0, 1], "console-203.0.113.7", denied),
+        ([203, 0, 113, 7], "console-192.0.2.7", denied),
+    ] {
+        let (ours, theirs) = tokio::io::duplex(1 << 16);
+        node.server.serve(LISTENER.into(), from.into(), std::future::ready(Ok(tokio::io::split(theirs))));
+        let mut client = Client::new(ours);
+        client.client_id = client_id;
+        assert_eq!(client.produce("t", batch(&["a"])).await.error_code, code, "{client_id} from {from:?}");
+        assert_eq!(client.fetch("t", 0).await.error_code, code, "{client_id} from {from:?}");
+    }
     node.stop().await;
 }

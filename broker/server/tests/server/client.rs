@@ -19,6 +19,7 @@ use crate::node::NOW_MS;
 pub(crate) struct Client {
     pipe: DuplexStream,
     next_id: i32,
+    pub(crate) client_id: &'static str,
 }
 
 pub(crate) fn text(text: &str) -> StrBytes {
@@ -93,7 +94,7 @@ pub(crate) fn fetch(version: i16, name: &str, id: Uuid, offset: i64) -> FetchReq
 
 impl Client {
     pub(crate) fn new(pipe: DuplexStream) -> Self {
-        Self { pipe, next_id: 1 }
+        Self { pipe, next_id: 1, client_id: "test" }
     }
 
     /// Sends a request without waiting; gives back its correlation id.
@@ -109,7 +110,7 @@ impl Client {
             .with_request_api_key(R::KEY)
             .with_request_api_version(number)
             .with_correlation_id(id)
-            .with_client_id(Some(text("test")));
+            .with_client_id(Some(text(self.client_id)));
         let mut body = BytesMut::new();
         header.encode(&mut body, R::header_version(version)).expect("header");
         request.encode(&mut body, version).unwrap_or_else(|error| panic!("request v{version}: {error}"));
