@@ -1,7 +1,6 @@
 use std::hash::{DefaultHasher, Hasher as _};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError};
 use aquifer_options::Secret;
@@ -11,9 +10,10 @@ use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use subtle::ConstantTimeEq as _;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::admission::{Entrance, Refusal, Visitor};
+use crate::attempts::{Attempts, Delay, RETRY_AFTER};
 use crate::clients::Clients;
 use crate::fields::{Fields, link};
 use crate::host::Host;
@@ -25,10 +25,8 @@ use crate::sessions::{Sessions, secret};
 /// Below which all its addresses are.
 pub const PATH: &str = "/console";
 
-/// People who sign in at the same moment. More are asked to try again.
+/// Sign-ins that the brokers check at the same moment. Further ones wait in order.
 const MOST_SIGNING_IN: usize = 8;
-/// How long the answer to a wrong password takes: who guesses has to wait.
-const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 /// Comes with what a page asks for to keep itself up to date.
 const REFRESH: HeaderName = HeaderName::from_static("x-refresh");
 
@@ -52,6 +50,7 @@ pub struct Console {
     /// Of an open cluster, for all who look.
     open: Option<Clients>,
     sessions: Mutex<Sessions<Session>>,
+    attempts: Attempts,
     signing_in: Semaphore,
     readers: Semaphore,
     /// Where script and style are; it changes with them.
@@ -88,7 +87,17 @@ impl Console {
         [CSS, SCRIPT, ICON].iter().for_each(|text| hasher.write(text.as_bytes()));
         let assets = format!("{PATH}/assets/{:x}/", hasher.finish());
         let (signing_in, readers) = (Semaphore::new(MOST_SIGNING_IN), Semaphore::new(pages::MOST_READERS));
-        Ok(Self { entrance, host, clock, open, sessions: Mutex::default(), signing_in, readers, assets })
+        Ok(Self {
+            entrance,
+            host,
+            clock,
+            open,
+            sessions: Mutex::default(),
+            attempts: Attempts::default(),
+            signing_in,
+            readers,
+            assets,
+        })
     }
 
     /// Whether a path is one of the console's.
@@ -260,20 +269,24 @@ impl Console {
         if !is_own_form(request.headers()) {
             return refused(StatusCode::FORBIDDEN, "Another site sent this form. Sign in here.");
         }
-        let Ok(_place) = self.signing_in.try_acquire() else {
-            return refused(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "Many people sign in at this moment. Try again.",
-            );
-        };
-        let address = visitor.address.to_canonical().to_string();
-        match log_in(config, mechanisms, name, form.text("password"), visitor.address).await {
+        if !self.attempts.begin(visitor.address, name, Instant::now()) {
+            let text =
+                "There was just another attempt for this user from this address. Try again in a second.";
+            return refused(StatusCode::TOO_MANY_REQUESTS, text);
+        }
+        let place = self.signing_in.acquire().await;
+        let logged_in = log_in(config, mechanisms, name, form.text("password"), visitor.address).await;
+        drop(place);
+        if let Err(error @ ClientError::Login { .. }) = &logged_in {
+            self.host.refused(name, &visitor.address.to_canonical().to_string(), &error.to_string());
+            let mut reply =
+                refused(StatusCode::UNAUTHORIZED, "This user does not exist, or the password is wrong.");
+            reply.extensions_mut().insert(Delay(RETRY_AFTER));
+            return reply;
+        }
+        self.attempts.forget(visitor.address, name);
+        match logged_in {
             Ok(clients) => self.begin(clients, name, to, visitor),
-            Err(error @ ClientError::Login { .. }) => {
-                self.host.refused(name, &address, &error.to_string());
-                sleep(REFUSED_PAUSE).await;
-                refused(StatusCode::UNAUTHORIZED, "This user does not exist, or the password is wrong.")
-            }
             Err(error) => refused(StatusCode::BAD_GATEWAY, &error.to_string()),
         }
     }

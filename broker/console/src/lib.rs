@@ -10,6 +10,7 @@
 //! templates escape it. The crate does not know: sockets, TLS, where numbers come from.
 
 mod admission;
+mod attempts;
 mod chart;
 mod clients;
 mod console;
@@ -24,6 +25,7 @@ mod reply;
 mod sessions;
 
 pub use admission::{Entrance, Visitor};
+pub use attempts::Delay;
 pub use console::{Console, PATH};
 pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
 pub use host::{Host, NodeChange, NodeReport};

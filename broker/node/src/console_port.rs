@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_console::{Console, Visitor};
+use aquifer_console::{Console, Delay, Visitor};
 use aquifer_runtime::PendingSlot;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// Requests of browsers at once; a page asks for three or four. Further ones wait in order.
 const MOST_REQUESTS: usize = 32;
@@ -32,16 +32,29 @@ impl ConsolePort {
     }
 
     /// Answers a request on the connection that holds `slot`.
-    pub(crate) async fn answer(&self, request: Request<Incoming>, visitor: Visitor, slot: &PendingSlot) -> Response<Full<Bytes>> {
+    pub(crate) async fn answer(
+        &self,
+        request: Request<Incoming>,
+        visitor: Visitor,
+        slot: &PendingSlot,
+    ) -> Response<Full<Bytes>> {
         let answered = timeout(ANSWER_LIMIT, self.answer_whole(request, visitor, slot)).await;
         let late = || short(StatusCode::GATEWAY_TIMEOUT, "the cluster did not answer in time; try again\n");
         let mut response = answered.unwrap_or_else(|_| late());
+        if let Some(Delay(delay)) = response.extensions_mut().remove() {
+            sleep(delay).await;
+        }
         // Browsers would hold their connections, of which the port has few.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         response
     }
 
-    async fn answer_whole(&self, request: Request<Incoming>, visitor: Visitor, slot: &PendingSlot) -> Response<Full<Bytes>> {
+    async fn answer_whole(
+        &self,
+        request: Request<Incoming>,
+        visitor: Visitor,
+        slot: &PendingSlot,
+    ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
         // A form that arrives slowly holds no place, and its connection can be evicted.
         let Ok(body) = Limited::new(body, MOST_FORM_BYTES).collect().await else {
