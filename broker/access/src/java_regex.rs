@@ -1,12 +1,14 @@
 //! Regular expressions in the syntax of `java.util.regex`, which Kafka's name rules are written in.
 //!
-//! An expression is rewritten for the `regex` crate. The two agree on groups and repetition. They differ in escapes, in
+//! An expression is rewritten for `fancy-regex`. The two agree on groups, repetition and look-around. They differ in escapes, in
 //! character classes, and in that Java's `\w`, `\d`, `\s` and POSIX classes cover ASCII only.
 
-use regex::Regex;
+use fancy_regex::{Regex, RegexBuilder};
 
 use crate::tls_names::RuleError;
 
+/// Backtracking steps after which a match is abandoned. Names come from clients.
+const MAX_BACKTRACKS: usize = 100_000;
 /// Deepest nesting of character classes.
 const MAX_CLASS_DEPTH: usize = 32;
 
@@ -30,7 +32,8 @@ fn compile(pattern: &str, frame: impl FnOnce(String) -> String) -> Result<Regex,
     let invalid = |reason: String| RuleError::Pattern { pattern: pattern.to_owned(), reason };
     let unquoted = expand_quotes(pattern);
     let translated = Translator { rest: &unquoted, unicode_classes: false }.expression().map_err(invalid)?;
-    Regex::new(&frame(translated)).map_err(|error| invalid(error.to_string()))
+    let regex = RegexBuilder::new(&frame(translated)).backtrack_limit(MAX_BACKTRACKS).build();
+    regex.map_err(|error| invalid(error.to_string()))
 }
 
 /// Replaces the text between `\Q` and `\E` with escapes for its characters.
@@ -135,7 +138,7 @@ impl<'a> Translator<'a> {
     fn escape_outside_class(&mut self) -> Result<String, String> {
         let text = match self.rest.chars().next() {
             Some(same @ ('1'..='9' | 'k' | 'b' | 'B' | 'A' | 'G' | 'z')) => format!(r"\{same}"),
-            Some('Z') => r"(?:\n?\z)".to_owned(),
+            Some('Z') => r"(?=\n?\z)".to_owned(),
             Some('R') => format!(r"(?:\r\n|[{VERTICAL_SPACE}])"),
             _ => return self.escape().map(Atom::into_text),
         };
@@ -300,13 +303,18 @@ mod tests {
             (r"(?U)\w+", "köln", "k ln"),
             (r"\p{Alnum}+\P{Alpha}", "app2-", "äpp2-"),
             (r"\p{IsLatin}\p{L}\pL", "öäü", "1äü"),
+            (r"(?!admin)[^,]+", "ann", "admin2"),
+            (r".*(?<!-test)", "orders", "orders-test"),
             (r"(?iu)cn=a", "CN=A", "CN=B"),
+            (r"(?<first>a|b)\k<first>", "aa", "ab"),
+            (r"(a|b)\1", "bb", "ab"),
+            (r"a*+b|a*+a", "aab", "aaa"),
             (r"\<a\>\=\/\h", "<a>=/ ", "a"),
             (r"\x41\u0042\0103\x{44}\Z", "ABCD", "ABC"),
         ] {
             let regex = whole(pattern).expect(pattern);
-            assert!(regex.is_match(matching), "{pattern} on {matching}");
-            assert!(!regex.is_match(other), "{pattern} on {other}");
+            assert!(regex.is_match(matching).expect(pattern), "{pattern} on {matching}");
+            assert!(!regex.is_match(other).expect(pattern), "{pattern} on {other}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! Who a Kerberos client is: rules that make a short name of its principal (`sasl.kerberos.principal.to.local.rules`).
 
-use regex::Regex;
+use fancy_regex::{Captures, Regex};
 
 use crate::java_regex::{anywhere, whole};
 use crate::tls_names::{Case, RuleError, fill};
@@ -49,33 +49,40 @@ impl KerberosNames {
     pub fn short_name(&self, principal: &str) -> Option<String> {
         let Some((name, realm)) = principal.rsplit_once('@') else { return Some(principal.to_owned()) };
         let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
-        let name = self.rules.iter().find_map(|rule| rule.apply(&self.realm, &parts))?;
+        // An abandoned match gives no name: a later rule might give a name that this rule would have prevented.
+        let name = self.rules.iter().find_map(|rule| rule.apply(&self.realm, &parts).transpose())?.ok()?;
         (!name.is_empty() && !name.contains(['/', '@'])).then_some(name)
     }
 }
 
 impl Rule {
-    fn apply(&self, own_realm: &str, parts: &[&str]) -> Option<String> {
+    fn apply(&self, default_realm: &str, parts: &[&str]) -> Result<Option<String>, Abandoned> {
         let Self::Build { components, format, fits, substitution, case } = self else {
-            return (parts[0] == own_realm).then(|| parts[1].to_owned());
+            return Ok((parts[0] == default_realm).then(|| parts[1].to_owned()));
         };
         if parts.len() - 1 != *components {
-            return None;
+            return Ok(None);
         }
-        let base = build(format, parts)?;
-        if fits.as_ref().is_some_and(|fits| !fits.is_match(&base)) {
-            return None;
+        let Some(base) = build(format, parts) else { return Ok(None) };
+        if let Some(fits) = fits
+            && !fits.is_match(&base).map_err(|_| Abandoned)?
+        {
+            return Ok(None);
         }
         let name = match substitution {
             None => base,
             Some(Substitution { pattern, replacement, everywhere }) => {
-                let fill = |found: &regex::Captures<'_>| fill(replacement, found);
-                pattern.replacen(&base, usize::from(!everywhere), fill).into_owned()
+                let fill = |found: &Captures<'_, str>| fill(replacement, found);
+                let replaced = pattern.try_replacen(&base, usize::from(!everywhere), fill);
+                replaced.map_err(|_| Abandoned)?.into_owned()
             }
         };
-        Some(case.apply(name))
+        Ok(Some(case.apply(name)))
     }
 }
+
+/// A match reached the backtracking limit.
+struct Abandoned;
 
 /// Puts realm and components in for `$0`, `$1` and so on; `None` if there is no such part.
 fn build(format: &str, parts: &[&str]) -> Option<String> {

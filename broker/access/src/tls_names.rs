@@ -1,6 +1,6 @@
 //! Who a TLS client is: rules that make a short name of its certificate's (`ssl.principal.mapping.rules`).
 
-use regex::{Captures, Regex};
+use fancy_regex::{Captures, Regex};
 
 use crate::java_regex::whole;
 
@@ -100,7 +100,8 @@ impl TlsNames {
     pub fn short_name(&self, subject: &str) -> Option<String> {
         for rule in &self.rules {
             let Rule::Replace { pattern, replacement, case } = rule else { return Some(subject.to_owned()) };
-            if let Some(found) = pattern.captures(subject) {
+            // An abandoned match gives no name: a later rule might give a name that this rule would have prevented.
+            if let Some(found) = pattern.captures(subject).ok()? {
                 return Some(case.apply(fill(replacement, &found)));
             }
         }
@@ -123,7 +124,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Puts groups in for `$1`, `${name}` and so on. As in Kafka, of a number without such a group fewer digits count, and without any group it is text.
-pub(crate) fn fill(replacement: &str, found: &Captures<'_>) -> String {
+pub(crate) fn fill(replacement: &str, found: &Captures<'_, str>) -> String {
     let mut text = String::new();
     let mut rest = replacement;
     while let Some(at) = rest.find(['$', '\\']) {
@@ -200,7 +201,15 @@ mod tests {
 
     #[test]
     fn rules_use_java_syntax() {
-        let rules = r"RULE:^CN=(?<user>[\w-.]+),.*$/${user}/,DEFAULT";
+        let rules = r"RULE:^CN=(?!admin)(?<user>[\w-.]+),.*$/${user}/,DEFAULT";
         assert_eq!(short(rules, "CN=app-1.eu,O=Shop").as_deref(), Some("app-1.eu"));
+        assert_eq!(short(rules, "CN=admin,O=Shop").as_deref(), Some("CN=admin,O=Shop"));
+    }
+
+    #[test]
+    fn an_abandoned_match_does_not_fall_through_to_later_rules() {
+        let rules = r"RULE:(?:(a|aa)(?!x))+\1b/guest/,DEFAULT";
+        assert_eq!(short(rules, "aac").as_deref(), Some("aac"));
+        assert_eq!(short(rules, &"a".repeat(60)), None);
     }
 }

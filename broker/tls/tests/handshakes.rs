@@ -321,3 +321,23 @@ async fn a_broker_without_dns_names_is_known_by_its_common_name() {
         assert_eq!(verdict.is_ok(), is_accepted, "{chain:?} {extensions} {trusted}: {verdict:?}");
     }
 }
+
+#[tokio::test]
+async fn every_curve_signs_with_every_digest() {
+    let site = Site::new();
+    for curve in ["P-256", "P-384", "P-521"] {
+        let key = format!("ec -pkeyopt ec_paramgen_curve:{curve}");
+        site.issue("root", "root", &key, CA, "");
+        site.write("first.crt", site.read("root.crt"));
+        for digest in ["-sha256", "-sha384", "-sha512"] {
+            site.issue("ann", "root", &key, LEAF, digest);
+            assert_eq!(site.user(&["ann"], &["root"]).await.as_deref(), Ok("CN=ann"), "{curve} {digest}");
+        }
+        site.issue("root", "root", &key, CA, "");
+        assert_rejected(site.user(&["ann"], &["root"]).await, "CN=ann", "signature");
+
+        site.write("ann.key", site.openssl("pkey -traditional -in ann.key"));
+        let (listener, client) = (site.side(&["ann"], &["ca"]), site.side(&["broker"], &["first"]));
+        assert_eq!(handshake(&listener, &client, true).await.1, Ok(()), "{curve}");
+    }
+}

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `webpki` builds and validates every chain. This crate adds what Java accepts and `webpki` with `ring` does not: version 1
-//! certificates, and trust in single certificates.
+//! certificates, the curve P-521, and ECDSA with SHA-512.
 //!
 //! It does not know: options, keystore formats, sockets.
 

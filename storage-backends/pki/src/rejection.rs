@@ -54,13 +54,13 @@ pub enum Reason {
     /// A signature in its chain is wrong, or uses an unsupported algorithm.
     #[error(
         "a signature in its chain is wrong or of an unsupported type; check that the truststore has the CA that signed it, and \
-         that the CA signs with RSA of at least 2048 bits and SHA-256 or better, P-256 or P-384 with SHA-256 or SHA-384, or Ed25519"
+         that the CA signs with SHA-256 or better and RSA of at least 2048 bits, P-256, P-384, P-521 or Ed25519"
     )]
     Signature,
     /// The peer's handshake signature cannot be verified.
     #[error(
         "the peer's handshake signature does not verify; it needs the certificate's key, which must be RSA of at least 2048 bits, \
-         P-256, P-384 or Ed25519"
+         P-256, P-384, P-521 or Ed25519"
     )]
     HandshakeSignature,
     /// No rule gives the subject a user name.
