@@ -5,7 +5,7 @@
 //!
 //! - a batch with a lower sequence was refused because the transaction coordinator did not admit it;
 //! - the producer has an epoch per transaction (KIP-890), so each transaction starts at sequence 0;
-//! - the partition has never held a record (KAFKA-15591).
+//! - the partition has never held a record (KAFKA-15591), unless the producer may have outlived a topic of the same name.
 //!
 //! Elsewhere any sequence is accepted: the producer may have expired, and Flink reuses sequences under new producer ids.
 
@@ -72,9 +72,21 @@ pub(crate) struct DeletedTopics {
     /// The value of `count` when each was deleted.
     names: HashMap<Arc<str>, usize>,
     count: usize,
+    /// Producers with lower ids may be older than this process, and may have outlived a deletion that it has not seen.
+    first_new_producer: i64,
 }
 
 impl DeletedTopics {
+    /// Deletions are noted from the image on whose next producer id is `next_producer`.
+    pub(crate) fn start_at(&mut self, next_producer: i64) {
+        self.first_new_producer = next_producer;
+    }
+
+    /// Producers with ids below the result may continue their sequences in an empty partition of this topic.
+    pub(crate) fn continuing_below(&self, name: &str) -> i64 {
+        if self.contains(name) { i64::MAX } else { self.first_new_producer }
+    }
+
     pub(crate) fn note(&mut self, name: &Arc<str>) {
         self.count += 1;
         self.names.insert(name.clone(), self.count);
@@ -84,7 +96,7 @@ impl DeletedTopics {
         }
     }
 
-    pub(crate) fn contains(&self, name: &str) -> bool {
+    fn contains(&self, name: &str) -> bool {
         self.names.contains_key(name)
     }
 }

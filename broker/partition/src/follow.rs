@@ -29,6 +29,7 @@ pub(crate) fn start(inner: &Arc<Inner>) {
     let mut changes = inner.metadata.changes();
     // What is there already opens before the caller goes on, as far as nothing has to be read for it.
     let mut seen = changes.borrow_and_update().clone();
+    inner.deleted_topics().start_at(seen.next_producer().0);
     apply(inner, &Image::new(), &seen);
     inner.followed_to(&seen);
     let weak = Arc::downgrade(inner);

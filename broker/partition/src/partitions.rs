@@ -377,9 +377,8 @@ impl Inner {
         if let Some(refused_at) = self.refusals().take(key) {
             partition.refused_at(refused_at);
         }
-        if self.deleted_topics().contains(&topic.name) {
-            partition.state().recreated(Instant::now());
-        }
+        let continuing_below = self.deleted_topics().continuing_below(&topic.name);
+        partition.state().allow_continuing(continuing_below, Instant::now());
         self.set(&mut slots, key, Some(Slot::Open(partition.clone())));
         drop(slots);
         self.tick();

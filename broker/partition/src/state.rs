@@ -38,8 +38,8 @@ pub(crate) struct State {
     /// When a client's batch was last refused though nothing was wrong with it.
     refused_at: Option<Instant>,
     not_admitted: RefusedBatches,
-    /// Whether the topic replaces a deleted one of the same name.
-    recreated: bool,
+    /// Producers with lower ids may have written to a deleted topic of the same name.
+    continuing_below: i64,
 }
 
 /// What an append does.
@@ -82,7 +82,7 @@ impl State {
             held: false,
             refused_at: None,
             not_admitted: RefusedBatches::default(),
-            recreated: false,
+            continuing_below: 0,
         };
         state.epochs.trim(log_start);
         state
@@ -209,7 +209,7 @@ impl State {
     fn check_first_sequence(&self, header: &BatchHeader, request: &AppendRequest) -> Result<(), AppendError> {
         let (producer_id, sequence) = (header.producer_id, header.base_sequence);
         let own_epoch = request.admitted.is_some_and(|admitted| admitted.own_epoch);
-        let starts_at_zero = own_epoch || (self.end == 0 && !self.recreated);
+        let starts_at_zero = own_epoch || (self.end == 0 && producer_id >= self.continuing_below);
         if self.not_admitted.precedes(header) || (starts_at_zero && self.producers.is_new(producer_id)) {
             return Err(AppendError::OutOfOrderSequence { producer_id, sequence, last: -1 });
         }
@@ -253,10 +253,11 @@ impl State {
         self.not_admitted.note(header, now_ms);
     }
 
-    /// The topic replaces a deleted one of the same name. Batches may have been refused while neither existed.
-    pub(crate) fn recreated(&mut self, now: Instant) {
-        if self.end == 0 {
-            self.recreated = true;
+    /// Producers with ids below `below` may continue the sequences of a deleted topic of the same name. They wait for a moment, because
+    /// their earlier batches may have been refused while this partition did not exist.
+    pub(crate) fn allow_continuing(&mut self, below: i64, now: Instant) {
+        if self.end == 0 && below > 0 {
+            self.continuing_below = below;
             self.refused(now);
         }
     }

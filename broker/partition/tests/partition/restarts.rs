@@ -1,9 +1,12 @@
 //! What survives a process, with and without an upload in between.
 
+use std::time::Duration;
+
+use aquifer_image::AllocateProducerIds;
 use aquifer_partition::AppendError;
 
 use crate::batches::{batch, consume, numbered, produce, request};
-use crate::machine::Machine;
+use crate::machine::{Machine, NODE, START_MS};
 
 #[tokio::test]
 async fn offsets_and_producers_survive_a_kill_from_the_wal() {
@@ -81,4 +84,26 @@ async fn a_graceful_stop_leaves_everything_in_the_store() {
     let partition = node.get("t");
     assert_eq!(consume(&partition, 1, 1).await, [(1, "b".to_owned())]);
     assert_eq!(node.partitions.open().len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_continues_in_a_topic_whose_predecessor_was_deleted_before_the_restart() {
+    let machine = Machine::new(19).await;
+    let node = machine.start().await;
+    let broker_epoch = node.metadata.image().broker_epoch(NODE).unwrap();
+    node.metadata.propose(AllocateProducerIds { node: NODE, broker_epoch, count: 10 }).await.unwrap();
+    let partition = node.create("t", 1, &[]).await;
+    produce(&partition, numbered(7, 0, 0, &["a"])).await.unwrap();
+    node.delete(partition.id().topic_id, START_MS).await;
+    drop(partition);
+    machine.kill(node).await;
+
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    let early = partition.append(numbered(7, 0, 1, &["b"]), &request()).unwrap_err();
+    assert!(matches!(early, AppendError::BehindRefused { .. }), "{early}");
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    let newer = partition.append(numbered(10, 0, 1, &["x"]), &request()).unwrap_err();
+    assert!(matches!(newer, AppendError::OutOfOrderSequence { .. }), "{newer}");
+    produce(&partition, numbered(7, 0, 1, &["b"])).await.unwrap();
 }
