@@ -17,7 +17,7 @@ use tracing::{debug, info, warn};
 
 use crate::lock::lock;
 use crate::shared::{OBJECTS_PER_FOLDER, Shared, object_folder, object_key, object_of};
-use crate::{fence, generation, marker};
+use crate::{fence, generation, marker, outage};
 
 /// Deletions in flight at once.
 const DELETES_IN_FLIGHT: usize = 8;
@@ -37,9 +37,13 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
         let mut keeps_versions = warn_of_versioning(&shared, false).await;
         loop {
             sleep(shared.config.sweep_interval).await;
-            // An outage is no reason to skip deletions: a full store rejects writes until something is deleted.
             if !shared.fence.allows_deletion() {
                 expire(&shared).await;
+                // A full store rejects writes until something is deleted, and each rejected write leaves it unverified. So deletions do
+                // not wait for another task's check: they verify the store themselves.
+                if outage::answers(&shared.store).await.is_ok() {
+                    round(&shared).await;
+                }
                 continue;
             }
             round(&shared).await;

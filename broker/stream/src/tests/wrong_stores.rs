@@ -198,6 +198,22 @@ async fn a_full_store_is_emptied_during_its_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_full_store_is_emptied_while_a_broker_without_a_spool_retries_its_upload() {
+    let (mut world, store) = world(210, SPOOL_BYTES).await;
+    world.spool = None;
+    let (node, old, _) = begun(&world).await;
+    let topic = node.create_topic("new", 1).await;
+    store.set_faults(StoreFaults { full: true, ..StoreFaults::default() });
+    produce(&node, &*node.open(topic, 0).await, 1).await;
+    sleep(MINUTE).await;
+    node.delete_topic(old, 0).await;
+    sleep(MINUTE).await;
+    assert_eq!(stored_objects(&store), 0);
+    store.set_faults(StoreFaults::default());
+    check_nothing_is_lost(&world, node, topic, 100).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_broker_with_a_wal_starts_while_the_store_denies_access() {
     let (world, store) = world(208, SPOOL_BYTES).await;
     let denied = || StoreFaults { denied: true, ..StoreFaults::default() };
