@@ -36,6 +36,10 @@ impl StoreOverrides {
         self.0.contains_key(TRUSTSTORE) || self.0.contains_key(TRUSTSTORE_TYPE)
     }
 
+    pub(crate) fn has_truststore_of(&self, other: &Self) -> bool {
+        [TRUSTSTORE, TRUSTSTORE_TYPE].into_iter().all(|name| self.0.get(name) == other.0.get(name))
+    }
+
     /// The options in force. A location also replaces keys and certificates that the configuration file has as values.
     pub(crate) fn apply(&self, options: &TlsOptions) -> TlsOptions {
         let mut options = options.clone();

@@ -2,13 +2,14 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{fmt, io};
 
 use aquifer_access::{Principal, TlsNames};
-use aquifer_pki::{ClientVerifier, FileVersion, Reason, RejectedCertificate, subject};
+use aquifer_pki::{ClientVerifier, FileVersion, Reason, RejectedCertificate, Truststore, subject};
 use aquifer_runtime::Clock;
-use rustls::ServerConfig;
+use rustls::server::WantsServerCert;
+use rustls::{ConfigBuilder, ServerConfig};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::error::{Concern, Place, TlsError};
 use crate::material::{Identity, identity, truststore};
@@ -35,7 +36,8 @@ struct Loaded {
     place: Place,
     /// From when until when the listener's own certificate is good, in seconds since 1970.
     validity: (i64, i64),
-    overrides: StoreOverrides,
+    /// `None` while only the truststore of the overrides is applied, so that every check tries them again.
+    overrides: Option<StoreOverrides>,
     files: Vec<Option<FileVersion>>,
     notices: Vec<String>,
 }
@@ -136,9 +138,12 @@ impl Tls {
         let _reloading = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let overrides = self.overrides.get().map(|source| source()).unwrap_or_default();
         let present = self.loaded();
-        if overrides == present.overrides && versions_of(&overrides.apply(&self.options)) == present.files {
+        let options = overrides.apply(&self.options);
+        if present.overrides.as_ref() == Some(&overrides) && versions_of(&options) == present.files {
             return false;
         }
+        let keeps_truststore =
+            present.overrides.as_ref().is_some_and(|old| old.has_truststore_of(&overrides));
         match load(&self.options, overrides) {
             Ok(new) => {
                 info!(ends_at = new.validity.1, "took new TLS certificates: {}", new.place);
@@ -146,11 +151,39 @@ impl Tls {
                 true
             }
             // Files may be half-way through being replaced: the next look tries again.
-            Err(error) => {
+            Err(error) if keeps_truststore => {
                 warn!("the changed TLS certificates cannot be used, the old ones stay: {error}");
                 false
             }
+            Err(error) => {
+                warn!(
+                    "the dynamic TLS configs cannot be applied, the listener's own certificate stays: {error}"
+                );
+                self.replace_truststore(&options, &present);
+                false
+            }
         }
+    }
+
+    /// Replaces only the truststore, with an empty one if that of `options` cannot be read. The present truststore may have been
+    /// replaced to withdraw a CA, so it must not stay in use.
+    fn replace_truststore(&self, options: &TlsOptions, present: &Loaded) {
+        let trusted = || {
+            Ok(required_truststore(options).unwrap_or_else(|error| {
+                error!("every client certificate is rejected until the truststore can be read: {error}");
+                Arc::default()
+            }))
+        };
+        let (builder, notices) = config_builder(options, trusted)
+            .expect("the protocols were accepted at the start and cannot change");
+        *self.loaded.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Loaded {
+            config: Arc::new(builder.with_cert_resolver(present.config.cert_resolver.clone())),
+            place: present.place.clone(),
+            validity: present.validity,
+            overrides: None,
+            files: Vec::new(),
+            notices,
+        });
     }
 
     fn concern_of(&self, loaded: &Loaded) -> Option<Concern> {
@@ -180,6 +213,22 @@ fn versions_of(options: &TlsOptions) -> Vec<Option<FileVersion>> {
 fn load(options: &TlsOptions, overrides: StoreOverrides) -> Result<Loaded, TlsError> {
     let options = &overrides.apply(options);
     let files = versions_of(options);
+    let (builder, notices) = config_builder(options, || required_truststore(options))?;
+    let Identity { place, key, validity } = identity(options)?;
+    let config = Arc::new(builder.with_cert_resolver(key));
+    Ok(Loaded { config, place, validity, overrides: Some(overrides), files, notices })
+}
+
+fn required_truststore(options: &TlsOptions) -> Result<Arc<Truststore>, TlsError> {
+    truststore(options)?.ok_or_else(|| TlsError::NoTruststore(options.client_auth.clone()))
+}
+
+/// A listener's configuration without its own certificate, and the notices about its protocols. `trusted` is called only if clients
+/// are asked for certificates.
+fn config_builder(
+    options: &TlsOptions,
+    trusted: impl FnOnce() -> Result<Arc<Truststore>, TlsError>,
+) -> Result<(ConfigBuilder<ServerConfig, WantsServerCert>, Vec<String>), TlsError> {
     let Protocols { provider, versions, notices } = Protocols::of(options)?;
     let builder = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&versions)
@@ -187,12 +236,9 @@ fn load(options: &TlsOptions, overrides: StoreOverrides) -> Result<Loaded, TlsEr
     let builder = match options.client_auth.as_str() {
         "none" => builder.with_no_client_auth(),
         auth => {
-            let trusted = truststore(options)?.ok_or_else(|| TlsError::NoTruststore(auth.to_owned()))?;
-            let verifier = ClientVerifier::new(trusted, auth == "required").allowing_sha1();
+            let verifier = ClientVerifier::new(trusted()?, auth == "required").allowing_sha1();
             builder.with_client_cert_verifier(Arc::new(verifier))
         }
     };
-    let Identity { place, key, validity } = identity(options)?;
-    let config = Arc::new(builder.with_cert_resolver(key));
-    Ok(Loaded { config, place, validity, overrides, files, notices })
+    Ok((builder, notices))
 }

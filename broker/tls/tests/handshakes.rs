@@ -6,7 +6,7 @@ use std::process::Command;
 
 use aquifer_options::Secret;
 use aquifer_runtime::Clock;
-use aquifer_tls::{ClientTls, RejectedCertificate, Tls, TlsOptions};
+use aquifer_tls::{ClientTls, RejectedCertificate, StoreOverrides, Tls, TlsOptions};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -118,6 +118,14 @@ async fn handshake(
     verify_name: bool,
 ) -> (Result<String, String>, Result<(), String>) {
     let tls = Tls::load(listener.clone(), Clock::system()).expect("the listener's options are usable");
+    handshake_with(&tls, client, verify_name).await
+}
+
+async fn handshake_with(
+    tls: &Tls,
+    client: &TlsOptions,
+    verify_name: bool,
+) -> (Result<String, String>, Result<(), String>) {
     let client = ClientTls::load(client, verify_name).expect("the client's options are usable");
     let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = socket.local_addr().expect("bound");
@@ -160,6 +168,40 @@ async fn only_cas_vouch_for_other_certificates() {
         let (listener, client) = (site.side(&["admin"], &["ca"]), site.side(&["broker"], &["partner"]));
         assert_rejected(handshake(&listener, &client, true).await.1, "CN=admin", "is not a CA");
     }
+}
+
+#[tokio::test]
+async fn a_replaced_truststore_is_not_used_while_dynamic_files_are_missing() {
+    let site = Site::new();
+    site.issue("next", "next", P256, CA, "");
+    site.issue("ann", "ca", P256, LEAF, "");
+    site.issue("bob", "next", P256, LEAF, "");
+    let tls = Tls::load(site.side(&["broker"], &["ca"]), Clock::system()).expect("the options are usable");
+    let dir = site.0.path().to_owned();
+    tls.follow(move || {
+        StoreOverrides::read(|name| match name.rsplit_once('.') {
+            Some((store, "location")) => Some(dir.join(store).display().to_string()),
+            _ => Some("PEM".to_owned()),
+        })
+    });
+    let admitted = async || {
+        let ann = handshake_with(&tls, &site.side(&["ann"], &["ca"]), true).await.0;
+        let bob = handshake_with(&tls, &site.side(&["bob"], &["ca"]), true).await.0;
+        (ann.is_ok(), bob.is_ok())
+    };
+    assert_eq!(admitted().await, (true, false));
+    assert!(!tls.look());
+    assert_eq!(admitted().await, (false, false), "both files are missing");
+
+    site.write("ssl.truststore", site.read("next.crt"));
+    assert!(!tls.look());
+    assert_eq!(admitted().await, (false, true), "only the keystore is missing");
+
+    site.write("ssl.keystore", site.read("broker.key") + &site.read("broker.crt"));
+    assert!(tls.look());
+    site.write("ssl.truststore", "half written");
+    assert!(!tls.look());
+    assert_eq!(admitted().await, (false, true), "a damaged file keeps its last good contents");
 }
 
 #[tokio::test]
