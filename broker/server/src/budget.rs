@@ -1,7 +1,9 @@
 //! Memory that requests may hold at once, claimed before it is used.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -12,6 +14,9 @@ const LEAST_SHARE: usize = 1 << 20;
 
 /// Frames that are still to come claim this much at a time, so that others get theirs in between.
 const STEP: usize = 1 << 20;
+
+/// Unfinished frames from one address that may hold or wait for [`LoginMemory`] at the same time.
+const UNFINISHED_PER_ADDRESS: usize = 8;
 
 /// A budget of bytes. Claims are served in the order they were made.
 #[derive(Clone, Debug)]
@@ -84,6 +89,8 @@ pub(crate) struct LoginMemory {
     small: FrameMemory,
     large: FrameMemory,
     decoded: Budget,
+    /// Places for unfinished frames, of the addresses that have some.
+    places: Arc<Mutex<HashMap<IpAddr, Weak<Semaphore>>>>,
 }
 
 impl Default for LoginMemory {
@@ -92,11 +99,29 @@ impl Default for LoginMemory {
             small: FrameMemory::new(8 << 20),
             large: FrameMemory::new(4 << 20),
             decoded: Budget::new(4 << 20),
+            places: Arc::default(),
         }
     }
 }
 
 impl LoginMemory {
+    /// Waits for a place among the unfinished frames of `address`. Claims are served in order, so without this limit the stalled
+    /// connections of one address would keep every login with a large ticket or token waiting until its deadline.
+    pub(crate) async fn place_for_unfinished(&self, address: IpAddr) -> OwnedSemaphorePermit {
+        self.places_of(address).acquire_owned().await.expect("the semaphore is never closed")
+    }
+
+    fn places_of(&self, address: IpAddr) -> Arc<Semaphore> {
+        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = places.get(&address).and_then(Weak::upgrade) {
+            return known;
+        }
+        places.retain(|_, known| known.strong_count() > 0);
+        let new = Arc::new(Semaphore::new(UNFINISHED_PER_ADDRESS));
+        places.insert(address, Arc::downgrade(&new));
+        new
+    }
+
     /// Where a frame of `size` bytes claims.
     pub(crate) fn of_frame(&self, size: usize) -> &FrameMemory {
         if size <= SMALL_FRAME_BYTES { &self.small } else { &self.large }

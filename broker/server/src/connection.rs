@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::audit;
 use crate::budget::{Claim, LoginMemory};
 use crate::dispatch::{self, Answer, ClientId, Refusal};
-use crate::frame::{Frame, FrameError, FrameReader};
+use crate::frame::{BeforeLogin, Frame, FrameError, FrameReader};
 use crate::handlers::sasl;
 use crate::login::{Arrival, NotLoggedIn, Peer};
 use crate::pace::{HURRY, Pace, Verdict};
@@ -245,7 +245,11 @@ async fn read<R: AsyncRead + Unpin>(
     tokio::pin!(stopped);
     loop {
         let login_memory = (!peer.is_known()).then_some(&context.login_memory);
-        frames.before_login(login_memory.map(|memory| (memory.clone(), peer.max_login_bytes())));
+        frames.before_login(login_memory.map(|memory| BeforeLogin {
+            memory: memory.clone(),
+            max_bytes: peer.max_login_bytes(),
+            address: peer.ip,
+        }));
         let frame = tokio::select! {
             biased;
             () = &mut stopped => return Ok(()),

@@ -1,6 +1,7 @@
 //! Frames from a byte stream: a four-byte size, then that many bytes.
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
@@ -86,8 +87,16 @@ pub(crate) struct FrameReader<R> {
     stall: Duration,
     memory: RequestMemory,
     /// Used instead of `memory` and `max_request_bytes` until the client has logged in.
-    login: Option<(LoginMemory, usize)>,
+    login: Option<BeforeLogin>,
     slabs: Slabs,
+}
+
+/// The limits on frames of a client that has not logged in.
+#[derive(Debug)]
+pub(crate) struct BeforeLogin {
+    pub(crate) memory: LoginMemory,
+    pub(crate) max_bytes: usize,
+    pub(crate) address: IpAddr,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -105,8 +114,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// With `Some`, frames claim that memory and are limited to that size; `None` lifts both.
-    pub(crate) fn before_login(&mut self, limits: Option<(LoginMemory, usize)>) {
+    /// Applies these limits from the next frame on; `None` lifts them.
+    pub(crate) fn before_login(&mut self, limits: Option<BeforeLogin>) {
         self.login = limits;
     }
 
@@ -115,8 +124,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let Some(size) = self.size().await? else { return Ok(None) };
         self.fill(size.min(BEGUN_BYTES), &FrameClaim::default()).await?;
         let whole = self.buffer.len() >= size;
+        let _place = match &self.login {
+            Some(login) if !whole => Some(login.memory.place_for_unfinished(login.address).await),
+            _ => None,
+        };
         let memory = match &self.login {
-            Some((login, _)) => login.of_frame(size),
+            Some(login) => login.memory.of_frame(size),
             None => self.memory.of_frame(self.api_key(size)),
         };
         let claim = memory.claim(size, whole).await;
@@ -145,7 +158,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         self.fill(4, &FrameClaim::default()).await?;
         let size = self.buffer.get_i32();
-        let limit = self.login.as_ref().map_or(self.max_request_bytes, |(_, limit)| *limit);
+        let limit = self.login.as_ref().map_or(self.max_request_bytes, |login| login.max_bytes);
         match usize::try_from(size) {
             Ok(bytes) if bytes <= limit => Ok(Some(bytes)),
             _ if self.login.is_some() => Err(FrameError::SizeBeforeLogin(size, limit)),
@@ -304,6 +317,31 @@ mod tests {
             let error = reader.next().await.expect_err("malformed").to_string();
             assert!(error.starts_with(text), "{error}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_logins_of_one_address_do_not_delay_a_large_login_of_another() {
+        let memory = LoginMemory::default();
+        let bytes = framed(&[&vec![0_u8; 60_000][..]]);
+        let connect = async |host: u8, sent: usize| {
+            let (mut client, server) = tokio::io::duplex(sent);
+            tokio::io::AsyncWriteExt::write_all(&mut client, &bytes[..sent]).await.expect("open");
+            let mut reader =
+                FrameReader::new(server, &limits(), RequestMemory::new(1 << 20), Slabs::default());
+            let address = IpAddr::from([192, 0, 2, host]);
+            reader.before_login(Some(BeforeLogin { memory: memory.clone(), max_bytes: 1 << 20, address }));
+            (client, reader)
+        };
+        let mut stalled = Vec::new();
+        for _ in 0..300 {
+            let (client, mut reader) = connect(1, 9_000).await;
+            tokio::spawn(async move { drop(reader.next().await) });
+            stalled.push(client);
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let (_client, mut reader) = connect(2, bytes.len()).await;
+        let frame = timeout(Duration::from_secs(1), reader.next()).await.expect("it is not delayed");
+        assert_eq!(frame.expect("well formed").expect("a frame").bytes.len(), 60_000);
     }
 
     #[tokio::test(start_paused = true)]
