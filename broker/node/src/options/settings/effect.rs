@@ -66,6 +66,11 @@ impl Setting<'_> {
         self.value.eq_ignore_ascii_case(self.spec.default.unwrap_or_default())
     }
 
+    /// Whether its value turns a restriction off, so that no port is more open without it.
+    fn restricts_nothing(&self) -> bool {
+        [CLIENT_AUTH, REAUTH].contains(&self.spec.name) && self.is_default()
+    }
+
     fn is_tls(&self) -> bool {
         self.spec.name.starts_with("ssl.")
     }
@@ -257,7 +262,7 @@ fn of_client_listener(option: &Setting<'_>, scope: Scope<'_>, listener: &Listene
     if !option.suits_protocol_of(listener) {
         let protocol = if option.is_tls() { "TLS" } else { "SASL" };
         let reason = format!("the listener '{}' does not use {protocol}", listener.name);
-        if option.value.is_empty() || option.spec.name == CLIENT_AUTH && option.is_default() {
+        if option.value.is_empty() || option.restricts_nothing() {
             return unused(&reason);
         }
         return Verdict::Refused(format!(
@@ -276,7 +281,7 @@ fn of_client_listener(option: &Setting<'_>, scope: Scope<'_>, listener: &Listene
             let reason =
                 format!("the listener '{}' does not offer {}", listener.name, mechanism.to_uppercase());
             return match option.spec.name {
-                REAUTH => {
+                REAUTH if !option.restricts_nothing() => {
                     Verdict::Refused(format!("{reason}; name an enabled mechanism or remove the option"))
                 }
                 _ => unused(&reason),

@@ -241,6 +241,16 @@ fn each_mechanism_has_its_own_session_limit() {
 }
 
 #[test]
+fn an_unused_session_limit_is_refused_only_if_it_limits_something() {
+    for scope in ["open", "login.scram-sha-512"] {
+        let name = format!("listener.name.{scope}.connections.max.reauth.ms");
+        let warnings = secured(&[format!("{name}=0").as_str()]).expect("it restricts nothing").warnings;
+        assert!(warnings.iter().any(|warning| warning.contains(&name)), "{warnings:?}");
+        assert!(secured(&[format!("{name}=1000").as_str()]).is_err(), "{name}");
+    }
+}
+
+#[test]
 fn listener_names_and_protocols_match_in_any_case() {
     for map in ["ssl:SASL_SSL", "SSL:sasl_ssl", " Ssl : SASL_SSL ,"] {
         let settings = settings(&[
