@@ -160,7 +160,8 @@ pub enum OpenError {
     /// The store is an outdated copy of the cluster's store, or has lost its newest objects.
     #[error(
         "the store '{store}' is older than the cluster's metadata: {reason}. Point store.url to the current store, or copy what is \
-         missing. If the missing objects are lost permanently, start once with store.accept.state={state}"
+         missing. If other brokers use a copy of this store, stop all brokers and merge the two stores. Only if the missing objects \
+         are lost permanently, start once with store.accept.state={state}"
     )]
     StaleStore {
         /// The store's URL.

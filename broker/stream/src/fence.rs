@@ -2,8 +2,8 @@
 //!
 //! | when | check |
 //! |---|---|
-//! | every sweep interval, and before deletions | marker and generations |
-//! | before the first write after a failure or an outage | the same, and the newest objects |
+//! | every sweep interval, and before deletions | marker and generations; below their feature level, the newest objects instead |
+//! | before the first write after a failure or an outage | marker, generations and the newest objects |
 //! | after every write, before its commit or the deletion of its spool copies | one request for the generation, or for the marker |
 //!
 //! The check after a write is the one that protects records: a store can be replaced between two requests without any of them failing.

@@ -97,7 +97,9 @@ impl StoreCheck<'_> {
         self.catch_up().await?;
         // The store must have what the image knew before the requests, and may have what the image knows after them.
         let before = self.metadata.image();
-        let count = if occasion == Occasion::Routine { 0 } else { NEWEST_OBJECTS };
+        // Without generations, only the objects show that other brokers write to a copy of this store.
+        let generations_suffice = occasion == Occasion::Routine && before.level() >= Level::GENERATIONS;
+        let count = if generations_suffice { 0 } else { NEWEST_OBJECTS };
         let lookups = before.newest_stored().take(count).map(|object| self.if_missing(object));
         let (listing, missing) = try_join(Listing::read(self.store), try_join_all(lookups)).await?;
         let mut missing: Vec<_> = missing.into_iter().flatten().collect();

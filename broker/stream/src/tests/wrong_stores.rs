@@ -106,6 +106,20 @@ async fn a_store_that_comes_back_without_its_newest_objects_does_not_receive_the
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_idle_broker_without_generations_notices_that_the_newest_objects_are_in_another_copy() {
+    let (world, store) = world_at(Level::SPOOL, 211).await;
+    let (node, topic, owner) = begun(&world).await;
+    let copy = store.objects();
+    produce(&node, &owner, 1).await;
+    store.substitute(|key| copy.contains_key(key));
+    sleep(MINUTE).await;
+    let reason = node.streams.outage_reason().expect("the store is reported");
+    assert!(reason.contains("one of the newest objects"), "{reason}");
+    store.end_substitute();
+    check_nothing_is_lost(&world, node, topic, 200).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outdated_copy_of_the_store_is_refused_until_its_state_is_accepted() {
     for level in LEVELS {
         let (mut world, store) = world_at(level, 203).await;
