@@ -275,7 +275,11 @@ async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
     }
     let report = aquifer_objects::try_out(&store).await;
     if report.checks.iter().all(|check| check.outcome == Outcome::Works) {
-        return findings.fine(STORE, format!("{} takes objects and gives them back", report.url));
+        let unchecked = match was_used && !runs {
+            true => ". Not checked: whether it matches the metadata, which the node verifies at its start",
+            false => "",
+        };
+        return findings.fine(STORE, format!("{} takes objects and gives them back{unchecked}", report.url));
     }
     for check in report.checks {
         match check.outcome {

@@ -177,7 +177,7 @@ async fn controller(address: &str, runs: bool, findings: &mut Findings) {
     };
     let remedy = match runs {
         true => "start that node, or mend the network between them",
-        false => "if that node runs, mend the network or the address. Otherwise all is well",
+        false => "start that node; if it is running, correct the network or the address",
     };
     findings.warn(&subject, format!("{reason} ({OPTION})"), remedy);
 }
