@@ -21,7 +21,7 @@ enum Rule {
         /// With `$0` for the realm, `$1` and so on for the components.
         format: String,
         fits: Option<Regex>,
-        substitution: Option<Substitution>,
+        substitution: Option<Box<Substitution>>,
         case: Case,
     },
 }
@@ -69,7 +69,7 @@ impl Rule {
         {
             return Ok(None);
         }
-        let name = match substitution {
+        let name = match substitution.as_deref() {
             None => base,
             Some(Substitution { pattern, replacement, everywhere }) => {
                 let fill = |found: &Captures<'_, str>| fill(replacement, found);
@@ -116,7 +116,7 @@ fn parse_rule(rule: &str) -> Result<Rule, RuleError> {
         let (to, behind) = behind.split_once('/').ok_or_else(malformed)?;
         let pattern = anywhere(from)?;
         let everywhere = behind.starts_with('g');
-        substitution = Some(Substitution { pattern, replacement: to.to_owned(), everywhere });
+        substitution = Some(Box::new(Substitution { pattern, replacement: to.to_owned(), everywhere }));
         rest = behind.strip_prefix('g').unwrap_or(behind);
     }
     let case = match rest.strip_prefix('/').unwrap_or(rest) {
