@@ -332,10 +332,10 @@ mod tests {
             reader.before_login(Some(BeforeLogin { memory: memory.clone(), max_bytes: 1 << 20, address }));
             (client, reader)
         };
-        let mut stalled = Vec::new();
+        let (mut stalled, mut readers) = (Vec::new(), tokio::task::JoinSet::new());
         for _ in 0..300 {
             let (client, mut reader) = connect(1, 9_000).await;
-            tokio::spawn(async move { drop(reader.next().await) });
+            readers.spawn(async move { drop(reader.next().await) });
             stalled.push(client);
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
