@@ -1,6 +1,7 @@
 //! HDFS loses its servers, and a node the tickets that let it in: nothing is lost, and afterwards all is offloaded.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use aquifer_faults::{Kept, Load, NO_SPOOL, OFFLOADING, Scale, Times, measured, rounds, settled};
@@ -195,17 +196,23 @@ impl Secured {
         Some(Self { kdc, hdfs, node })
     }
 
-    /// Everything is offloaded, and then the NameNode restarts: the next call needs a connection, and that a ticket. Again, if the node
-    /// had something of its own to do in the store meanwhile.
+    /// Offloads everything and restarts the NameNode, so that the next call needs a new connection and a ticket. The node stays frozen
+    /// until [`Self::resume`], because its periodic check of the store would otherwise make that call.
     async fn rest(&mut self, load: &mut Load) {
-        let mut logins = None;
-        while logins != Some(self.kdc.logins()) {
-            all_is_offloaded(&self.node, load).await;
-            self.hdfs.kill_namenode();
-            logins = Some(self.kdc.logins());
-            self.hdfs.start_namenode().expect("it starts");
-            self.hdfs.ready().await.expect("it serves again");
-        }
+        all_is_offloaded(&self.node, load).await;
+        self.signal("-STOP");
+        self.hdfs.kill_namenode();
+        self.hdfs.start_namenode().expect("it starts");
+        self.hdfs.ready().await.expect("it serves again");
+    }
+
+    fn resume(&self) {
+        self.signal("-CONT");
+    }
+
+    fn signal(&self, signal: &str) {
+        let status = Command::new("kill").args([signal, &self.node.id().to_string()]).status();
+        assert!(status.is_ok_and(|status| status.success()), "kill {signal}");
     }
 }
 
@@ -220,6 +227,7 @@ async fn tickets_end(protection: Protection) {
         one_more(&site.node, committed(&site.node).await).await;
         site.rest(&mut load).await;
         let logins = site.kdc.logins();
+        site.resume();
         load.go().await;
         one_more(&site.node, committed(&site.node).await).await;
         assert!(site.kdc.logins() > logins, "nobody logged in");
@@ -261,6 +269,7 @@ async fn a_kdc_that_is_away_when_tickets_end_is_waited_for_with_a_full_wal() {
         } else {
             site.kdc.kill();
         }
+        site.resume();
         ended.await;
 
         // Uploads look for the KDC, and hold up nobody else.
