@@ -151,11 +151,12 @@ fn crates_are_named_like_their_folders() {
         let folder =
             manifest.trim_start_matches(&root).trim_start_matches('/').trim_end_matches("/Cargo.toml");
         let last = folder.rsplit('/').next().unwrap_or_default();
-        if package["name"] != format!("aquifer-{last}") || folder.split('/').count() != 2 {
-            offences.push(format!("{} lies in {folder}", package["name"]));
+        let depth = if folder.starts_with("broker/") && last != "node" { 3 } else { 2 };
+        if package["name"] != format!("aquifer-{last}") || folder.split('/').count() != depth {
+            offences.push(format!("{} is in {folder}", package["name"]));
         }
     }
-    expect_none("a crate lies in AREA/NAME and is called aquifer-NAME", &offences);
+    expect_none("the crate aquifer-NAME belongs in AREA/NAME or broker/GROUP/NAME", &offences);
 }
 
 fn metadata() -> Value {

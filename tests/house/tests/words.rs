@@ -25,7 +25,7 @@ fn nothing_unfinished_stands_in_the_code() {
 const SIMULATED_ENTROPY: &str = "tests/sim/src/entropy.rs";
 
 /// Calls MIT's Kerberos library, which is loaded at run time (decision 0014).
-const KERBEROS_LIBRARY: &str = "broker/kerberos/src/library.rs";
+const KERBEROS_LIBRARY: &str = "broker/security/kerberos/src/library.rs";
 
 #[test]
 fn unsafe_lives_where_the_machine_begins() {
