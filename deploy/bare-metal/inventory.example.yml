@@ -1,4 +1,4 @@
-# Copy this to inventory.yml. What each variable means: ansible_collections/aquifer/bare_metal/roles/aquifer/meta/argument_specs.yml
+# Copy this file to inventory.yml. The variables are described in ansible_collections/aquifer/bare_metal/roles/aquifer/meta/argument_specs.yml
 aquifer:
   hosts:
     broker-1.example.com:
@@ -15,11 +15,11 @@ aquifer:
       aquifer_host_options: { broker.rack: room-c }
   vars:
     ansible_user: admin
-    # On the machine that runs Ansible. `aquifer_package: PATH.deb` installs packages instead.
+    # A path on the control host. To install a package instead, set `aquifer_package: PATH.deb`.
     aquifer_binary: /srv/aquifer/releases/aquifer
-    # The NVMe's mount point: a node does not start while it is not mounted.
+    # The mount point of the NVMe drive. The node does not start unless the drive is mounted.
     aquifer_wal_mount: /srv/nvme0
-    # Any option of docs/configuration.md by its own name.
+    # Any options from docs/configuration.md.
     aquifer_options:
       store.url: s3://aquifer/cluster-1
       store.s3.endpoint: https://s3.example.com:9000
@@ -27,9 +27,9 @@ aquifer:
       wal.dir: /srv/nvme0/aquifer/wal
       wal.size: 8GiB
       metadata.dir: /srv/nvme0/aquifer/metadata
-      # What topics that say nothing show as replicas: tools compare it with the next one.
+      # The nominal replica count of new topics. Monitoring tools compare it with min.insync.replicas.
       default.replication.factor: 3
       min.insync.replicas: 2
-    # ansible-vault encrypt_string --name store.s3.secret.key
+    # Define the variable with the output of: ansible-vault encrypt_string --stdin-name vault_store_secret_key
     aquifer_secret_options:
       store.s3.secret.key: "{{ vault_store_secret_key }}"

@@ -38,7 +38,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 2h, exp_samples: [{labels: '{}', value: 0}]}
 
-  - name: all nodes hang in their start
+  - name: all nodes hang during startup
     interval: 1m
     input_series:
       - {series: 'up{job="aquifer", instance="n1"}', values: 1x20}
@@ -62,7 +62,7 @@ tests:
           - {labels: '{alertname="AquiferNoNodeReady"}', value: 1}
           - {labels: '{alertname="AquiferQuorumWithoutLeader"}', value: 1}
 
-  - name: the last controller still takes itself for the leader
+  - name: the last running controller still considers itself the leader
     interval: 1m
     input_series:
       - {series: 'aquifer_ready{job="aquifer", instance="n4"}', values: 1x20}

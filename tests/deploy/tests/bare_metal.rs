@@ -155,7 +155,7 @@ async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
     assert_eq!(left, "");
     let again = play(&inventory, "uninstall", &with_data);
     let refused = again.expect_err("what the WAL of a node has that does not run may be nowhere else");
-    assert!(refused.contains("the node does not run"), "{refused}");
+    assert!(refused.contains("the node is not running"), "{refused}");
 }
 
 /// What clients of the secured listener are told.

@@ -1,6 +1,6 @@
 ---
-# Users and ACLs alone, as the inventory has them: no node is touched.
-- name: Users and ACLs
+# Applies only the inventory's users and ACLs. No node is restarted.
+- name: Apply users and ACLs
   hosts: aquifer
   become: true
   gather_facts: false

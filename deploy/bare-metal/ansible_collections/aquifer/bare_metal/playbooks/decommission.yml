@@ -1,7 +1,7 @@
 ---
-# Takes a node out of the cluster for good: its partitions go to the others, then its vote and its name. aquifer_host names
-# its host, which may be lost already.
-- name: Take the node out of the cluster
+# Removes a node permanently: moves its partitions, removes it from the quorum and unregisters it. aquifer_host names its
+# host, which may already be down.
+- name: Remove the node from the cluster
   hosts: "{{ aquifer_host }}"
   become: true
   gather_facts: false
@@ -18,19 +18,19 @@
           - "{{ aquifer_node_id }}"
           - --config
           - "{{ aquifer_config_file }}"
-      # Any other node can be asked.
+      # Any other node can handle the request.
       delegate_to: "{{ groups['aquifer'] | difference([inventory_hostname]) | first }}"
       changed_when: true
 
-    - name: Stop the node and keep it stopped
+    - name: Stop and disable the node
       ansible.builtin.systemd_service:
         name: aquifer.service
         state: stopped
         enabled: false
       ignore_unreachable: true
 
-    - name: What is left to do
+    - name: Show the remaining steps
       ansible.builtin.debug:
         msg: >-
-          node {{ aquifer_node_id }} is out of the cluster. Take {{ inventory_hostname }} out of the inventory and run site, so
-          that the others no longer look for it; uninstall removes what it left on the host
+          node {{ aquifer_node_id }} is decommissioned. Run the playbook uninstall to remove Aquifer from the host. Then remove
+          {{ inventory_hostname }} from the inventory and run site, so that the other nodes no longer try to connect to it

@@ -1,5 +1,5 @@
 ---
-- name: Restart all nodes, one after the other
+- name: Restart all nodes, one at a time
   ansible.builtin.import_playbook: roll.yml
   vars:
     roll_install: nothing

@@ -1,6 +1,6 @@
 ---
-# Brings all hosts to what the inventory says. Hosts whose node does not run are set up side by side; the others one after
-# the other, and what runs is restarted only where something that it runs from has changed.
+# Applies the inventory to all hosts. Hosts whose node is not running are set up concurrently. The others are updated one at
+# a time, and their node is restarted only if its binary, configuration or unit has changed.
 - name: Check the inventory and the hosts
   hosts: aquifer
   become: true
@@ -9,11 +9,11 @@
   roles:
     - aquifer.bare_metal.preflight
   post_tasks:
-    - name: A host whose node does not serve is set up at once
+    - name: Select the hosts whose node is not running
       ansible.builtin.set_fact:
         roll_done: "{{ preflight_seen.state != 'active' }}"
 
-- name: Certificates
+- name: Create certificates
   hosts: aquifer
   become: true
   gather_facts: false
@@ -21,35 +21,35 @@
   roles:
     - aquifer.bare_metal.certificates
 
-- name: Hosts whose node does not run
+- name: Set up the hosts whose node is not running
   hosts: aquifer
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Install
+    - name: Install Aquifer
       ansible.builtin.include_role:
         name: aquifer.bare_metal.install
       when: roll_done
 
-    - name: Start
+    - name: Start the node
       ansible.builtin.include_role:
         name: aquifer.bare_metal.start
       when: roll_done
 
-# Before listeners open and rights are asked for, so that nobody who may do something is turned away meanwhile.
-- name: Users and ACLs
+# Before new listeners open and ACLs are enforced, so that no authorized client is rejected in between.
+- name: Apply users and ACLs
   hosts: aquifer
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Bring them about
+    - name: Apply users and ACLs
       ansible.builtin.include_role:
         name: aquifer.bare_metal.access
       when: aquifer_users | default([]) | length + aquifer_acls | default([]) | length > 0
 
-- name: Hosts whose node runs
+- name: Update the hosts whose node is running
   ansible.builtin.import_playbook: roll.yml
   vars:
     roll_install: everything

@@ -1,5 +1,5 @@
 ---
-# Removes program, unit, configuration and keys from aquifer_host (a host, a group, or "aquifer" for all). WAL and metadata
+# Removes the binary, unit, configuration and keys from aquifer_host (a host, a group, or "aquifer" for all). WAL and metadata
 # stay unless aquifer_remove_data is true; the object store is never touched.
 - name: Uninstall
   hosts: "{{ aquifer_host }}"
@@ -8,24 +8,24 @@
   roles:
     - aquifer.bare_metal.aquifer
   tasks:
-    - name: Look whether the node runs
+    - name: Check whether the node is running
       ansible.builtin.systemd_service:
         name: aquifer.service
       register: uninstall_before
       failed_when: false
 
-    - name: What its WAL has is elsewhere only once a node that runs has ended well
+    - name: Require a running node, which uploads its WAL at shutdown
       ansible.builtin.assert:
         that: uninstall_before.status.ActiveState | default('') == 'active'
         fail_msg: >-
-          the node does not run, and its WAL may have records that are nowhere else: start it and run this again. Nothing was changed.
-          After `decommission` there are none: -e aquifer_accept_loss=true removes all.
+          the node is not running, so its WAL may hold the only copy of some records. Nothing was changed. Start the node and run this
+          playbook again. A decommissioned node has no such records: add -e aquifer_accept_loss=true to remove its data.
         quiet: true
       when:
         - aquifer_remove_data | default(false) | bool
         - not aquifer_accept_loss | default(false) | bool
 
-    # Offloads everything first, so that nothing is left in the WAL.
+    # A graceful shutdown uploads the records in the WAL.
     - name: Stop the node
       ansible.builtin.systemd_service:
         name: aquifer.service
@@ -35,29 +35,29 @@
       # There may be no unit any more.
       failed_when: uninstall_stopped is failed and 'Could not find' not in uninstall_stopped.msg
 
-    - name: Ask how it ended
+    - name: Read the result of the shutdown
       ansible.builtin.systemd_service:
         name: aquifer.service
       register: uninstall_unit
       failed_when: false
 
-    - name: The node has left nothing behind
+    - name: Check that the node shut down cleanly
       ansible.builtin.assert:
         that: uninstall_unit.status.Result | default('success') == 'success'
         fail_msg: >-
-          the node did not end well, so its WAL may have records that are nowhere else: see `journalctl -u aquifer`, start it, and run this
-          again once it stops without an error. Nothing was removed. -e aquifer_accept_loss=true removes all the same.
+          the node did not shut down cleanly, so its WAL may hold the only copy of some records. Nothing was removed. Fix the error in
+          `journalctl -u aquifer`, start the node and run this playbook again, or add -e aquifer_accept_loss=true to remove the data anyway.
         quiet: true
       when:
         - aquifer_remove_data | default(false) | bool
         - not aquifer_accept_loss | default(false) | bool
 
-    - name: Remove the package, if it came as one
+    - name: Remove the package, if it is installed
       ansible.builtin.command:
         argv: [dpkg, --purge, aquifer]
         removes: /var/lib/dpkg/info/aquifer.list
 
-    - name: Remove program, unit, configuration and keys
+    - name: Remove the binary, unit, configuration and keys
       ansible.builtin.file:
         path: "{{ item }}"
         state: absent

@@ -1,13 +1,13 @@
 ---
-# Users and ACLs belong to the cluster: one broker is told, and changes only what differs.
-- name: Users and ACLs
+# Users and ACLs are cluster-wide, so one broker receives them and applies the differences.
+- name: Apply users and ACLs
   ansible.builtin.command:
     argv: >-
       {{ ['/usr/bin/aquifer', 'access', 'apply', '-', '--format', 'json', '--config', aquifer_config_file]
          + (['--dry-run'] if ansible_check_mode else []) }}
     stdin: "{{ {'users': aquifer_users, 'acls': aquifer_acls} | to_json }}"
   register: access_applied
-  # Passwords are in what the node is told, never in what it answers: that is shown below.
+  # The input contains passwords. The output does not, and the next task shows it.
   no_log: true
   check_mode: false
   changed_when: access_applied.rc == 0 and (access_applied.stdout | from_json).changes | length > 0
@@ -20,7 +20,7 @@
       {{- host if loop.first -}}
       {%- endfor -%}
 
-- name: What the node answered
+- name: Report the changes to users and ACLs
   ansible.builtin.assert:
     that: access_applied.rc == 0
     fail_msg: >-

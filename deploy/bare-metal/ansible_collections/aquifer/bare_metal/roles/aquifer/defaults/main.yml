@@ -1,5 +1,5 @@
 ---
-# What an inventory may set; meta/argument_specs.yml says what each means. aquifer_node_id has no default.
+# Defaults of the inventory variables, which meta/argument_specs.yml describes. aquifer_node_id has no default.
 aquifer_address: "{{ ansible_host | default(inventory_hostname) }}"
 aquifer_process_roles: broker,controller
 aquifer_kafka_port: 9092

@@ -3,38 +3,38 @@ argument_specs:
   inventory:
     short_description: The variables of an inventory of Aquifer hosts
     description:
-      - All variables of the collection with their meaning; their defaults are in defaults/main.yml of this role.
+      - All variables of the collection. Their defaults are in defaults/main.yml of this role.
       - >-
-        The hosts are those of the group C(aquifer). Options of the node itself keep their own names, those of
-        docs/configuration.md, in C(aquifer_options) and its two companions.
+        The collection manages the hosts of the group C(aquifer). Node options keep their names from docs/configuration.md,
+        and are set in C(aquifer_options), C(aquifer_host_options) and C(aquifer_secret_options).
     options:
       aquifer_node_id:
-        description: The id of the node (C(node.id)), one for each host and never changed.
+        description: The id of the node (C(node.id)). It must be unique and must never change.
         type: int
         required: true
       aquifer_address:
         description: >-
-          Address, or name, that the other nodes and all clients reach this host by. Where Ansible connects to, unless
-          it is set.
+          The address or host name at which other nodes and clients reach this host. The default is the address that Ansible
+          connects to.
         type: str
       aquifer_process_roles:
-        description: What the node is (C(process.roles)); 1, 3 or 5 of the hosts are controllers.
+        description: The roles of the node (C(process.roles)). Make 1, 3 or 5 of the hosts controllers.
         type: str
         choices: ["broker,controller", broker, controller]
         default: broker,controller
       aquifer_kafka_port:
-        description: Where Kafka clients connect.
+        description: The port of the default C(PLAINTEXT) listener. It is not used if C(aquifer_listeners) is set.
         type: int
         default: 9092
       aquifer_internal_port:
-        description: Where the nodes talk to each other, with mutual TLS.
+        description: The port for traffic between nodes, which uses mutual TLS.
         type: int
         default: 9093
       aquifer_listeners:
         description: >-
-          Where clients connect, and how. With C(SSL) and C(SASL_SSL) hosts get certificates, with C(SASL_SSL) and C(SASL_PLAINTEXT)
-          clients log in by SCRAM. To change a running cluster, add the new listener, run C(site), let the clients change, and then
-          take the old one away.
+          The listeners for Kafka clients. For C(SSL) and C(SASL_SSL) each host gets a certificate. For C(SASL_SSL) and
+          C(SASL_PLAINTEXT) clients authenticate with SCRAM. To change a running cluster, add the new listener, run C(site), move
+          the clients, and then remove the old listener.
         type: list
         elements: dict
         options:
@@ -44,80 +44,81 @@ argument_specs:
             choices: [PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL]
             required: true
           port:
-            description: Its port.
+            description: The TCP port.
             type: int
             required: true
           name:
-            description: Its name, which options of its own begin with. That of the protocol, unless it is set.
+            description: The listener name, as used in C(listener.name.NAME.*) options. The default is the protocol.
             type: str
       aquifer_keystore:
         description: >-
-          This host's keystore for TLS listeners, on the control host: C(.pem) with key and certificates, or C(.p12), whose password
-          belongs in C(aquifer_secret_options) as C(ssl.keystore.password). Without it C(aquifer certs) makes one, and clients trust
-          C(ca.pem) in C(aquifer_certs_dir).
+          The path on the control host of this host's keystore for TLS listeners. It is a C(.pem) file with the key and the
+          certificates, or a C(.p12) file whose password is C(ssl.keystore.password) in C(aquifer_secret_options). By default
+          C(aquifer certs) creates a keystore, and clients must trust C(ca.pem) in C(aquifer_certs_dir).
         type: path
       aquifer_certificate_names:
-        description: Names and addresses in a certificate that is made for this host; clients look for the one that they connect to.
+        description: The host names and addresses in this host's generated certificate. Include every name that clients connect to.
         type: list
         elements: str
       aquifer_users:
         description: >-
-          Users who log in by SCRAM. Each has a C(name) and a C(password), which belongs in a vault; C(mechanisms) are both, unless
-          they are set. C(absent=true) takes a user away. Users who are not named stay.
+          SCRAM users. Each has a C(name) and a C(password); keep the password in a vault. C(mechanisms) defaults to both SCRAM
+          mechanisms, and C(absent=true) deletes the user. Users who are not listed are left unchanged.
         type: list
         elements: dict
         default: []
       aquifer_acls:
         description: >-
-          Rights, as C(docs/security.md) of Aquifer describes them for C(aquifer access). Those that are not named stay.
+          ACLs, in the format that C(docs/security.md) describes for C(aquifer access apply). ACLs that are not listed are left
+          unchanged.
         type: list
         elements: dict
         default: []
       aquifer_options:
         description: >-
-          Options for all hosts, by their own names, such as C(store.url). They go before what the collection derives,
-          which are C(node.id), C(process.roles), C(listeners), C(listener.*), C(controller.quorum.bootstrap.servers),
+          Node options for all hosts, such as C(store.url). They override the options that the collection derives,
+          which include C(node.id), C(process.roles), C(listeners), C(listener.*), C(controller.quorum.bootstrap.servers),
           C(http.listen), C(metadata.dir), C(wal.dir) and C(wal.size).
         type: dict
         default: {}
       aquifer_host_options:
-        description: Options of one host or group, such as C(broker.rack). They go before C(aquifer_options).
+        description: Node options for one host or group, such as C(broker.rack). They override C(aquifer_options).
         type: dict
         default: {}
       aquifer_secret_options:
         description: >-
-          Options that nobody should read, such as C(store.s3.secret.key). Keep them in a vault. They go into a file of
-          root alone, which systemd reads.
+          Node options that are secrets, such as C(store.s3.secret.key). Keep them in a vault. They are written to a file that
+          only root can read, and systemd passes them to the node.
         type: dict
         default: {}
       aquifer_package:
         description: >-
-          Path of the C(.deb) on the control host. The hosts install it instead of the bare program, without any repository. Install it on the
-          control host too, or name a program in C(aquifer_binary), which makes the certificates there.
+          The path of a C(.deb) on the control host. The hosts install it instead of the binary, and need no package repository.
+          Certificates are created on the control host, so install the package there too or set C(aquifer_binary).
         type: path
       aquifer_binary:
         description: >-
-          Path of the C(aquifer) program on the control host. It is copied to the hosts, and makes the certificates on
-          the control host. Needed by C(site), C(upgrade) and C(replace), unless there is C(aquifer_package).
+          The path of the C(aquifer) binary on the control host. It is copied to the hosts, and creates the certificates on
+          the control host. C(site), C(upgrade) and C(replace) require it unless C(aquifer_package) is set.
         type: path
       aquifer_certs_dir:
         description: >-
-          Directory on the control host with the CA and the nodes' certificates, made by the first run. Back it up and
-          keep it secret, it is what a node is recognised by. C(certs) beside the inventory, unless it is set.
+          The directory on the control host for the CA and the nodes' certificates. The first run creates it. Back it up and
+          keep it secret, because anyone with its keys can join the cluster as a node. The default is C(certs) next to the inventory.
         type: path
       aquifer_wal_mount:
         description: >-
-          Mount point of the device that C(wal.dir) is on, such as C(/srv/nvme0). The node then does not start, and
-          writes to no other device, while that is not mounted. Without it any device will do.
+          The mount point of the disk that holds C(wal.dir), such as C(/srv/nvme0). If it is set, the node does not start unless
+          that disk is mounted. By default the mount point is not checked.
         type: path
       aquifer_user_id:
         description: >-
-          User and group id of the user C(aquifer), when a host first gets it; 0 takes a free one. Give one where
-          C(store.url) is a directory that the hosts share.
+          The user id and group id with which the user C(aquifer) is created; 0 selects a free id. Set it if C(store.url) is
+          a directory that the hosts share.
         type: int
         default: 0
       aquifer_start_limit_seconds:
-        description: How long a node may take from its start to C(/readyz).
+        description: How long to wait after a start for C(/readyz) to return 200.
         type: int
         default: 300
       aquifer_gate_limit_seconds:
@@ -125,6 +126,6 @@ argument_specs:
         type: int
         default: 600
       aquifer_clock_warn_seconds:
-        description: Warn of a clock that differs by more than this from the control host's.
+        description: Warn if a host's clock differs from the control host's by more than this.
         type: int
         default: 5

@@ -1,6 +1,6 @@
 ---
-# The types were checked against meta/argument_specs.yml before; this is what types cannot say.
-- name: The inventory is sound
+# Ansible has already checked the types against meta/argument_specs.yml. These checks cover the remaining rules.
+- name: Check that the inventory is consistent
   ansible.builtin.assert:
     that: aquifer_found | length == 0
     fail_msg: "{{ aquifer_found }}"

@@ -1,5 +1,5 @@
 ---
-# What follows from the inventory. Options of the node by their own names: the derived ones, then the inventory's.
+# Values derived from the inventory. The inventory's node options override the derived ones.
 aquifer_config_file: /etc/aquifer/aquifer.properties
 aquifer_secrets_file: /etc/aquifer/secrets.env
 aquifer_unit_file: "{{ '/usr/lib' if aquifer_package else '/etc' }}/systemd/system/aquifer.service"
@@ -7,7 +7,7 @@ aquifer_package_file: /var/cache/aquifer/aquifer.deb
 aquifer_dropin_file: /etc/systemd/system/aquifer.service.d/10-inventory.conf
 
 aquifer_is_broker: "{{ 'broker' in aquifer_process_roles }}"
-# Other hosts' variables know no role's defaults, so these are said again here.
+# hostvars does not contain role defaults, so they are repeated here.
 aquifer_controllers: >-
   {%- for host in groups['aquifer'] if 'controller' in hostvars[host].aquifer_process_roles | default('broker,controller') -%}
   {{- ',' if not loop.first -}}
@@ -33,12 +33,12 @@ aquifer_plain_options:
   metadata.dir: /var/lib/aquifer/metadata
   wal.dir: /var/lib/aquifer/wal
   wal.size: 2GiB
-# Certificates of TLS listeners are taken while the node runs: their file's name tells `roll` that it needs no restart.
+# A running node reloads listener certificates. The role `roll` recognizes this file name and does not restart the node for it.
 aquifer_listener_keystore: "/etc/aquifer/listener-keystore{{ (aquifer_keystore | splitext | last) if aquifer_keystore else '.pem' }}"
 aquifer_tls_options: >-
   {{ {'ssl.keystore.location': aquifer_listener_keystore, 'ssl.keystore.type': 'PEM' if aquifer_listener_keystore is search('[.]pem$') else 'PKCS12'}
      if aquifer_protocols | select('search', 'SSL') | length > 0 or aquifer_http_scheme == 'https' else {} }}
-# By its CA the web console knows the brokers. Certificates of another CA, and a truststore of the inventory's, are left to the inventory.
+# The web console verifies the brokers with this CA. It is not set if the inventory has its own keystore or truststore.
 aquifer_trust_options: >-
   {{ {'ssl.truststore.location': '/etc/aquifer/truststore.pem', 'ssl.truststore.type': 'PEM'}
      if aquifer_protocols | select('search', 'SSL') | length > 0 and not aquifer_keystore
@@ -59,25 +59,25 @@ aquifer_open_secrets: >-
 aquifer_hidden: '/(home|root|tmp|var/tmp|run/user|dev|proc|sys)(/|$)'
 aquifer_inventory_faults:
   - when: "{{ aquifer_node_ids | unique | length != aquifer_node_ids | length }}"
-    say: "aquifer_node_id must differ from host to host; these are {{ aquifer_node_ids | join(', ') }}"
+    say: "aquifer_node_id must be unique for each host; the ids are {{ aquifer_node_ids | join(', ') }}"
   - when: "{{ not aquifer_controllers or aquifer_controllers.split(',') | length > 5 }}"
-    say: "1, 3 or 5 hosts are controllers (aquifer_process_roles); these are {{ aquifer_controllers or 'none' }}"
+    say: "1, 3 or 5 hosts must be controllers (aquifer_process_roles); the controllers are {{ aquifer_controllers or 'none' }}"
   - when: "{{ aquifer_is_broker and aquifer_listeners | length == 0 }}"
     say: "aquifer_listeners must name at least one listener for clients"
   - when: "{{ aquifer_keystore | length > 0 and aquifer_keystore is not ansible.builtin.file }}"
-    say: "aquifer_keystore must be the path of a keystore on this machine; it is '{{ aquifer_keystore }}'"
+    say: "aquifer_keystore must be the path of a keystore on the control host; it is '{{ aquifer_keystore }}'"
   - when: "{{ aquifer_binary is not ansible.builtin.file }}"
     say: >-
-      aquifer_binary must be the path of the program on this machine; it is '{{ aquifer_binary }}'{{ '. With aquifer_package install the package
-      here too: certificates are made here' if aquifer_package else '' }}
+      aquifer_binary must be the path of the binary on the control host; it is '{{ aquifer_binary }}'{{ '. With aquifer_package, install the package
+      on the control host too, because the certificates are created there' if aquifer_package else '' }}
   - when: "{{ aquifer_package | length > 0 and (aquifer_package is not ansible.builtin.file or aquifer_package is not search('[.]deb$')) }}"
-    say: "aquifer_package must be the path of a .deb on this machine; it is '{{ aquifer_package }}'"
+    say: "aquifer_package must be the path of a .deb on the control host; it is '{{ aquifer_package }}'"
   - when: "{{ aquifer_is_broker and not aquifer_effective_options['store.url'] | default('') }}"
     say: "set store.url in aquifer_options: s3://bucket/prefix, hdfs://nameservice/path or file:///path"
   - when: "{{ not aquifer_effective_options['http.listen'] }}"
-    say: "http.listen must not be empty: starts and restarts wait for its /readyz"
+    say: "http.listen must not be empty, because the playbooks check /readyz on that port"
   - when: "{{ aquifer_open_secrets | length > 0 }}"
-    say: "{{ aquifer_open_secrets | join(', ') }} belongs in aquifer_secret_options, in a vault"
+    say: "move {{ aquifer_open_secrets | join(', ') }} to aquifer_secret_options, and encrypt the value with ansible-vault"
   - when: "{{ aquifer_directories | select('match', aquifer_hidden) | length > 0 }}"
     say: >-
       wal.dir and metadata.dir must not be below /home, /root, /tmp, /var/tmp, /run/user or /dev, which the unit hides from

@@ -1,6 +1,6 @@
 ---
-# On the control host alone: the CA's key never leaves it, and a host's key goes to that host.
-- name: The directory of the certificates is its owner's alone
+# Runs on the control host. The CA's key never leaves it, and each host receives only its own key.
+- name: Create a private directory for the certificates
   ansible.builtin.file:
     path: "{{ aquifer_certs_dir }}"
     state: directory
@@ -9,7 +9,7 @@
   become: false
   run_once: true
 
-- name: Look for the CA here
+- name: Check for the CA on the control host
   ansible.builtin.stat:
     path: "{{ aquifer_certs_dir }}/ca.pem"
   delegate_to: localhost
@@ -17,20 +17,20 @@
   run_once: true
   register: certificates_ca
 
-- name: Look for a CA on the host
+- name: Check for a truststore on the host
   ansible.builtin.stat:
     path: /etc/aquifer/truststore.pem
   register: certificates_trusted
 
-- name: A cluster keeps its CA
+- name: Refuse to create a second CA for an existing cluster
   ansible.builtin.assert:
     that: certificates_ca.stat.exists or not certificates_trusted.stat.exists
     fail_msg: >-
-      this host trusts a CA that is not in {{ aquifer_certs_dir }}: a new one would shut its node out. Bring the directory of the
-      machine that set the cluster up, or name it in aquifer_certs_dir.
+      this host trusts a CA that is not in {{ aquifer_certs_dir }}, and a new CA would lock its node out of the cluster. Copy
+      the directory from the machine that deployed the cluster, or set aquifer_certs_dir to its location.
     quiet: true
 
-- name: Make the certificates that are missing
+- name: Create missing certificates for the internal port
   ansible.builtin.command:
     argv:
       - "{{ aquifer_binary }}"
@@ -42,10 +42,10 @@
     creates: "{{ aquifer_certs_dir }}/node-{{ aquifer_node_id }}/keystore.pem"
   delegate_to: localhost
   become: false
-  # One after the other: the first makes the CA.
+  # One host at a time, because the first one creates the CA.
   throttle: 1
 
-- name: Make the certificates of TLS listeners that are missing or lack a name
+- name: Create or update the certificates of TLS listeners
   ansible.builtin.command:
     argv:
       - "{{ aquifer_binary }}"

@@ -1,5 +1,5 @@
 ---
-# Nodes that the cluster must be able to do without, one at a time: all of them, which means that it is whole.
+# The nodes that must each be safe to stop. If all of them are, the cluster is fully healthy.
 gate_nodes: "{{ aquifer_node_ids }}"
-# Hosts whose nodes must be ready: all of them.
+# The hosts whose nodes must be ready.
 gate_hosts: "{{ groups['aquifer'] }}"

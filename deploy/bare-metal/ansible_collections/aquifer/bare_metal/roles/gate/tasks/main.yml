@@ -1,6 +1,6 @@
 ---
-# Green when the nodes of gate_hosts serve and the cluster can do without each of gate_nodes. Waits for it, then gives up: what comes
-# after does not happen.
+# Waits until the nodes of gate_hosts are ready and each of gate_nodes is safe to stop. After aquifer_gate_limit_seconds it
+# fails, which ends the run.
 - name: Every node is ready
   ansible.builtin.script:
     cmd: ready.py {{ gate_options['http.listen'] }}
@@ -14,12 +14,12 @@
   retries: "{{ (aquifer_gate_limit_seconds / 5) | int }}"
   delay: 5
   vars:
-    # That host's, of which only the inventory is known here.
+    # The options of that host, as far as the inventory defines them.
     gate_options: >-
       {{ aquifer_derived_options | combine(hostvars[item].aquifer_options | default({}),
                                            hostvars[item].aquifer_host_options | default({})) }}
 
-- name: The cluster can do without the node
+- name: The node is safe to stop
   ansible.builtin.command:
     argv:
       - /usr/bin/aquifer
@@ -32,10 +32,10 @@
   register: gate_safe
   changed_when: false
   check_mode: false
-  # 0: yes, 3: not now, with the reasons, anything else: it could not be asked.
+  # Exit code 0 means safe, 3 means not safe yet, and any other code is an error.
   until: gate_safe.rc != 3
   retries: "{{ (aquifer_gate_limit_seconds / 5) | int }}"
   delay: 5
   failed_when: gate_safe.rc != 0
-  # Alone, nobody can do without it.
+  # A single node is never safe to stop.
   when: groups['aquifer'] | length > 1

@@ -1,5 +1,5 @@
 ---
-- name: Program
+- name: Install the binary
   ansible.builtin.copy:
     src: "{{ aquifer_binary }}"
     dest: /usr/bin/aquifer
@@ -8,11 +8,11 @@
     mode: "0755"
   when: not aquifer_package
 
-# dpkg alone asks no repository: a host needs no internet.
-- name: Package
+# dpkg contacts no repository, so the host needs no internet access.
+- name: Install from a package
   when: aquifer_package | length > 0
   block:
-    - name: Directory of the package
+    - name: Create the directory for the package
       ansible.builtin.file:
         path: "{{ aquifer_package_file | dirname }}"
         state: directory
@@ -20,7 +20,7 @@
         group: root
         mode: "0755"
 
-    - name: Copy it
+    - name: Copy the package
       ansible.builtin.copy:
         src: "{{ aquifer_package }}"
         dest: "{{ aquifer_package_file }}"
@@ -29,16 +29,16 @@
         mode: "0644"
       register: install_package
 
-    - name: Ask which version it has
+    - name: Read the package's version
       ansible.builtin.command:
         argv: [dpkg-deb, --show, "--showformat=${Version}", "{{ aquifer_package_file }}"]
       register: install_version
       changed_when: false
       check_mode: false
-      # A dry run has not copied it; what is no package is refused below.
+      # In check mode the file was not copied. An invalid package fails at the installation below.
       failed_when: false
 
-    - name: Ask what is installed
+    - name: Read the installed version
       ansible.builtin.command:
         argv: [dpkg-query, --show, --showformat, "${db:Status-Abbrev}${Version}", aquifer]
       register: install_status
@@ -47,16 +47,16 @@
       # There may be none.
       failed_when: false
 
-    - name: Install it
+    - name: Install the package
       ansible.builtin.command:
-        # The configuration is the inventory's.
+        # Keep the configuration that was generated from the inventory.
         argv: [dpkg, --install, --force-confdef, --force-confold, "{{ aquifer_package_file }}"]
       changed_when: true
       # An earlier run may have copied the file and failed then.
       when: install_package is changed or install_status.stdout != 'ii ' ~ install_version.stdout
 
     # A unit of an earlier installation would hide the package's.
-    - name: The package has the unit
+    - name: Remove a unit that would override the package's
       ansible.builtin.file:
         path: /etc/systemd/system/aquifer.service
         state: absent

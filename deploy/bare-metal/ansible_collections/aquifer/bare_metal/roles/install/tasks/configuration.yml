@@ -1,5 +1,5 @@
 ---
-- name: Key and certificate of the internal port
+- name: Install the key and certificate of the internal port
   ansible.builtin.copy:
     src: "{{ aquifer_certs_dir }}/node-{{ aquifer_node_id }}/keystore.pem"
     dest: /etc/aquifer/keystore.pem
@@ -9,7 +9,7 @@
   diff: false
   no_log: true
 
-- name: The cluster's CA
+- name: Install the cluster's CA certificate
   ansible.builtin.copy:
     src: "{{ aquifer_certs_dir }}/node-{{ aquifer_node_id }}/truststore.pem"
     dest: /etc/aquifer/truststore.pem
@@ -17,7 +17,7 @@
     group: aquifer
     mode: "0640"
 
-- name: Keystore of TLS listeners
+- name: Install the keystore of the TLS listeners
   ansible.builtin.copy:
     src: "{{ aquifer_keystore or (aquifer_certs_dir ~ '/host-' ~ aquifer_certificate_names[0] ~ '/keystore.pem') }}"
     dest: "{{ aquifer_listener_keystore }}"
@@ -28,7 +28,7 @@
   no_log: true
   when: aquifer_effective_options['ssl.keystore.location'] | default('') == aquifer_listener_keystore
 
-- name: Secrets
+- name: Write the secrets file
   ansible.builtin.template:
     src: secrets.env.j2
     dest: "{{ aquifer_secrets_file }}"
@@ -38,15 +38,15 @@
   diff: false
   no_log: true
 
-- name: Options
+- name: Validate and write the configuration
   ansible.builtin.template:
     src: aquifer.properties.j2
     dest: "{{ aquifer_config_file }}"
     owner: root
     group: aquifer
     mode: "0640"
-    # A wrong option, key or password is found here, not by the first node that does not come back. systemd reads the secrets as for
-    # the node.
+    # Finds a wrong option, key or password before any node is restarted. systemd passes the secrets as it does for the
+    # node.
     validate: >-
       systemd-run --quiet --wait --pipe --collect --property=EnvironmentFile={{ aquifer_secrets_file }}
       /usr/bin/aquifer check --config %s

@@ -1,11 +1,11 @@
 ---
-- name: Group
+- name: Create the group
   ansible.builtin.group:
     name: aquifer
     system: true
     gid: "{{ aquifer_user_id if aquifer_user_id > 0 else omit }}"
 
-- name: User
+- name: Create the user
   ansible.builtin.user:
     name: aquifer
     group: aquifer
@@ -15,7 +15,7 @@
     create_home: false
     shell: /usr/sbin/nologin
 
-- name: Directories of the node
+- name: Create the data directories
   ansible.builtin.file:
     path: "{{ item }}"
     state: directory
@@ -24,7 +24,7 @@
     mode: "0750"
   loop: "{{ aquifer_directories + ([aquifer_local_store] if aquifer_local_store else []) }}"
 
-- name: Directory of the configuration
+- name: Create the configuration directory
   ansible.builtin.file:
     path: /etc/aquifer
     state: directory

@@ -1,13 +1,13 @@
 ---
-# Everything a node consists of but its running. Nothing here stops or starts a node.
-- name: User and directories
+# Installs all of a node's files. These tasks never stop or start a node.
+- name: Create the user and directories
   ansible.builtin.import_tasks: directories.yml
 
-- name: Binary
+- name: Install the binary or package
   ansible.builtin.import_tasks: binary.yml
 
-- name: Configuration
+- name: Install the configuration
   ansible.builtin.import_tasks: configuration.yml
 
-- name: Unit
+- name: Install the systemd unit
   ansible.builtin.import_tasks: unit.yml

@@ -1,5 +1,5 @@
 ---
-- name: Unit
+- name: Install the unit file
   ansible.builtin.copy:
     src: aquifer.service
     dest: "{{ aquifer_unit_file }}"
@@ -8,7 +8,7 @@
     mode: "0644"
   when: not aquifer_package
 
-- name: Directory of this host's part of the unit
+- name: Create the unit's drop-in directory
   ansible.builtin.file:
     path: "{{ aquifer_dropin_file | dirname }}"
     state: directory
@@ -16,7 +16,7 @@
     group: root
     mode: "0755"
 
-- name: This host's part of the unit
+- name: Write the unit's drop-in file
   ansible.builtin.template:
     src: inventory.conf.j2
     dest: "{{ aquifer_dropin_file }}"
@@ -24,9 +24,9 @@
     group: root
     mode: "0644"
 
-- name: The node starts with the host
+- name: Enable the unit
   ansible.builtin.systemd_service:
     name: aquifer.service
     enabled: true
-    # Always: a run that was stopped may have changed the unit and not come to this.
+    # Always reload, because an interrupted run may have changed the unit without reloading.
     daemon_reload: true

@@ -1,10 +1,10 @@
 ---
-- name: Inventory
+- name: Validate the inventory
   ansible.builtin.include_role:
     name: aquifer.bare_metal.aquifer
     tasks_from: inventory
 
-- name: Look at the host
+- name: Inspect the host
   ansible.builtin.script:
     cmd: >-
       look.sh {{ aquifer_effective_options['wal.dir'] | quote }} {{ aquifer_effective_options['metadata.dir'] | quote }}
@@ -14,7 +14,7 @@
   changed_when: false
   check_mode: false
 
-- name: The host is fit for a node
+- name: Check that the host meets the requirements
   ansible.builtin.assert:
     that: preflight_found | length == 0
     fail_msg: "{{ preflight_found }}"
@@ -22,7 +22,7 @@
   vars:
     preflight_found: "{{ preflight_failures | selectattr('when') | map(attribute='say') }}"
 
-- name: Warnings
+- name: Show warnings
   ansible.builtin.debug:
     msg: "{{ preflight_found }}"
   when: preflight_found | length > 0

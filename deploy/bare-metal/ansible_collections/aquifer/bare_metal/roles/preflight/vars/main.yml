@@ -1,9 +1,9 @@
 ---
-# The decisions, from what files/look.sh saw. A failure ends the run before anything was changed; a warning is printed.
+# Checks of the facts that files/look.sh reports. A failure ends the run before any change; a warning is only printed.
 preflight_seen: "{{ dict(preflight_look.stdout_lines | map('split', ' ', 1)) }}"
 preflight_options: "{{ aquifer_effective_options }}"
 preflight_uring: "{{ aquifer_is_broker and preflight_options['wal.io.engine'] | default('io_uring') == 'io_uring' }}"
-# A broker among others keeps copies of their segments too.
+# In a cluster, a broker also stores copies of other brokers' WAL segments.
 preflight_wal_sizes: >-
   {{ [preflight_options['wal.size']]
      + ([preflight_options['wal.mirror.size'] | default('2GiB')] if groups['aquifer'] | length > 1 else []) }}
@@ -24,52 +24,52 @@ preflight_failures:
     say: "Debian {{ preflight_seen.version }}: this collection needs 12 or later"
   - when: "{{ preflight_uring and preflight_seen.kernel is version('5.6', '<') }}"
     say: >-
-      Linux {{ preflight_seen.kernel }} has no io_uring as the WAL needs it: run 5.6 or later, or set
+      Linux {{ preflight_seen.kernel }} lacks the io_uring features that the WAL needs: use 5.6 or later, or set
       wal.io.engine=threads in aquifer_options, which is slower
   - when: "{{ preflight_uring and preflight_seen.io_uring_disabled != '0' }}"
     say: >-
-      io_uring is switched off (sysctl kernel.io_uring_disabled is {{ preflight_seen.io_uring_disabled }}): set it to 0, or
+      io_uring is disabled (sysctl kernel.io_uring_disabled is {{ preflight_seen.io_uring_disabled }}): set it to 0, or set
       wal.io.engine=threads in aquifer_options, which is slower
   - when: "{{ aquifer_is_broker and aquifer_wal_mount | length > 0 and preflight_seen.wal_mount != aquifer_wal_mount }}"
     say: >-
       {{ preflight_wal_place }}, not on {{ aquifer_wal_mount }} (aquifer_wal_mount): mount the device there, with a line in
       /etc/fstab
   - when: "{{ aquifer_is_broker and preflight_seen.wal_fstype in preflight_remote_fstypes }}"
-    say: "{{ preflight_wal_place }}: it wants ext4 or XFS on a local NVMe"
-  # A WAL that is there has its room already.
+    say: "{{ preflight_wal_place }}: use ext4 or XFS on a local NVMe drive"
+  # An existing WAL has already reserved its space.
   - when: >-
       {{ aquifer_is_broker and preflight_seen.wal_exists == 'no'
          and preflight_seen.wal_free | int < preflight_wal_bytes | int }}
     say: >-
-      {{ preflight_wal_place }}, which has {{ preflight_seen.wal_free | int | human_readable }} free, and wal.size with
-      wal.mirror.size is {{ preflight_wal_sizes | join(' and ') }}: free the difference, lower them or move wal.dir
+      {{ preflight_wal_place }}, which has {{ preflight_seen.wal_free | int | human_readable }} free, but the WAL needs
+      {{ preflight_wal_sizes | join(' and ') }} (wal.size, wal.mirror.size): free more space, lower these options or move wal.dir
   - when: "{{ preflight_seen.state in ['inactive', 'failed'] and preflight_taken | length > 0 }}"
     say: "port {{ preflight_taken | join(' and ') }} is in use by another program: stop it, or choose another port"
 
 preflight_warnings:
   - when: "{{ preflight_controllers % 2 == 0 }}"
-    say: "{{ preflight_controllers }} controllers survive no more losses than {{ preflight_controllers - 1 }}: make it an odd number"
+    say: "{{ preflight_controllers }} controllers tolerate no more failures than {{ preflight_controllers - 1 }}: use an odd number"
   - when: "{{ preflight_seen.distribution not in ['debian', 'ubuntu'] }}"
-    say: "the distribution is {{ preflight_seen.distribution }}; Debian 12 and later are what is tested"
+    say: "the distribution is {{ preflight_seen.distribution }}; only Debian is tested"
   - when: "{{ aquifer_is_broker and preflight_seen.wal_fstype not in ['ext4', 'xfs'] }}"
-    say: "{{ preflight_wal_place }}; ext4 and XFS are what is tested"
+    say: "{{ preflight_wal_place }}; ext4 or XFS is recommended"
   - when: "{{ aquifer_is_broker and preflight_seen.wal_mount == '/' }}"
-    say: "wal.dir shares the root file system: give it a device of its own, and name its mount point in aquifer_wal_mount"
+    say: "wal.dir is on the root file system: use a dedicated disk, and set aquifer_wal_mount to its mount point"
   - when: "{{ preflight_ports | map('int') | max >= preflight_seen.first_ephemeral | int }}"
     say: >-
-      ports from {{ preflight_seen.first_ephemeral }} on are given to outgoing connections, which may take the node's while
-      it restarts: choose lower ones
+      the kernel assigns ports from {{ preflight_seen.first_ephemeral }} upwards to outgoing connections, which can take the node's
+      port while it restarts: choose lower ports
   - when: "{{ preflight_seen.open_files | int < 1048576 }}"
     say: >-
-      open files are capped at {{ preflight_seen.open_files }} and the unit asks for 1048576; each connection takes one
+      open files are limited to {{ preflight_seen.open_files }}, but the unit requests 1048576; each connection needs one
       (max.connections). Raise fs.nr_open, or the container's limit
   - when: "{{ preflight_seen.locked_memory != 'unlimited' }}"
     say: >-
-      locked memory is capped at {{ preflight_seen.locked_memory }} bytes and the unit asks for no limit; rings of io_uring
-      count against it before Linux 5.12. Raise the container's limit
+      locked memory is limited to {{ preflight_seen.locked_memory }} bytes, but the unit requests no limit; io_uring
+      counts against this limit before Linux 5.12. Raise the container's limit
   - when: "{{ preflight_seen.clock_ahead | int | abs > aquifer_clock_warn_seconds }}"
     say: >-
-      the clock differs from the control host's by {{ preflight_seen.clock_ahead }} s: set up NTP. Requests to S3 fail from
-      900 s on
+      the clock differs from the control host's by {{ preflight_seen.clock_ahead }} s: set up NTP. S3 rejects requests if the
+      clock is more than 900 s off
   - when: "{{ preflight_seen.clock_synchronised == 'no' }}"
-    say: "nobody sets the clock: set up NTP, such as systemd-timesyncd or chrony"
+    say: "the clock is not synchronized: set up NTP, such as systemd-timesyncd or chrony"

@@ -1,29 +1,29 @@
 ---
-- name: Look whether the node runs
+- name: Check whether the node is running
   ansible.builtin.systemd_service:
     name: aquifer.service
   register: restart_unit
 
-- name: Gate before the restart
+- name: Check the health of the cluster before the restart
   ansible.builtin.include_role:
     name: aquifer.bare_metal.gate
   vars:
-    # That it serves itself is what the restart may be for; while it starts it cannot be asked.
+    # The node itself need not be ready, because the restart may be the fix. A starting node cannot be queried.
     gate_nodes: "{{ [aquifer_node_id] if restart_unit.status.ActiveState == 'active' else [] }}"
     gate_hosts: "{{ groups['aquifer'] | difference([inventory_hostname]) }}"
-  # One that is down is missed by nobody.
+  # Restarting a node that is already down cannot harm the cluster.
   when: restart_unit.status.ActiveState not in ['inactive', 'failed']
 
-# Hands its partitions over, offloads, and leaves the quorum's lead to another.
+# The node hands over its partitions, uploads its WAL, and transfers the quorum leadership.
 - name: Stop the node
   ansible.builtin.systemd_service:
     name: aquifer.service
     state: stopped
 
-- name: Start it again
+- name: Start the node
   ansible.builtin.include_role:
     name: aquifer.bare_metal.start
 
-- name: Gate after the restart
+- name: Check the health of the cluster after the restart
   ansible.builtin.include_role:
     name: aquifer.bare_metal.gate

@@ -1,22 +1,22 @@
 ---
-# One host's turn. roll_pass: "followers" leaves out the node that leads the quorum now, "rest" takes who had no turn yet.
-- name: Ask whether the node leads the quorum
+# Updates one host. With roll_pass "followers" the quorum leader is skipped; "rest" updates the hosts that remain.
+- name: Check whether the node leads the quorum
   ansible.builtin.uri:
     url: "{{ item }}://{{ aquifer_effective_options['http.listen'] }}/metrics"
-    # Asked on the host itself, whose address the certificate need not name.
+    # The request is local, and the certificate need not name the local address.
     validate_certs: false
     url_username: "{{ 'ansible' if 'http.password' in aquifer_secret_options else omit }}"
     url_password: "{{ aquifer_secret_options['http.password'] | default(omit) }}"
     force_basic_auth: true
     return_content: true
-  # The node may still speak what the inventory says no more.
+  # The node may still use the protocol of the previous configuration.
   loop: [https, http]
   register: roll_metrics
-  # Who does not answer does not lead, and has its turn: perhaps it is down for want of what is installed now.
+  # A node that does not respond is not the leader, and is updated: the update may be what it needs to start.
   failed_when: false
   when: roll_pass == 'followers' and not roll_done | default(false)
 
-- name: This host's turn
+- name: Update this host
   ansible.builtin.include_tasks: turn.yml
   when:
     - not roll_done | default(false)

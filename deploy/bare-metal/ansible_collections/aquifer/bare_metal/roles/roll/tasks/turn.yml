@@ -1,6 +1,6 @@
 ---
-# roll_install: "nothing", "binary" or "everything"; roll_restart: "always", or "due" for nodes that began before what is
-# installed now.
+# roll_install: "nothing", "binary" or "everything"; roll_restart: "always", or "due" for nodes whose process is older than the
+# installed files.
 - name: Install everything
   ansible.builtin.include_role:
     name: aquifer.bare_metal.install
@@ -12,7 +12,7 @@
     tasks_from: binary.yml
   when: roll_install == 'binary'
 
-- name: Look for what is newer than the running process
+- name: Find files that are newer than the running process
   ansible.builtin.shell:
     cmd: >-
       find /usr/bin/aquifer /etc/aquifer {{ aquifer_unit_file }} {{ aquifer_dropin_file }} -type f -not -name 'listener-*' -newerct
@@ -26,6 +26,6 @@
     name: aquifer.bare_metal.restart
   when: roll_restart == 'always' or roll_newer.stdout | length > 0
 
-- name: Remember that this host had its turn
+- name: Mark this host as updated
   ansible.builtin.set_fact:
     roll_done: true

@@ -1,8 +1,8 @@
 ---
-# The unit is ready only when clients are served, which on a first start takes all controllers: so nobody waits for systemd.
+# The unit becomes active only when the node serves clients, which at the first start needs all controllers. So the start does not block.
 - name: Start the node and wait for it
   block:
-    - name: Start, from what is installed now
+    - name: Start the node with the installed files
       ansible.builtin.systemd_service:
         name: aquifer.service
         state: restarted
@@ -11,7 +11,7 @@
     - name: Wait until the node is ready
       ansible.builtin.uri:
         url: "{{ aquifer_http_scheme }}://{{ aquifer_effective_options['http.listen'] }}/readyz"
-        # Asked on the host itself, whose address the certificate need not name.
+        # The request is local, and the certificate need not name the local address.
         validate_certs: false
       register: start_ready
       until: start_ready.status == 200
@@ -19,7 +19,7 @@
       delay: 1
       when: not ansible_check_mode
   rescue:
-    - name: Read what the node said
+    - name: Read the node's log
       ansible.builtin.command: journalctl --unit=aquifer.service --lines=20 --no-pager --output=cat
       register: start_log
       changed_when: false
@@ -28,5 +28,5 @@
       ansible.builtin.fail:
         msg: >-
           node {{ aquifer_node_id }} is not ready {{ aquifer_start_limit_seconds }} s after its start
-          ({{ start_ready.msg | default('it could not be started') }}). Its last words:
+          ({{ start_ready.msg | default('it could not be started') }}). The end of its log:
           {{ start_log.stdout }}
