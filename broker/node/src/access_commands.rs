@@ -6,13 +6,15 @@ use std::io::{self, Read as _, stdin};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use aquifer_cli::OutputFormat;
+use aquifer_cli::show;
+use aquifer_cli::without_bom;
+use aquifer_daemon::admin::{AccessSpec, AdminClient, Changes, MAX_BODY_BYTES};
+use aquifer_daemon::runtime;
 use hyper::Method;
 
-use crate::admin::{AdminClient, Changes, MAX_BODY_BYTES, Wishes};
-use crate::cli::{AccessCommand, Apply, NodeFormat};
-use crate::commands::{runtime, show};
+use crate::arguments::{AccessCommand, Apply};
 use crate::node_commands::{say, socket};
-use crate::text_input::without_bom;
 
 /// What is wrong with the file.
 #[derive(Debug, thiserror::Error)]
@@ -32,12 +34,12 @@ pub(crate) fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Error>> {
     let AccessCommand::Apply(Apply { file, dry_run, format, way }) = command;
     let bytes = read(file)?;
     // What is wrong with it is told where it is, with its name.
-    Wishes::read(&bytes).map_err(|reason| FileError::Wrong { path: file.clone(), reason })?;
+    AccessSpec::read(&bytes).map_err(|reason| FileError::Wrong { path: file.clone(), reason })?;
     let path = if *dry_run { "/v1/access/preview" } else { "/v1/access" };
     let client = AdminClient::new(socket(way)?);
     let changes: Changes = runtime()?.block_on(client.send(Method::POST, path, bytes))?;
     match (changes.changes.as_slice(), *format) {
-        ([], NodeFormat::Text) => show("nothing to change"),
+        ([], OutputFormat::Text) => show("nothing to change"),
         (all, _) => {
             let preview = if *dry_run { "\nonly a preview: nothing was changed" } else { "" };
             say(*format, &changes, &(all.join("\n") + preview));

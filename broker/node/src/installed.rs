@@ -5,8 +5,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::str::Chars;
 
-use crate::cli::{Installed, QUICKSTART_DIR};
-use crate::options::{Given, OptionError};
+use aquifer_settings::{OptionError, RawConfig};
+
+use crate::arguments::{Installed, QUICKSTART_DIR};
 use crate::options_file;
 
 /// Where packages and the Ansible collection put the configuration.
@@ -40,7 +41,7 @@ pub(crate) fn file(of: &Installed) -> Option<PathBuf> {
 ///
 /// # Errors
 /// A file that is there cannot be read.
-pub(crate) fn options(of: &Installed) -> Result<Given, OptionError> {
+pub(crate) fn options(of: &Installed) -> Result<RawConfig, OptionError> {
     read(of, std::env::var_os(OF_UNIT).is_some()).map(|(given, _)| given)
 }
 
@@ -48,7 +49,7 @@ pub(crate) fn options(of: &Installed) -> Result<Given, OptionError> {
 ///
 /// # Errors
 /// As [`options`] has them.
-pub(crate) fn options_as_unit(of: &Installed) -> Result<Given, OptionError> {
+pub(crate) fn options_as_unit(of: &Installed) -> Result<RawConfig, OptionError> {
     read(of, true).map(|(given, _)| given)
 }
 
@@ -56,12 +57,12 @@ pub(crate) fn options_as_unit(of: &Installed) -> Result<Given, OptionError> {
 ///
 /// # Errors
 /// As [`options`] has them.
-pub(crate) fn with_secrets(of: &Installed) -> Result<(Given, Vec<(String, String)>), OptionError> {
+pub(crate) fn with_secrets(of: &Installed) -> Result<(RawConfig, Vec<(String, String)>), OptionError> {
     read(of, false)
 }
 
-fn read(of: &Installed, has_secrets: bool) -> Result<(Given, Vec<(String, String)>), OptionError> {
-    let mut given = Given::default();
+fn read(of: &Installed, has_secrets: bool) -> Result<(RawConfig, Vec<(String, String)>), OptionError> {
+    let mut given = RawConfig::default();
     let mut secrets = Vec::new();
     if let Some(config) = file(of) {
         given.file(&config)?;
@@ -177,7 +178,7 @@ mod tests {
         fs::write(&config, "node.id=7\nstore.url=file:///s\n").expect("written");
         fs::write(dir.path().join(SECRETS), "AQUIFER_CONFIG_STORE_S3_SECRET_KEY=\"hush\"\n")
             .expect("written");
-        let sets = crate::cli::Sets { assignments: vec!["node.id=8".to_owned()] };
+        let sets = crate::arguments::Sets { assignments: vec!["node.id=8".to_owned()] };
         let given = options(&Installed { config: Some(config), sets }).expect("both can be read");
         assert_eq!(given.get("store.s3.secret.key").map(|(value, _)| value), Some("hush"));
         assert_eq!(given.get("node.id").map(|(value, _)| value), Some("8"));

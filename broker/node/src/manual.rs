@@ -4,10 +4,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use aquifer_settings::Format;
 use clap::CommandFactory as _;
 
-use crate::cli::Cli;
-use crate::options::Format;
+use crate::arguments::Cli;
 
 /// The pages cannot be written.
 #[derive(Debug, thiserror::Error)]

@@ -5,19 +5,22 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use aquifer_cli::OutputFormat;
+use aquifer_cli::show;
+use aquifer_daemon::admin::{
+    AdminClient, Backlog, Gap, GivenUp, GoesOn, NodeReport, Recovery, SOCKET, SpoolReport, State, Verdict,
+};
+use aquifer_daemon::runtime;
+use aquifer_settings::metadata_dir;
 use aquifer_types::Counted;
 use hyper::Method;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::admin::{
-    AdminClient, Backlog, Gap, GivenUp, GoesOn, NodeReport, Recovery, SOCKET, SpoolReport, State, Verdict,
-};
-use crate::cli::{NodeCommand, NodeFormat, NodeTarget, NodeWait, Recover, Way};
-use crate::commands::{known, runtime, show};
+use crate::arguments::{NodeCommand, NodeTarget, NodeWait, Recover, Way};
+use crate::configuration::known;
 use crate::installed;
-use crate::options::metadata_dir;
 
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
@@ -247,16 +250,16 @@ fn told(verdict: &Verdict) -> String {
 }
 
 /// Answers in the form that was asked for.
-pub(crate) fn say(format: NodeFormat, answer: &impl Serialize, text: &str) {
+pub(crate) fn say(format: OutputFormat, answer: &impl Serialize, text: &str) {
     match format {
-        NodeFormat::Text => show(text),
-        NodeFormat::Json => show(&serde_json::to_string(answer).expect("texts and numbers always encode")),
+        OutputFormat::Text => show(text),
+        OutputFormat::Json => show(&serde_json::to_string(answer).expect("texts and numbers always encode")),
     }
 }
 
 #[expect(clippy::print_stderr, reason = "the command line's own voice")]
 fn progress(text: &str) {
-    eprintln!("{}", crate::escape::printable(text));
+    eprintln!("{}", aquifer_types::printable(text));
 }
 
 #[cfg(test)]

@@ -7,8 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use aquifer_properties::escape;
-
-use crate::options::{Given, Origin, is_secret};
+use aquifer_settings::{Origin, RawConfig, is_secret};
 
 /// Its name, as in Kafka.
 pub(crate) const NAME: &str = "server.properties";
@@ -24,7 +23,7 @@ pub(crate) struct Unwritten {
 }
 
 /// What was given, but for secrets in the environment: they stay there.
-pub(crate) fn options(given: &Given) -> BTreeMap<String, String> {
+pub(crate) fn options(given: &RawConfig) -> BTreeMap<String, String> {
     let stays = |name: &str, origin: &Origin| is_secret(name) && matches!(origin, Origin::Environment(_));
     let given = given.all().filter(|(name, _, origin)| !stays(name, origin));
     given.map(|(name, value, _)| (name.to_owned(), value.to_owned())).collect()

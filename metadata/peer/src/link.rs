@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aquifer_runtime::CancellationToken;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -92,7 +93,7 @@ type Calls = HashMap<u64, oneshot::Sender<Answer>>;
 impl Pending {
     fn lock(&self) -> MutexGuard<'_, Option<Calls>> {
         // Only a map that is whole between two statements.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn answer(&self, id: u64, answer: Answer) {

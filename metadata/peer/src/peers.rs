@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::{OnEnd, TaskGroup};
@@ -12,6 +12,7 @@ use aquifer_types::NodeId;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -123,17 +124,17 @@ impl Peers {
 
     /// `tell` says whether there is another address to try first.
     fn learn(&self, node: NodeId, tell: impl FnOnce(&mut Addresses) -> bool) {
-        let is_news = tell(lock(&self.inner.addresses).entry(node).or_default());
+        let is_news = tell(self.inner.addresses.lock().entry(node).or_default());
         if is_news {
             // What failed at the old address says nothing of the new one.
-            let mut links = lock(&self.inner.links);
+            let mut links = self.inner.links.lock();
             links.retain(|(to, _), dial| *to != node || !matches!(dial.link.peek(), Some(Err(_))));
         }
     }
 
     /// Where `node` listens, as far as known.
     pub fn address(&self, node: NodeId) -> Option<String> {
-        lock(&self.inner.addresses).get(&node)?.likeliest().map(str::to_owned)
+        self.inner.addresses.lock().get(&node)?.likeliest().map(str::to_owned)
     }
 
     /// Asks who listens at `address`, and remembers it.
@@ -259,7 +260,7 @@ impl Peers {
         deadline: Instant,
     ) -> Result<Bytes, CallError> {
         let caller = Caller { node: self.inner.node, instance: self.inner.instance };
-        let Some(Served::Calls(handler)) = lock(&self.inner.served).get(&channel.id).cloned() else {
+        let Some(Served::Calls(handler)) = self.inner.served.lock().get(&channel.id).cloned() else {
             return Err(CallError::NotDelivered(format!("the channel {channel} is not served here")));
         };
         match timeout_at(deadline, handler.handle(caller, request)).await {
@@ -272,7 +273,7 @@ impl Peers {
     async fn link(&self, node: NodeId, class: Class) -> Result<Link, DialError> {
         let address = self.known(node)?;
         let link = {
-            let mut links = lock(&self.inner.links);
+            let mut links = self.inner.links.lock();
             let usable = links.get(&(node, class)).filter(|dial| match dial.link.peek() {
                 None => true,
                 Some(Ok(link)) => link.is_open(),
@@ -319,7 +320,7 @@ struct Opened {
 impl Inner {
     /// `node` was not found at `address`.
     fn missed(&self, node: NodeId, address: &str) {
-        lock(&self.addresses).entry(node).or_default().missed(address);
+        self.addresses.lock().entry(node).or_default().missed(address);
     }
 
     fn drive(&self, link: Shared<BoxFuture<'static, Result<Link, DialError>>>) {
@@ -401,9 +402,4 @@ impl Inner {
 
 fn silent(address: &str, limit: Duration) -> DialError {
     DialError::Unreachable { address: address.to_owned(), reason: format!("no connection within {limit:?}") }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Only collections that are whole between two statements.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

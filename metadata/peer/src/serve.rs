@@ -23,7 +23,7 @@ use crate::hello::{Form, HELLO_BYTES, Hello};
 use crate::link::{
     Budget, Closed, Outgoing, QUEUE_FRAMES, Reader, Room, SILENCE_LIMIT, Writer, next, reason, write_queue,
 };
-use crate::peers::{DIAL_LIMIT, Inner, Peers, lock};
+use crate::peers::{DIAL_LIMIT, Inner, Peers};
 use crate::stream::{StreamReceiver, StreamSender};
 use crate::transport::Arrival;
 
@@ -117,7 +117,7 @@ impl Listener {
 
     fn insert(&self, channel: &Channel, served: Served) {
         assert!(self.inner.channels.contains_key(&channel.id), "the channel {channel} was declared");
-        lock(&self.inner.served).insert(channel.id, served);
+        self.inner.served.lock().insert(channel.id, served);
     }
 }
 
@@ -290,7 +290,7 @@ impl Inner {
         room: Room,
         replies: &mpsc::Sender<Outgoing>,
     ) -> bool {
-        let Some(Served::Calls(handler)) = lock(&self.served).get(&header.channel).cloned() else {
+        let Some(Served::Calls(handler)) = self.served.lock().get(&header.channel).cloned() else {
             return false;
         };
         let most = self.channels[&header.channel].max_bytes;
@@ -329,7 +329,7 @@ impl Inner {
         if header.kind != Kind::Open {
             return Err(invalid(format!("a frame of kind {:?} instead of an opening", header.kind)));
         }
-        let served = lock(&self.served).get(&header.channel).cloned();
+        let served = self.served.lock().get(&header.channel).cloned();
         let opened = match served {
             Some(Served::Streams(handler)) => handler.open(caller, opening).await,
             _ => Err(Declined("this channel is not served here".to_owned())),

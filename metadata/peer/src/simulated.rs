@@ -6,7 +6,7 @@ use std::future::Future as _;
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use aquifer_types::NodeId;
 use bytes::{Buf as _, Bytes};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep};
 
 use crate::error::DialError;
-use crate::peers::lock;
 use crate::transport::{Arrival, Transport, Wire};
 
 /// Bytes on their way in one direction of a connection before its writer waits.
@@ -92,7 +92,7 @@ impl SimulatedNetwork {
     /// The network as `node` sees it, listening on `address` until it is dropped.
     pub fn transport(&self, node: NodeId, address: &str) -> Arc<dyn Transport> {
         let (sender, arrivals) = mpsc::channel(BACKLOG);
-        let mut world = lock(&self.world);
+        let mut world = self.world.lock();
         world.processes += 1;
         let process = world.processes;
         world.listeners.insert(address.to_owned(), Listening { node, process, arrivals: sender });
@@ -102,7 +102,7 @@ impl SimulatedNetwork {
 
     /// Cuts or mends the link from one node to another, in this direction only.
     pub fn set_cut(&self, from: NodeId, to: NodeId, cut: bool) {
-        let mut world = lock(&self.world);
+        let mut world = self.world.lock();
         if cut {
             world.cut.insert((from, to));
         } else {
@@ -113,24 +113,24 @@ impl SimulatedNetwork {
 
     /// Mends every link.
     pub fn heal(&self) {
-        let mut world = lock(&self.world);
+        let mut world = self.world.lock();
         world.cut.clear();
         world.wake_all();
     }
 
     /// Every write arrives after a delay drawn from this range.
     pub fn set_delay(&self, least: Duration, most: Duration) {
-        lock(&self.world).delay = (least, most);
+        self.world.lock().delay = (least, most);
     }
 
     /// One of `n` writes breaks its connection; 0 breaks none.
     pub fn break_one_in(&self, n: u64) {
-        lock(&self.world).break_one_in = n;
+        self.world.lock().break_one_in = n;
     }
 
     /// Breaks every connection of `node`, as when its process dies. It listens on unless its transport is dropped.
     pub fn reset(&self, node: NodeId) {
-        let mut world = lock(&self.world);
+        let mut world = self.world.lock();
         for pipe in world.pipes.values_mut().filter(|pipe| pipe.from == node || pipe.to == node) {
             pipe.finish(PipeEnd::Reset);
         }
@@ -139,8 +139,8 @@ impl SimulatedNetwork {
     /// The process that listens at `address` dies: its connections break, nobody is accepted there, and what is left of it
     /// in a test reaches nobody. A next process may listen there at once.
     pub fn kill(&self, address: &str) {
-        let Some(killed) = lock(&self.world).listeners.remove(address) else { return };
-        lock(&self.world).dead.insert(killed.process);
+        let Some(killed) = self.world.lock().listeners.remove(address) else { return };
+        self.world.lock().dead.insert(killed.process);
         self.reset(killed.node);
     }
 
@@ -150,7 +150,7 @@ impl SimulatedNetwork {
     }
 
     fn connect(&self, from: NodeId, to: NodeId) -> (SimulatedIo, SimulatedIo) {
-        let mut world = lock(&self.world);
+        let mut world = self.world.lock();
         let (there, back) = (world.next, world.next + 1);
         world.next += 2;
         world.pipes.insert(there, Pipe::new(from, to));
@@ -162,7 +162,7 @@ impl SimulatedNetwork {
 
 impl fmt::Debug for SimulatedNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let world = lock(&self.world);
+        let world = self.world.lock();
         f.debug_struct("SimulatedNetwork")
             .field("listeners", &world.listeners.keys())
             .field("connections", &(world.pipes.len() / 2))
@@ -206,7 +206,7 @@ struct Endpoint {
 impl Drop for Endpoint {
     fn drop(&mut self) {
         self.arrivals.get_mut().close();
-        let mut world = lock(&self.network.world);
+        let mut world = self.network.world.lock();
         // A later process of the node may listen there already.
         if world.listeners.get(&self.address).is_some_and(|listening| listening.process == self.process) {
             world.listeners.remove(&self.address);
@@ -219,13 +219,13 @@ impl Transport for Endpoint {
         async move {
             let refused = || DialError::Refused { address: address.to_owned() };
             let find = || {
-                let world = lock(&self.network.world);
+                let world = self.network.world.lock();
                 let alive = !world.dead.contains(&self.process);
                 world.listeners.get(address).filter(|_| alive).cloned().ok_or_else(refused)
             };
             let (to, from, world) = (find()?.node, self.node, &self.network.world);
             std::future::poll_fn(|context| {
-                let mut world = lock(world);
+                let mut world = world.lock();
                 if world.cut.contains(&(from, to)) || world.cut.contains(&(to, from)) {
                     world.dialling.push(context.waker().clone());
                     return Poll::Pending;
@@ -276,7 +276,7 @@ impl AsyncRead for SimulatedIo {
                 self.arrival = None;
             }
             let network = self.network.clone();
-            let mut world = lock(&network.world);
+            let mut world = network.world.lock();
             let World { pipes, cut, .. } = &mut *world;
             let Some(pipe) = pipes.get_mut(&self.read) else {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
@@ -318,7 +318,7 @@ impl AsyncRead for SimulatedIo {
 impl AsyncWrite for SimulatedIo {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let network = &self.network;
-        let mut world = lock(&network.world);
+        let mut world = network.world.lock();
         let (delay, break_one_in) = (world.delay, world.break_one_in);
         let broken = || Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         if break_one_in > 0 && network.random.below(break_one_in) == 0 {
@@ -354,7 +354,7 @@ impl AsyncWrite for SimulatedIo {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if let Some(pipe) = lock(&self.network.world).pipes.get_mut(&self.write) {
+        if let Some(pipe) = self.network.world.lock().pipes.get_mut(&self.write) {
             pipe.finish(PipeEnd::Closed);
         }
         Poll::Ready(Ok(()))
@@ -363,7 +363,7 @@ impl AsyncWrite for SimulatedIo {
 
 impl Drop for SimulatedIo {
     fn drop(&mut self) {
-        let mut world = lock(&self.network.world);
+        let mut world = self.network.world.lock();
         // What the other end wrote is lost, what this end wrote still arrives; the other end forgets the rest.
         world.pipes.remove(&self.read).into_iter().for_each(|mut pipe| pipe.wake());
         if let Some(pipe) = world.pipes.get_mut(&self.write) {

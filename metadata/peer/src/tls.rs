@@ -4,13 +4,14 @@
 //! `aquifer://node/ID`. A certificate of the same CA without it, such as a client's, opens nothing.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aquifer_pki::{
     ClientVerifier, FileVersion, RejectedCertificate, ServerVerifier, Truststore, certified_key, provider,
     validity,
 };
 use aquifer_types::NodeId;
+use parking_lot::Mutex;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::{ClientConfig, ServerConfig};
@@ -85,7 +86,7 @@ impl NodeTls {
             return Ok(false);
         }
         let new = Arc::new(load(&self.files, self.node)?);
-        *self.loaded.lock().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.loaded.lock() = new;
         Ok(true)
     }
 
@@ -113,7 +114,7 @@ impl NodeTls {
     }
 
     fn loaded(&self) -> Arc<Loaded> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.loaded.lock().clone()
     }
 }
 

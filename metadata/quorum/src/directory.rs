@@ -10,9 +10,9 @@
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use aquifer_types::{ClusterId, NodeId};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::config::DISK_RESERVE_BYTES;
@@ -91,7 +91,7 @@ impl Directory {
 
     /// Lets the next one have it, although handles of this member may live on.
     pub(crate) fn release(&self) {
-        self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.lock.lock().take();
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use aquifer_image::{Command, Image, Supported};
 use aquifer_types::LogIndex;
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use crate::config::{FEED_BYTES, FEED_CHUNK, FEED_ENTRIES, SNAPSHOT_BYTES};
@@ -94,7 +95,7 @@ impl Machine {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A panic inside `Image::apply` is our bug and stops raft; readers may still look at the image before it.
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.lock()
     }
 
     /// The image as of the last applied entry.

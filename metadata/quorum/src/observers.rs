@@ -1,11 +1,11 @@
 //! Brokers that are no members of the quorum and follow its log: each controller knows those that ask it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aquifer_types::{LogIndex, NodeId};
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -64,7 +64,7 @@ impl Observers {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Asked>> {
         // Only a map that is whole between two statements.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

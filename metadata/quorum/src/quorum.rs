@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aquifer_image::{Command, Image, Outcome, Rejection, Supported};
@@ -12,6 +12,7 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::{BasicNode, ChangeMembers, Raft, ServerState};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
@@ -296,7 +297,7 @@ impl Quorum {
                 _ => None,
             }
         };
-        let mut heard = self.inner.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.inner.heard.lock();
         if let Some(at) = acked.and_then(|acked| Instant::now().checked_sub(acked)) {
             // Once it does not lead any more, it counts from here.
             *heard = at.max(*heard);
@@ -305,7 +306,7 @@ impl Quorum {
     }
 
     pub(crate) fn heard(&self) {
-        *self.inner.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.inner.heard.lock() = Instant::now();
     }
 
     /// The leader, as far as known here.

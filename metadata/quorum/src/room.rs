@@ -1,6 +1,5 @@
 //! Room in `metadata.dir`: a member without it refuses what it would have to write, and lives on.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -32,7 +31,7 @@ impl Quorum {
     }
 
     pub(crate) fn tell_full(&self, full: &ProposeError) {
-        let mut told = self.inner().full_told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.inner().full_told.lock();
         if told.is_none_or(|told| told.elapsed() >= TELL_INTERVAL) {
             *told = Some(Instant::now());
             tracing::warn!(node = %self.inner().node, reason = %full, "this member of the quorum cannot follow its leader");

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::Random;
 use aquifer_types::NodeId;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::network::{CallError, Network, Peer, Request, Response};
 use crate::quorum::{Quorum, WeakQuorum};
@@ -80,7 +81,7 @@ impl Router {
 
     fn wires(&self) -> MutexGuard<'_, Wires> {
         // Only collections that are whole between two statements.
-        self.wires.lock().unwrap_or_else(PoisonError::into_inner)
+        self.wires.lock()
     }
 
     /// The receiver of a message from one node to another, or what becomes of it instead.

@@ -1,9 +1,10 @@
 //! Members that do not answer their leader: told once when it lasts, and once when it is over.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Silence that is told: a restart is over sooner.
@@ -39,7 +40,7 @@ impl Silences {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Silence>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

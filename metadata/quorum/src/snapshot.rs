@@ -7,10 +7,11 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aquifer_image::{Image, decode_snapshot, encode_snapshot};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::directory::sync_directory;
 use crate::error::StartError;
@@ -150,7 +151,7 @@ impl Snapshots {
         let snapshots = self.clone();
         blocking(move || {
             // The lock keeps a new one from replacing the file while it is read.
-            let current = snapshots.current.lock().unwrap_or_else(PoisonError::into_inner);
+            let current = snapshots.current.lock();
             if current.meta.is_none() {
                 return Ok(None);
             }
@@ -163,7 +164,7 @@ impl Snapshots {
     }
 
     fn store(&self, meta: &SnapshotMeta, image: &[u8]) -> io::Result<()> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         // One from the leader may have overtaken the one that was being built here.
         if current.meta.as_ref().is_some_and(|current| current.last_log_id > meta.last_log_id) {
             return Ok(());
@@ -179,7 +180,7 @@ impl Snapshots {
 
     /// Waits for a snapshot that is being written, and writes none any more. Blocks.
     pub(crate) fn close(&self) {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).closed = true;
+        self.current.lock().closed = true;
     }
 }
 

@@ -15,8 +15,10 @@
 
 mod base64_uuid;
 mod counted;
+mod escape;
 mod number;
 
 pub use base64_uuid::{ClusterId, DiskId, InvalidId, StoreId, TopicId};
 pub use counted::Counted;
+pub use escape::{printable, single_line};
 pub use number::{BrokerEpoch, LeaderEpoch, LogIndex, NodeId, ObjectId, ProducerId, SegmentId, StreamId};

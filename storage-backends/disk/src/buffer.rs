@@ -10,7 +10,9 @@ use std::io;
 use std::ops::{Deref, DerefMut};
 use std::os::fd::AsRawFd;
 use std::ptr::{NonNull, copy_nonoverlapping};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::BLOCK;
 
@@ -227,14 +229,14 @@ struct Kept {
 
 impl Shelves {
     fn take(&self, capacity: usize) -> Option<Memory> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         let memory = kept.shelves.get_mut(shelf(capacity))?.pop()?;
         kept.bytes -= capacity;
         Some(memory)
     }
 
     fn put_back(&self, memory: Memory, capacity: usize) -> bool {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         if kept.bytes + capacity > BufferPool::KEPT_BYTES {
             return false;
         }
@@ -250,7 +252,7 @@ impl Shelves {
 
 impl Drop for Shelves {
     fn drop(&mut self) {
-        let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.get_mut();
         for (shelf, buffers) in kept.shelves.iter_mut().enumerate() {
             for memory in buffers.drain(..) {
                 // SAFETY: a buffer on shelf `n` was allocated with the layout of `BLOCK << n` bytes, and
@@ -263,7 +265,7 @@ impl Drop for Shelves {
 
 impl fmt::Debug for Shelves {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.lock();
         write!(f, "Shelves({} bytes kept)", kept.bytes)
     }
 }
@@ -322,7 +324,7 @@ mod tests {
         let pool = BufferPool::new();
         let buffers: Vec<_> = (0..40).map(|_| pool.take(1 << 20)).collect();
         drop(buffers);
-        assert_eq!(pool.0.0.lock().expect("whole").bytes, BufferPool::KEPT_BYTES);
+        assert_eq!(pool.0.0.lock().bytes, BufferPool::KEPT_BYTES);
     }
 
     #[test]

@@ -1,11 +1,12 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 
 use crate::directory::{Directory, RawFile};
 use crate::disk::assert_aligned;
@@ -68,7 +69,7 @@ impl IoThread {
     }
 
     fn ends_within(&mut self, limit: Duration) -> bool {
-        let ended = self.ended.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let ended = self.ended.get_mut();
         ended.recv_timeout(limit) != Err(RecvTimeoutError::Timeout)
     }
 }

@@ -1,8 +1,9 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Write;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use crate::directory::RawFile;
@@ -144,9 +145,8 @@ impl Mailbox {
     /// Waits until there is something, and takes it; whether the mailbox is closed.
     pub(crate) fn wait(&self, into: &mut VecDeque<Operation>) -> bool {
         let Wake::Condition(condition) = &self.wake else { unreachable!("a ring waits for its event") };
-        let mut posted = condition
-            .wait_while(self.posted(), |posted| posted.operations.is_empty() && !posted.closed)
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut posted = self.posted();
+        condition.wait_while(&mut posted, |posted| posted.operations.is_empty() && !posted.closed);
         into.append(&mut posted.operations);
         posted.closed
     }
@@ -165,7 +165,7 @@ impl Mailbox {
 
     fn ring_the_bell(&self) {
         match &self.wake {
-            Wake::Condition(condition) => condition.notify_one(),
+            Wake::Condition(condition) => _ = condition.notify_one(),
             Wake::Event(event) => {
                 // Fails only when the counter is at its end, and then the ring wakes anyway.
                 let _ = (&*event).write(&1_u64.to_ne_bytes());
@@ -175,6 +175,6 @@ impl Mailbox {
 
     fn posted(&self) -> MutexGuard<'_, Posted> {
         // Pushes and appends leave it whole even if they panic.
-        self.posted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.posted.lock()
     }
 }

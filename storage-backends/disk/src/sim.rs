@@ -3,9 +3,10 @@
 mod engine;
 mod state;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use engine::Attachment;
+use parking_lot::{Mutex, MutexGuard};
 use state::State;
 
 use crate::{Disk, DiskError};
@@ -124,6 +125,6 @@ impl SimulatedDisk {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A test that panicked with the lock held has failed already.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,11 +1,12 @@
 //! A store in memory that does to its users what a bad day does, from a seed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::{Clock, Random};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::backend::SimulatedBackend;
@@ -214,14 +215,14 @@ impl SimulatedStore {
         while let Some(write) = state.writes.first_entry().filter(|write| write.key().0 <= now) {
             let (write, slot) = write.remove();
             let result = state.carry_out(write);
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+            *slot.lock() = Some(result);
         }
         state
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A test that panicked with the lock held has failed already.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

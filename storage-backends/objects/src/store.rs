@@ -1,10 +1,11 @@
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_checksum::Checksum;
 use aquifer_runtime::{Clock, Random};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -95,7 +96,7 @@ impl Store {
 
     /// Why the store did not take the object that was last to be written, if so: it may answer all else.
     pub fn refusal(&self) -> Option<StoreError> {
-        let refusal = self.inner.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        let refusal = self.inner.refusal.lock();
         refusal.as_ref().filter(|(at, _)| at.elapsed() < REFUSAL_LASTS).map(|(_, error)| error.clone())
     }
 
@@ -107,7 +108,7 @@ impl Store {
             Err(error) if error.kind == ErrorKind::AlreadyExists => return written,
             Err(error) => Some((Instant::now(), error.clone())),
         };
-        *self.inner.refusal.lock().unwrap_or_else(PoisonError::into_inner) = refusal;
+        *self.inner.refusal.lock() = refusal;
         written
     }
 

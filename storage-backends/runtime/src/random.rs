@@ -1,6 +1,7 @@
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, RngCore, SeedableRng};
 use uuid::Uuid;
@@ -46,7 +47,7 @@ impl Random {
 
     fn with<T>(&self, draw: impl FnOnce(&mut StdRng) -> T) -> T {
         // A generator has no invariant that a panic elsewhere could have broken.
-        draw(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        draw(&mut self.0.lock())
     }
 }
 

@@ -1,7 +1,8 @@
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// A node that keeps a copy of a segment, and the disk that has it.
@@ -92,6 +93,6 @@ impl Reports {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<Report>> {
         // A panic cannot leave a change half done.
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.lock()
     }
 }

@@ -1,8 +1,9 @@
 use std::collections::VecDeque;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use aquifer_runtime::{CancellationToken, Times};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::frame::{FRAGMENT, MAX_FRAME};
@@ -420,7 +421,7 @@ impl<T> Shared<T> {
 
     fn queue(&self) -> MutexGuard<'_, Queue<T>> {
         // A panic cannot leave a change half done.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 /// An LSN that only grows, with waiters.
@@ -78,7 +78,7 @@ impl Watermark {
 
     fn waiters(&self) -> MutexGuard<'_, VecDeque<(u64, oneshot::Sender<()>)>> {
         // A panic cannot leave a change half done.
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiters.lock()
     }
 }
 

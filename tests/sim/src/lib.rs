@@ -19,6 +19,7 @@
 
 mod checkers;
 mod clients;
+mod host;
 mod idle_compaction;
 mod late_epochs;
 mod liveness;
@@ -39,7 +40,8 @@ mod trace;
 mod upgrade;
 mod world;
 
+pub use aquifer_lifecycle::WalMode;
 pub use planted::Planted;
-pub use scenario::{Away, Fault, Scenario, WalMode};
+pub use scenario::{Away, Fault, Scenario};
 pub use simulation::{Outcome, run};
 pub use trace::Trace;

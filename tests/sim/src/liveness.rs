@@ -83,7 +83,7 @@ pub(crate) async fn check_recovery(world: &World) {
 
 /// The part of `/readyz` that concerns writes. The node's other conditions can only make it less often ready.
 fn readiness(world: &World, process: &Process) -> Result<(), String> {
-    if process.body.serving.stopping().is_cancelled() {
+    if process.body.tasks.serving.stopping().is_cancelled() {
         return Err("stopping".to_owned());
     }
     if world.scenario.planted == Some(Planted::FullMirrors) {

@@ -1,22 +1,24 @@
 //! A machine: what outlives its processes, and what is done to both.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
-use aquifer_image::Image;
+use aquifer_image::{Endpoint, Image, SecurityProtocol};
+use aquifer_lifecycle::WalMode;
 use aquifer_objects::SimulatedStore;
 use aquifer_peer::SimulatedNetwork;
 use aquifer_quorum::MemoryStorage;
 use aquifer_runtime::{Clock, Random, SimulatedClock};
 use aquifer_types::{DiskId, NodeId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
 use crate::planted::Planted;
 use crate::process::Process;
 use crate::release::Releases;
-use crate::scenario::{Scenario, WalMode};
+use crate::scenario::Scenario;
 use crate::spools::SpoolDisk;
 
 /// Orders that may wait for a supervisor; more are dropped, as it is busy killing anyway.
@@ -65,6 +67,7 @@ pub(crate) struct Machine {
     pub(crate) wal_bytes: u64,
     pub(crate) mirror_bytes: u64,
     pub(crate) wal_mode: WalMode,
+    pub(crate) min_copies: usize,
     pub(crate) first_epoch: i16,
     pub(crate) planted: Option<Planted>,
     faults: SimulatedFaults,
@@ -129,6 +132,7 @@ impl Machine {
             wal_bytes: 4 << 20,
             mirror_bytes: scenario.mirror_bytes,
             wal_mode: scenario.wal_mode,
+            min_copies: scenario.min_copies(),
             first_epoch: scenario.first_epoch,
             planted: scenario.planted,
             faults,
@@ -166,24 +170,30 @@ impl Machine {
         format!("{}:{}", self.host(), Self::PORT)
     }
 
+    /// The internal port, as the metadata lists it.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        let security = SecurityProtocol::Plaintext;
+        Endpoint { listener: "CONTROLLER".to_owned(), host: self.host(), port: Self::PORT, security }
+    }
+
     /// The process, while one serves.
     pub(crate) fn process(&self) -> Option<Arc<Process>> {
-        lock(&self.running).clone()
+        self.running.lock().clone()
     }
 
     /// The disk of its own WAL.
     pub(crate) fn wal_disk(&self) -> Identified {
-        lock(&self.wal_disk).clone()
+        self.wal_disk.lock().clone()
     }
 
     /// Where it keeps copies of others' segments.
     pub(crate) fn mirror_disk(&self) -> Identified {
-        lock(&self.mirror_disk).clone()
+        self.mirror_disk.lock().clone()
     }
 
     /// Where it parks objects and keeps excerpts.
     pub(crate) fn spool(&self) -> MutexGuard<'_, SpoolDisk> {
-        lock(&self.spool_disk)
+        self.spool_disk.lock()
     }
 
     /// The longest that the disks of its WAL and its spool take from now on.
@@ -194,25 +204,25 @@ impl Machine {
 
     /// A process has got the metadata.
     pub(crate) fn follows(&self, images: watch::Receiver<Arc<Image>>) {
-        lock(&self.images).push(images);
+        self.images.lock().push(images);
     }
 
     /// The newest metadata that any of its processes has had, and may have acted on.
     pub(crate) fn newest_image(&self) -> Option<Arc<Image>> {
-        lock(&self.images).iter().map(|images| images.borrow().clone()).max_by_key(|image| image.applied())
+        self.images.lock().iter().map(|images| images.borrow().clone()).max_by_key(|image| image.applied())
     }
 
     /// Puts a blank disk in the place of the one with copies.
     pub(crate) fn replace_mirror_disk(&self, random: &Random) {
         let (disk, id) = blank(random, &self.faults);
-        let mut replaced = lock(&self.mirror_disk);
+        let mut replaced = self.mirror_disk.lock();
         let id = if self.planted == Some(Planted::BlankMirror) { replaced.1 } else { id };
         *replaced = (disk, id);
     }
 
     /// Puts blank disks in the place of those of its WAL, of the copies beside it and of its spool. Nobody may be using them.
     pub(crate) fn replace_disks(&self, random: &Random) {
-        *lock(&self.wal_disk) = blank(random, &self.faults);
+        *self.wal_disk.lock() = blank(random, &self.faults);
         self.replace_mirror_disk(random);
         self.spool().replace(blank_spool(random, &self.faults, self.planted));
     }
@@ -266,15 +276,15 @@ impl Machine {
 
     /// Why the last process ended or did not start.
     pub(crate) fn last_end(&self) -> String {
-        lock(&self.last_end).clone()
+        self.last_end.lock().clone()
     }
 
     pub(crate) fn set_running(&self, process: Option<Arc<Process>>) {
-        *lock(&self.running) = process;
+        *self.running.lock() = process;
     }
 
     pub(crate) fn ended(&self, reason: String) {
-        *lock(&self.last_end) = reason;
+        *self.last_end.lock() = reason;
     }
 }
 
@@ -285,9 +295,4 @@ fn blank(random: &Random, faults: &SimulatedFaults) -> Identified {
 fn blank_spool(random: &Random, faults: &SimulatedFaults, planted: Option<Planted>) -> SimulatedDisk {
     let lies = faults.lies || planted == Some(Planted::LyingSpool);
     SimulatedDisk::new(random.next_u64(), SimulatedFaults { lies, ..faults.clone() })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each change under these locks is one assignment.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use aquifer_client::ProposeError;
 use aquifer_controller::stop_hazards;
 use aquifer_image::{AllocateProducerIds, Command, DrainBroker, Image, ResumeBroker};
+use aquifer_lifecycle::WalMode;
 use aquifer_quorum::Quorum;
 use aquifer_rebalancing::voters;
 use aquifer_types::{DiskId, NodeId};
@@ -18,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::event;
 use crate::machine::{Loss, Machine, Order};
 use crate::nemesis::a_while;
-use crate::scenario::{Fault, WalMode};
+use crate::scenario::Fault;
 use crate::spools::have_their_copies;
 use crate::world::World;
 
@@ -112,7 +113,7 @@ async fn drain(world: &World, node: NodeId, times: Times) {
 /// Takes a node out of the cluster, and lets it in again, blank mostly.
 async fn decommission(world: &World, machine: &Machine, times: Times) {
     let node = machine.node;
-    let left = world.scenario.wal_mode.min_copies();
+    let left = world.scenario.min_copies();
     let last_voter = world.leader().is_none_or(|leader| leader.status().voters == [node]);
     if last_voter || !others_remain(world, node, left) {
         return;
@@ -216,7 +217,7 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
 fn rot(world: &World) {
     let node =
         NodeId(1 + u32::try_from(world.scenario.seed % u64::from(world.scenario.nodes())).expect("a few"));
-    if world.scenario.wal_mode.min_copies() > 1 && parked_have_their_copies(world) {
+    if world.scenario.min_copies() > 1 && parked_have_their_copies(world) {
         event!(world.trace, "the spool of node {node} rots");
         world.machines[&node].spool().rot(&world.random);
     }
@@ -224,7 +225,7 @@ fn rot(world: &World) {
 
 /// Whether parked objects have got over all earlier losses, so that one more disk may be lost.
 pub(crate) fn parked_have_their_copies(world: &World) -> bool {
-    let min_copies = world.scenario.wal_mode.min_copies();
+    let min_copies = world.scenario.min_copies();
     world.newest_image_ever().is_some_and(|image| have_their_copies(&image, &world.spools(), min_copies))
 }
 
@@ -273,7 +274,7 @@ fn others_remain(world: &World, node: NodeId, count: usize) -> bool {
 
 /// Whether `node` may be stopped now, as far as the active controller knows.
 pub(crate) fn is_safe_to_stop(world: &World, node: NodeId) -> bool {
-    let needed = world.scenario.wal_mode.min_copies();
+    let needed = world.scenario.min_copies();
     world
         .leader()
         .is_some_and(|leader| stop_hazards(&leader.image(), node, &voters(&leader), needed).is_empty())

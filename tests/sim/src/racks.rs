@@ -1,10 +1,11 @@
 //! Uneven racks, and clusters of up to 16 brokers.
 
+use aquifer_lifecycle::WalMode;
 use aquifer_runtime::Random;
 use aquifer_types::NodeId;
 
 use crate::planted::Planted;
-use crate::scenario::{Scenario, WalMode};
+use crate::scenario::Scenario;
 
 /// One in so many runs with mirrors has a large cluster. Such a run takes several times as long as the others.
 const LARGE_ONE_IN: u64 = 12;

@@ -4,7 +4,7 @@
 //! its level does not have.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{Level, decode_snapshot};
@@ -12,6 +12,7 @@ use aquifer_quorum::{CallError, Network, Peer, PeerNetwork, Request, Response};
 use aquifer_types::NodeId;
 use futures::future::BoxFuture;
 use openraft::EntryPayload;
+use parking_lot::Mutex;
 
 use crate::trace::Trace;
 
@@ -29,7 +30,7 @@ impl Releases {
 
     /// A process starts.
     pub(crate) fn started(&self, node: NodeId, first: bool) {
-        let mut nodes = self.first.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.first.lock();
         match first {
             true => nodes.insert(node),
             false => nodes.remove(&node),
@@ -37,7 +38,7 @@ impl Releases {
     }
 
     pub(crate) fn is_first(&self, node: NodeId) -> bool {
-        self.first.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        self.first.lock().contains(&node)
     }
 
     /// The way from one member of the quorum to the others.

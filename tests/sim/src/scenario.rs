@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aquifer_lifecycle::WalMode;
 use aquifer_runtime::Random;
 use aquifer_types::NodeId;
 
@@ -137,35 +138,6 @@ pub enum Away {
     Full,
 }
 
-/// `wal.mode`
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WalMode {
-    /// One copy.
-    Local,
-    /// Three copies, all of which hold what is acknowledged.
-    Mirror,
-    /// Three copies, two of which do.
-    MirrorFast,
-    /// A committed object. The disk is often gone when the process is.
-    Object,
-}
-
-impl WalMode {
-    /// Copies wanted, and how many of them hold whatever is acknowledged if that is not all; `None` without mirrors.
-    pub(crate) fn copies_and_needed(self) -> Option<(usize, Option<usize>)> {
-        match self {
-            Self::Local | Self::Object => None,
-            Self::Mirror => Some((3, None)),
-            Self::MirrorFast => Some((3, Some(2))),
-        }
-    }
-
-    /// `wal.min.copies`, as far as the mode has copies.
-    pub(crate) fn min_copies(self) -> usize {
-        if self.copies_and_needed().is_some() { 2 } else { 1 }
-    }
-}
-
 /// A run, as far as it is known beforehand.
 #[derive(Clone, Debug)]
 pub struct Scenario {
@@ -230,6 +202,11 @@ pub struct Scenario {
 }
 
 impl Scenario {
+    /// `wal.min.copies`, or 1 in a mode without mirrors.
+    pub(crate) fn min_copies(&self) -> usize {
+        if self.wal_mode.copies_and_needed().is_some() { 2 } else { 1 }
+    }
+
     /// What `seed` decides.
     pub fn new(seed: u64, planted: Option<Planted>) -> Self {
         let random = Random::seeded(seed.wrapping_mul(3).wrapping_add(1));

@@ -271,7 +271,7 @@ fn look(world: &World, newest: &mut LogIndex) {
     }
     if let Some(image) = world.newest_image_ever() {
         let (stored, spools) = (&world.store.objects(), &world.spools());
-        let min_copies = world.scenario.wal_mode.min_copies();
+        let min_copies = world.scenario.min_copies();
         world.observe(&Observation::Spools { image: &image, stored, spools, min_copies });
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_lifecycle::WalMode;
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -12,7 +13,6 @@ use crate::event;
 use crate::machine::{Loss, Machine, Order};
 use crate::planted::Planted;
 use crate::process::{self, Body, Process};
-use crate::scenario::WalMode;
 use crate::trace::Trace;
 
 /// How long what is left of a dead process may take to end.
@@ -95,7 +95,7 @@ impl Supervisor {
             biased;
             order = next(&mut self.orders) => Err(order),
             started = process::start(&machine, &self.servers, body.clone(), random) => Ok(started),
-            reason = body.failed() => Ok(Err(reason.into())),
+            reason = body.tasks.failed() => Ok(Err(reason.to_string().into())),
         };
         let process = match started {
             Ok(Ok(process)) => Arc::new(process),
@@ -112,13 +112,13 @@ impl Supervisor {
         tokio::select! {
             biased;
             order = next(&mut self.orders) => self.carry_out(order, &body, Some(process)).await,
-            reason = body.failed() => {
+            reason = body.tasks.failed() => {
                 event!(self.trace, "node {node}: fails: {reason}");
-                machine.ended(reason);
+                machine.ended(reason.to_string());
                 self.end(&body, Some(process), End::Killed);
                 Next::Again(RESTART_PAUSE)
             }
-            () = process.forgotten() => {
+            () = process.layers.decommissioned() => {
                 event!(self.trace, "node {node}: is forgotten, and stops for good");
                 machine.ended("it was forgotten".to_owned());
                 // Who is killed meanwhile is started again.
@@ -213,7 +213,7 @@ impl Supervisor {
         if machine.wal_mode == WalMode::Object && self.random.below(2) == 0 {
             machine.replace_disks(&self.random);
         }
-        for tasks in body.tasks() {
+        for tasks in body.tasks.all() {
             tasks.stopping().cancel();
         }
         let body = body.clone();
@@ -221,7 +221,7 @@ impl Supervisor {
             if let Some(quorum) = process.as_ref().and_then(|process| process.quorum.as_ref()) {
                 let _ = timeout(REAP_LIMIT, quorum.shutdown()).await;
             }
-            for tasks in body.tasks() {
+            for tasks in body.tasks.all() {
                 let _ = tasks.shutdown(REAP_LIMIT).await;
             }
             drop(process);

@@ -3,10 +3,11 @@
 use std::collections::hash_map::DefaultHasher;
 use std::fmt;
 use std::hash::Hasher;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::CancellationToken;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// The trace of one run. Cheap to clone.
@@ -82,7 +83,7 @@ impl Trace {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 

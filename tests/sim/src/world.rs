@@ -1,8 +1,8 @@
 //! Everything there is in one run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aquifer_image::{Image, MarkStored, ObjectState};
@@ -11,6 +11,7 @@ use aquifer_peer::SimulatedNetwork;
 use aquifer_quorum::{Quorum, Role};
 use aquifer_runtime::{CancellationToken, Clock, OnEnd, Random, SimulatedClock, TaskGroup};
 use aquifer_types::{NodeId, ObjectId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use crate::checkers::{Checkers, Observation};
@@ -185,16 +186,16 @@ impl World {
 
     /// The long outage of the store, in runs that have one.
     pub(crate) fn outage(&self) -> MutexGuard<'_, Outage> {
-        self.outage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outage.lock()
     }
 
     pub(crate) fn checkers(&self) -> MutexGuard<'_, Checkers> {
-        self.checkers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checkers.lock()
     }
 
     /// Nodes that clients do not reach.
     pub(crate) fn unreachable(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.unreachable.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unreachable.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
+    sync::Arc,
 };
 
 use aquifer_client::MetadataClient;
@@ -13,6 +13,7 @@ use aquifer_record::Compression;
 use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
 use aquifer_types::NodeId;
 use futures::future::join_all;
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::{
@@ -173,7 +174,7 @@ impl<S: Shard> Coordinator<S> {
     }
 
     fn owners(&self) -> RwLockReadGuard<'_, Owners<S>> {
-        self.0.owners.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.owners.read()
     }
 }
 

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     sync::{
-        Arc, PoisonError, RwLock, RwLockWriteGuard,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -14,6 +14,7 @@ use aquifer_image::Image;
 use aquifer_partition::{LookupError, Partition};
 use aquifer_record::Compression;
 use aquifer_runtime::{OnEnd, TaskGroup};
+use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::{
     sync::{Notify, mpsc, watch},
     time::Instant,
@@ -109,7 +110,7 @@ impl<S: Shard> Supervisor<S> {
                 Err(_) => {}
             }
         }
-        let mut owners = self.owners.write().unwrap_or_else(PoisonError::into_inner);
+        let mut owners = self.owners.write();
         // An owner that ended before it had loaded could not read its partition; a new one has yet to show that it can.
         unreadable.extend(open.keys().filter(|index| match owners.running.get(index) {
             Some(route) if route.is_loaded() => false,
@@ -165,6 +166,6 @@ impl<S: Shard> Supervisor<S> {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Owners<S>> {
-        self.owners.write().unwrap_or_else(PoisonError::into_inner)
+        self.owners.write()
     }
 }

@@ -1,14 +1,11 @@
 //! Producer ids, of which the quorum hands each broker a block at a time.
 
-use std::{
-    collections::VecDeque,
-    ops::Range,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::VecDeque, ops::Range};
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{AllocateProducerIds, Outcome};
 use aquifer_types::{NodeId, ProducerId};
+use parking_lot::Mutex;
 
 /// Ids that are asked of the quorum at once, as in Kafka.
 const BLOCK: u32 = 1_000;
@@ -19,7 +16,7 @@ pub(crate) struct ProducerIds(Mutex<VecDeque<Range<i64>>>);
 
 impl ProducerIds {
     fn take(&self) -> Option<i64> {
-        let mut blocks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut blocks = self.0.lock();
         let block = blocks.front_mut()?;
         let id = block.next();
         if block.is_empty() {
@@ -31,7 +28,7 @@ impl ProducerIds {
     fn add(&self, ProducerId(first): ProducerId, count: u32) {
         let block = first..first.saturating_add(i64::from(count));
         if !block.is_empty() {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).push_back(block);
+            self.0.lock().push_back(block);
         }
     }
 

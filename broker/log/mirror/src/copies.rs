@@ -1,11 +1,12 @@
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_peer::{CallError, Peers};
 use aquifer_stream::{Copies, CopyError};
 use aquifer_types::{DiskId, NodeId};
 use aquifer_wal::{Absence, CopyOf, Lsn, Member, Record, Recovered, RecoveredSegment, SealedTail, Verdict};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::channels::{Read, Seal, Sealed, WAL_READ, WAL_SEAL, decode, encode, split_frames};
 
@@ -51,7 +52,7 @@ impl OwnCopies {
 
     fn left(&self) -> MutexGuard<'_, Option<Left>> {
         // Only ever read or cleared.
-        self.left.lock().unwrap_or_else(PoisonError::into_inner)
+        self.left.lock()
     }
 
     fn tail(&self, segment: u64) -> Result<SealedTail, CopyError> {

@@ -1,7 +1,7 @@
 //! The handle of a partition that this node leads.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 
 use aquifer_record::{
     BatchHeader, EndMarker, Origin, TimestampType, Validated, Validator, empty_batch, patch_offset_and_epoch,
@@ -9,6 +9,7 @@ use aquifer_record::{
 use aquifer_stream::{AppendError as StreamAppendError, Batch, Checkpoint, Description, Durability, Stream};
 use aquifer_types::{NodeId, StreamId, TopicId};
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -222,7 +223,7 @@ impl Partition {
 
     /// The configs in force.
     pub fn config(&self) -> Arc<TopicConfig> {
-        self.config.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.config.read().clone()
     }
 
     /// The leader epoch under which this node leads.
@@ -472,7 +473,7 @@ impl Partition {
 
     /// Takes changed configs into force.
     pub(crate) fn configure(&self, config: Arc<TopicConfig>) {
-        *self.config.write().unwrap_or_else(PoisonError::into_inner) = config;
+        *self.config.write() = config;
     }
 
     /// Refuses appends and reads from now on and wakes who waits.
@@ -525,7 +526,7 @@ impl Partition {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn stream(&self) -> &Stream {

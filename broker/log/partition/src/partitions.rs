@@ -1,8 +1,8 @@
 //! All partitions that this node leads, following the metadata image.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
@@ -12,6 +12,7 @@ use aquifer_record::Decompressors;
 use aquifer_runtime::{Clock, TaskGroup};
 use aquifer_stream::{Reservation, Streams};
 use aquifer_types::{NodeId, TopicId};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -276,11 +277,11 @@ impl Partitions {
 
 impl Inner {
     fn slots(&self) -> RwLockReadGuard<'_, HashMap<Key, Slot>> {
-        self.slots.read().unwrap_or_else(PoisonError::into_inner)
+        self.slots.read()
     }
 
     fn slots_mut(&self) -> RwLockWriteGuard<'_, HashMap<Key, Slot>> {
-        self.slots.write().unwrap_or_else(PoisonError::into_inner)
+        self.slots.write()
     }
 
     pub(crate) fn open(&self) -> Vec<Arc<Partition>> {
@@ -293,11 +294,11 @@ impl Inner {
     }
 
     fn refusals(&self) -> MutexGuard<'_, Refusals> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.refusals.lock()
     }
 
     pub(crate) fn deleted_topics(&self) -> MutexGuard<'_, DeletedTopics> {
-        self.deleted_topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deleted_topics.lock()
     }
 
     /// The partitions are as this image says, or on their way there.

@@ -1,11 +1,12 @@
 //! What goes in and out, by topic.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use aquifer_image::Image;
 use aquifer_types::TopicId;
+use parking_lot::Mutex;
 
 /// What this node has written and sent since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,7 +76,7 @@ struct Known {
 impl Topics {
     /// The counters of a topic.
     pub(crate) fn of(&self, topic: TopicId, image: &Image) -> Arc<Counters> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let Known { topics, gone } = &mut *known;
         // As many others as there are topics: some were deleted.
         if !topics.contains_key(&topic) && topics.len() >= image.topic_count() {
@@ -92,7 +93,7 @@ impl Topics {
 
     /// What went in and out of each topic, and of all together, deleted ones too.
     pub(crate) fn now(&self) -> (HashMap<TopicId, Traffic>, Traffic) {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         let mut total = known.gone;
         let topics: HashMap<_, _> = known.topics.iter().map(|(id, counters)| (*id, counters.now())).collect();
         topics.values().for_each(|traffic| total += *traffic);

@@ -4,9 +4,10 @@
 //! becomes readable; the fetch wakes once, when the sum reaches what it waits for. Dropping it unregisters it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::Partition;
@@ -115,7 +116,7 @@ impl Watchers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     fn publish(&self, waiting: &Waiting) {

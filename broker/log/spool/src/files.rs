@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, Range};
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use aquifer_disk::{BlockFile, DeviceFailure, Disk, DiskError, FileEntry};
 use aquifer_types::{ClusterId, ObjectId};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
@@ -300,7 +301,7 @@ impl SpoolFiles {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A panic cannot leave a change half done.
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 

@@ -9,15 +9,15 @@
 //! The check after a write is the one that protects records: a store can be replaced between two requests without any of them failing.
 //! A store that fails a check counts as unavailable, so uploads go to the spool.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::Level;
 use aquifer_objects::Store;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
 
-use crate::lock::lock;
 use crate::marker::{self, CheckError, Occasion, StoreCheck};
 use crate::shared::Shared;
 use crate::{OpenError, outage};
@@ -49,30 +49,30 @@ impl Fence {
 
     /// Whether the last check succeeded, and nothing has failed since.
     pub(crate) fn is_verified(&self) -> bool {
-        lock(&self.0).next == Occasion::Routine
+        self.0.lock().next == Occasion::Routine
     }
 
     /// Whether a deletion may start now.
     pub(crate) fn allows_deletion(&self) -> bool {
-        let state = lock(&self.0);
+        let state = self.0.lock();
         state.next == Occasion::Routine && state.verified_at.elapsed() < DELETE_LEASE
     }
 
     /// For how long the store has been the wrong one, and why.
     pub(crate) fn mismatch(&self) -> Option<(Duration, String)> {
-        lock(&self.0).mismatch.as_ref().map(|(since, reason)| (since.elapsed(), reason.clone()))
+        self.0.lock().mismatch.as_ref().map(|(since, reason)| (since.elapsed(), reason.clone()))
     }
 
     /// Demands a check before the next write or deletion.
     pub(crate) fn distrust(&self, occasion: Occasion) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if state.next != Occasion::Start {
             state.next = occasion;
         }
     }
 
     fn verified(&self, at: Instant) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         (state.next, state.verified_at) = (Occasion::Routine, at);
         if state.mismatch.take().is_some() {
             info!("the object store matches the cluster's metadata again");
@@ -80,7 +80,7 @@ impl Fence {
     }
 
     fn mismatched(&self, reason: String) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if state.mismatch.is_none() {
             error!(
                 reason,
@@ -118,7 +118,7 @@ fn store_check(shared: &Shared) -> StoreCheck<'_> {
 
 /// Checks the store now.
 pub(crate) async fn check(shared: &Shared) -> Result<(), CheckError> {
-    let next = lock(&shared.fence.0).next;
+    let next = shared.fence.0.lock().next;
     let occasion = if next == Occasion::Routine && shared.outage.is_on() { Occasion::Outage } else { next };
     let began = Instant::now();
     let result = marker::within(CHECK_LIMIT, &shared.store, store_check(shared).verify(occasion)).await;

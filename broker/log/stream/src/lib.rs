@@ -38,7 +38,6 @@ mod failed_mirrors;
 mod fence;
 pub mod format;
 mod generation;
-mod lock;
 mod log_cache;
 mod lost;
 mod marker;

@@ -1,8 +1,8 @@
 //! Opening the streams of a broker: checks the store, recovers the WAL, and opens a new segment.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
 
 use aquifer_client::MetadataClient;
 use aquifer_image::Image;
@@ -11,13 +11,13 @@ use aquifer_runtime::{Clock, OnEnd, TaskGroup};
 use aquifer_spool::Spool;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use aquifer_wal::{Ensemble, Recovered, RecoveredSegment};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::cold::ColdReader;
 use crate::fence::{self, Fence};
-use crate::lock::lock;
 use crate::marker::{StoreCheck, until_answered_or_missed};
 use crate::mirroring::{self, Mirroring, Roller};
 use crate::outage::Outage;
@@ -251,7 +251,7 @@ fn restore(shared: &Arc<Shared>, image: &Image, tails: Tails) {
             bytes += batch.payload.len();
             stream.recover(batch, lsn);
         }
-        lock(&shared.streams).insert(id, stream);
+        shared.streams.lock().insert(id, stream);
     }
     if records > 0 {
         info!(records, bytes, streams, "recovered records that were not offloaded");

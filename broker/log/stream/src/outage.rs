@@ -8,17 +8,16 @@
 //!
 //! A store that is only slow is not away: producers are throttled to its pace. A mistake costs some writes, and loses nothing.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use aquifer_objects::{ErrorKind, Operation, Store};
 use futures::TryFutureExt as _;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::fence::{self, WriteGuard};
-use crate::lock::lock;
 use crate::marker::{MARKER, Occasion};
 use crate::shared::{Shared, object_key};
 use crate::upload::{Draft, PutError, Written};
@@ -59,7 +58,7 @@ impl Outage {
 
     /// Why the store is unavailable; `None` if it is not.
     pub(crate) fn reason(&self) -> Option<String> {
-        self.is_on().then(|| lock(&self.reason).clone())
+        self.is_on().then(|| self.reason.lock().clone())
     }
 
     pub(crate) fn is_on(&self) -> bool {
@@ -68,7 +67,7 @@ impl Outage {
 
     /// Notes that the store is away.
     pub(crate) fn begin(&self, reason: &str) {
-        reason.clone_into(&mut lock(&self.reason));
+        reason.clone_into(&mut self.reason.lock());
         if self.since.send_if_modified(|since| since.is_none() && since.replace(Instant::now()).is_none()) {
             warn!(reason, "the object store is away: objects wait in the spool until it is back");
         }
@@ -76,7 +75,7 @@ impl Outage {
 
     /// Notes that the store has taken an object, or may be given one.
     pub(crate) fn end(&self) {
-        *lock(&self.last_upload) = Instant::now();
+        *self.last_upload.lock() = Instant::now();
         if let Some(since) = self.since.send_replace(None) {
             info!(away_s = since.elapsed().as_secs(), "the object store is back");
         }
@@ -103,7 +102,7 @@ impl Outage {
             let answer = timeout(ANSWER_LIMIT, answers(store).or_else(|_| answers(store)))
                 .await
                 .unwrap_or_else(silent);
-            let last_upload = *lock(&self.last_upload);
+            let last_upload = *self.last_upload.lock();
             if last_upload > since {
                 (since, failed) = (last_upload, failed_writes(store));
             } else if let Err(reason) = answer {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::lock::lock;
 use crate::shared::Shared;
 use crate::{Backpressure, Durability, Streams};
 
@@ -45,7 +44,7 @@ impl Streams {
                 "producers wait until more of what the WAL holds is in the object store (wal.unoffloaded.max.bytes, wal.size){why}"
             ));
         }
-        let Stall { duration, cause } = &*lock(&self.0.stall);
+        let Stall { duration, cause } = &*self.0.stall.lock();
         match *duration < UNREADY_AFTER {
             true => Ok(()),
             false => Err(format!("no write has been acknowledged for {} s: {cause}", duration.as_secs())),
@@ -96,7 +95,7 @@ async fn sample(shared: &Shared) {
         } else {
             "the WAL does not commit; check the disk of wal.dir and the metadata quorum"
         };
-        *lock(&shared.stall) = Stall { duration: in_wal.max(in_store), cause: cause.to_owned() };
+        *shared.stall.lock() = Stall { duration: in_wal.max(in_store), cause: cause.to_owned() };
     }
 }
 

@@ -1,18 +1,18 @@
 //! WAL segments in the metadata.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{CloseSegment, OpenSegment, Outcome, ReleaseSegment, SegmentMember, SegmentState};
 use aquifer_runtime::OnEnd;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::OpenError;
-use crate::lock::lock;
 use crate::shared::Shared;
 
 /// Pause between two attempts of the background release.
@@ -47,7 +47,7 @@ impl Segments {
 
     /// Notes a roll: the present segment ended at `end_lsn`, and `next` has this many copies.
     pub(crate) fn rolled(&self, end_lsn: u64, next: SegmentId, copies: usize) {
-        let mut listed = lock(&self.listed);
+        let mut listed = self.listed.lock();
         let before = std::mem::replace(&mut listed.present, next);
         listed.closed.push((before, end_lsn));
         drop(listed);
@@ -69,14 +69,14 @@ impl Segments {
 
     /// Removes and gives the closed segments that end at or before `floor`, below which nothing is needed.
     pub(crate) fn take_closed(&self, floor: u64) -> impl Iterator<Item = (SegmentId, u64)> + use<> {
-        let mut listed = lock(&self.listed);
+        let mut listed = self.listed.lock();
         let done: Vec<_> = listed.closed.extract_if(.., |(_, end_lsn)| *end_lsn <= floor).collect();
         done.into_iter()
     }
 
     /// All segments with their ends. The present one ends at `end_lsn`.
     pub(crate) fn all(&self, end_lsn: u64) -> Vec<(SegmentId, u64)> {
-        let listed = lock(&self.listed);
+        let listed = self.listed.lock();
         listed.closed.iter().copied().chain([(listed.present, end_lsn)]).collect()
     }
 }

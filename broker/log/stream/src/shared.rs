@@ -1,8 +1,8 @@
 //! What all streams of a broker have in common.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
@@ -11,12 +11,12 @@ use aquifer_runtime::{CancellationToken, Clock, TaskGroup};
 use aquifer_spool::Spool;
 use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, StreamId};
 use aquifer_wal::Wal;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::cold::ColdReader;
 use crate::fence::Fence;
-use crate::lock::lock;
 use crate::outage::Outage;
 use crate::readiness::Stall;
 use crate::segment::Segments;
@@ -178,7 +178,7 @@ impl Shared {
         let waiting = self.gauges.unoffloaded_bytes.load(Ordering::Relaxed);
         match waiting.saturating_sub(busy_with) {
             0 => Duration::ZERO,
-            more => lock(&self.signals.upload_rate).time_for(more, Instant::now()).min(LONGEST_PAUSE),
+            more => self.signals.upload_rate.lock().time_for(more, Instant::now()).min(LONGEST_PAUSE),
         }
     }
 
@@ -202,12 +202,12 @@ impl Shared {
             let budget = self.config.tail_cache_bytes.max(waiting);
             let used = self.gauges.tail_cache_bytes.load(Ordering::Relaxed);
             let Some(excess) = used.checked_sub(budget).filter(|excess| *excess > 0) else { return };
-            let Some((stream, end)) = lock(&self.evictable).pop_front() else { return };
+            let Some((stream, end)) = self.evictable.lock().pop_front() else { return };
             let freed = stream.evict(end, excess);
             self.gauges.tail_cache_bytes.fetch_sub(freed, Ordering::Relaxed);
             if freed >= excess {
                 // A part of it may still be cached.
-                lock(&self.evictable).push_front((stream, end));
+                self.evictable.lock().push_front((stream, end));
             }
         }
     }
@@ -216,31 +216,31 @@ impl Shared {
     /// all of them once they are many.
     fn clean_evictable(&self) {
         loop {
-            let Some((stream, end)) = lock(&self.evictable).pop_front() else { return };
+            let Some((stream, end)) = self.evictable.lock().pop_front() else { return };
             if stream.caches_before(end) {
-                lock(&self.evictable).push_front((stream, end));
+                self.evictable.lock().push_front((stream, end));
                 break;
             }
         }
-        let known = lock(&self.evictable).len();
+        let known = self.evictable.lock().len();
         if known < self.evictable_limit.load(Ordering::Relaxed) {
             return;
         }
         // Without the lock, as this takes the lock of every stream.
-        let mut cached = std::mem::take(&mut *lock(&self.evictable));
+        let mut cached = std::mem::take(&mut *self.evictable.lock());
         cached.retain(|(stream, end)| stream.caches_before(*end));
         self.evictable_limit.store((2 * cached.len()).max(EVICTABLE_LIMIT), Ordering::Relaxed);
-        let mut evictable = lock(&self.evictable);
+        let mut evictable = self.evictable.lock();
         cached.append(&mut evictable);
         *evictable = cached;
     }
 
     /// Breaks the reference cycle between streams and this state. Only after the tasks have ended.
     pub(crate) fn dissolve(&self) {
-        lock(&self.streams).clear();
-        lock(&self.dirty).clear();
-        lock(&self.renewing).clear();
-        lock(&self.evictable).clear();
+        self.streams.lock().clear();
+        self.dirty.lock().clear();
+        self.renewing.lock().clear();
+        self.evictable.lock().clear();
     }
 }
 

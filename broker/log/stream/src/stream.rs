@@ -2,18 +2,18 @@ mod cut;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use aquifer_types::StreamId;
 use aquifer_wal::Record;
 pub use aquifer_wal::{Lsn, WalDead};
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 pub(crate) use self::cut::Cut;
 
 use crate::cold::ReadAhead;
-use crate::lock::lock;
 use crate::log_cache::{LogCache, Lookup};
 use crate::shared::{Committed, Shared};
 use crate::{
@@ -104,7 +104,7 @@ impl StreamInner {
 
     /// Adds a batch that was recovered from the WAL. It counts as durable.
     pub(crate) fn recover(self: &Arc<Self>, batch: Batch, lsn: u64) {
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         self.mark_dirty(&mut log);
         let (bytes, end) = (batch.payload.len() as u64, batch.end);
         let charge = log.cache.push(batch, lsn);
@@ -115,7 +115,7 @@ impl StreamInner {
 
     /// Sets the meta stream, whose committed end is `next`.
     pub(crate) fn bind(&self, meta: StreamId, next: u64) -> Result<(), OpenError> {
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         match self.meta.set(meta) {
             Ok(()) => log.meta_next = next,
             Err(_) if self.meta.get() == Some(&meta) => {}
@@ -132,7 +132,7 @@ impl StreamInner {
     fn mark_dirty(self: &Arc<Self>, log: &mut Log) {
         if !log.dirty {
             log.dirty = true;
-            lock(&self.shared.dirty).insert(self.data, Arc::clone(self));
+            self.shared.dirty.lock().insert(self.data, Arc::clone(self));
         }
     }
 
@@ -140,7 +140,7 @@ impl StreamInner {
     fn unmark_dirty(&self, log: &mut Log) {
         if log.dirty && log.cache.oldest_unoffloaded_lsn().is_none() {
             log.dirty = false;
-            lock(&self.shared.dirty).remove(&self.data);
+            self.shared.dirty.lock().remove(&self.data);
         }
     }
 
@@ -149,7 +149,7 @@ impl StreamInner {
     }
 
     fn owner(&self) -> Option<Arc<dyn Checkpoint>> {
-        self.owner.read().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(Weak::upgrade)
+        self.owner.read().as_ref().and_then(Weak::upgrade)
     }
 
     /// Moves the high watermark. Called in order, by the WAL's sink or by the uploader.
@@ -163,7 +163,7 @@ impl StreamInner {
 
     /// Everything before `end` is in committed objects.
     pub(crate) fn offloaded(self: &Arc<Self>, end: u64) {
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         if self.removed.load(Ordering::Acquire) {
             return;
         }
@@ -172,7 +172,7 @@ impl StreamInner {
         drop(log);
         self.shared.gauges.unoffloaded_bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.shared.signals.space.notify_waiters();
-        lock(&self.shared.evictable).push_back((Arc::clone(self), end));
+        self.shared.evictable.lock().push_back((Arc::clone(self), end));
         // Batches that were recovered from the WAL of another mode were durable before.
         if self.shared.config.durability == Durability::Store && end > self.committed_end() {
             self.publish(end);
@@ -180,26 +180,26 @@ impl StreamInner {
     }
 
     pub(crate) fn evict(&self, to: u64, wanted: u64) -> u64 {
-        lock(&self.log).cache.evict(to, wanted)
+        self.log.lock().cache.evict(to, wanted)
     }
 
     pub(crate) fn caches_before(&self, offset: u64) -> bool {
-        lock(&self.log).cache.first() < offset
+        self.log.lock().cache.first() < offset
     }
 
     pub(crate) fn oldest_unoffloaded_lsn(&self) -> Option<u64> {
-        lock(&self.log).cache.oldest_unoffloaded_lsn()
+        self.log.lock().cache.oldest_unoffloaded_lsn()
     }
 
     /// Frees the memory of a stream that was deleted, or is led by another broker.
     pub(crate) fn remove(&self) {
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         if self.removed.swap(true, Ordering::AcqRel) {
             return;
         }
         let (memory, unoffloaded, uncut) = log.cache.clear();
         log.dirty = false;
-        lock(&self.shared.dirty).remove(&self.data);
+        self.shared.dirty.lock().remove(&self.data);
         drop(log);
         let gauges = &self.shared.gauges;
         gauges.tail_cache_bytes.fetch_sub(memory, Ordering::Relaxed);
@@ -224,7 +224,7 @@ impl StreamInner {
 
     /// Drops what is cached of offloaded batches before `to`.
     pub(crate) fn forget(&self, to: u64) {
-        let freed = lock(&self.log).cache.evict(to, u64::MAX);
+        let freed = self.log.lock().cache.evict(to, u64::MAX);
         self.shared.gauges.tail_cache_bytes.fetch_sub(freed, Ordering::Relaxed);
     }
 
@@ -235,7 +235,7 @@ impl StreamInner {
         search: impl for<'b> FnOnce(Box<dyn Iterator<Item = &'b Batch> + 'b>) -> R,
     ) -> Result<R, Evicted> {
         let committed = self.committed_end();
-        let log = lock(&self.log);
+        let log = self.log.lock();
         let batches = log.cache.batches_from(from).ok_or(Evicted)?.filter(|b| b.end <= committed);
         Ok(search(Box::new(batches)))
     }
@@ -257,7 +257,7 @@ impl StreamInner {
         if request.offset == end {
             return Some(Ok(Vec::new()));
         }
-        match lock(&self.log).cache.read(request, request.limit.min(end)) {
+        match self.log.lock().cache.read(request, request.limit.min(end)) {
             Lookup::Here(batches) => Some(Ok(batches)),
             Lookup::Before => None,
         }
@@ -282,7 +282,7 @@ impl Stream {
     /// Attaches the partition, once its state was rebuilt from [`load_checkpoint`](Self::load_checkpoint) and [`tail`](Self::tail). Nothing
     /// of the stream is offloaded before.
     pub fn attach(&self, owner: Weak<dyn Checkpoint>) {
-        *self.0.owner.write().unwrap_or_else(PoisonError::into_inner) = Some(owner);
+        *self.0.owner.write() = Some(owner);
         self.0.shared.signals.wake.notify_one();
     }
 
@@ -304,7 +304,7 @@ impl Stream {
         let shared = &inner.shared;
         let bytes = batch.payload.len() as u64;
         let batch = copy_small_slice(batch, buffer_bytes);
-        let mut log = lock(&inner.log);
+        let mut log = inner.log.lock();
         if inner.is_closed() {
             return Err(AppendError::Closed(inner.data));
         }
@@ -433,7 +433,7 @@ impl Stream {
 
     /// Offset after the last batch appended, durable or not.
     pub fn end(&self) -> u64 {
-        lock(&self.0.log).cache.end()
+        self.0.log.lock().cache.end()
     }
 
     /// Offset after the last durable batch: the high watermark. Never goes back.
@@ -443,7 +443,7 @@ impl Stream {
 
     /// Offset after the last batch in committed objects.
     pub fn offloaded_end(&self) -> u64 {
-        lock(&self.0.log).cache.offloaded()
+        self.0.log.lock().cache.offloaded()
     }
 
     /// Offset before which all batches outlive any one disk: they are in the store, or parked on several brokers.
@@ -470,7 +470,7 @@ impl Stream {
     pub fn renew_checkpoint(&self) {
         let Stream(inner) = self;
         if inner.shared.spool.is_some() {
-            lock(&inner.shared.renewing).insert(inner.data, Arc::clone(inner));
+            inner.shared.renewing.lock().insert(inner.data, Arc::clone(inner));
             inner.shared.signals.renewal.notify_one();
         }
     }
@@ -519,12 +519,12 @@ impl Stream {
 
     /// The batches that are not in committed objects, to be replayed after the checkpoint.
     pub fn tail(&self) -> Vec<Batch> {
-        lock(&self.0.log).cache.unoffloaded()
+        self.0.log.lock().cache.unoffloaded()
     }
 
     /// Payload bytes of the tail.
     pub fn tail_bytes(&self) -> u64 {
-        lock(&self.0.log).cache.unoffloaded_bytes()
+        self.0.log.lock().cache.unoffloaded_bytes()
     }
 
     /// The ranges in committed objects, in offset order.

@@ -12,7 +12,6 @@ use aquifer_wal::Record;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use crate::lock::lock;
 use crate::shared::{LONGEST_PAUSE, Shared};
 use crate::stream::StreamInner;
 use crate::upload::oldest_needed;
@@ -113,7 +112,7 @@ impl Streams {
         let committed = image.stream(data).ok_or(OpenError::NoSuchStream(data))?;
         let checkpoints = image.stream(meta).ok_or(OpenError::NoSuchStream(meta))?;
         let inner = {
-            let mut streams = lock(&shared.streams);
+            let mut streams = shared.streams.lock();
             let new = || Arc::new(StreamInner::new(data, committed.start, committed.end, Arc::clone(shared)));
             Arc::clone(streams.entry(data).or_insert_with(new))
         };
@@ -128,7 +127,7 @@ impl Streams {
             warn!(stream = %data, "a stream that still exists is not removed");
             return;
         }
-        let stream = lock(&shared.streams).remove(&data);
+        let stream = shared.streams.lock().remove(&data);
         if let Some(stream) = stream {
             stream.remove();
         }
@@ -136,7 +135,7 @@ impl Streams {
 
     /// Frees the memory of a stream that another broker leads now. This broker uploads nothing more of it.
     pub fn release(&self, data: StreamId) {
-        let stream = lock(&self.0.streams).remove(&data);
+        let stream = self.0.streams.lock().remove(&data);
         if let Some(stream) = stream {
             let bytes = Stream(Arc::clone(&stream)).tail_bytes();
             // With the store's durability these records were not acknowledged.
@@ -262,7 +261,7 @@ impl Streams {
         if let Some(spool) = &shared.spool {
             let _ = timeout(CATCH_UP_LIMIT, catch_up::until_idle(shared, spool)).await;
         }
-        let nothing_left = flushed.is_ok() && lock(&shared.dirty).is_empty();
+        let nothing_left = flushed.is_ok() && shared.dirty.lock().is_empty();
         if nothing_left {
             shared.wal.trim(aquifer_wal::Lsn(oldest_needed(shared)));
         }
@@ -309,7 +308,7 @@ impl Streams {
     /// Some records are in the WAL alone. The next start recovers them.
     pub fn all_offloaded(&self) -> Result<(), ShutdownError> {
         let nothing_waits = self.0.gauges.unoffloaded_bytes.load(Ordering::Relaxed) == 0;
-        if nothing_waits && lock(&self.0.dirty).is_empty() {
+        if nothing_waits && self.0.dirty.lock().is_empty() {
             return Ok(());
         }
         Err(self.left_over("nothing can be offloaded without the metadata quorum".to_owned()))
@@ -341,7 +340,7 @@ impl Streams {
             unoffloaded_limit_bytes: shared.config.unoffloaded_max_bytes,
             wal_copies: u64::try_from(shared.segments.copies()).unwrap_or(0),
             wal_rolls: shared.segments.rolls(),
-            wal_stalled_seconds: lock(&shared.stall).duration.as_secs(),
+            wal_stalled_seconds: shared.stall.lock().duration.as_secs(),
             tail_cache_bytes: read(&gauges.tail_cache_bytes),
             block_cache_bytes,
             index_cache_bytes,

@@ -15,7 +15,6 @@ use futures::StreamExt;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use crate::lock::lock;
 use crate::shared::{OBJECTS_PER_FOLDER, Shared, object_folder, object_key, object_of};
 use crate::{fence, generation, marker, outage};
 
@@ -143,7 +142,7 @@ async fn remove_orphans(shared: &Shared, below: Option<u64>) -> Result<Option<u6
 /// longer written would keep its last object for ever, whatever its retention.
 fn renew_checkpoints(shared: &Shared) {
     let image = shared.metadata.image();
-    let streams: Vec<_> = lock(&shared.streams).values().cloned().collect();
+    let streams: Vec<_> = shared.streams.lock().values().cloned().collect();
     let renewing: BTreeMap<_, _> = streams
         .into_iter()
         .filter(|stream| {
@@ -156,7 +155,7 @@ fn renew_checkpoints(shared: &Shared) {
         return;
     }
     debug!(partitions = renewing.len(), "writing checkpoints again, so that their objects can be deleted");
-    lock(&shared.renewing).extend(renewing);
+    shared.renewing.lock().extend(renewing);
     shared.signals.ask_flush();
 }
 

@@ -9,7 +9,6 @@ use aquifer_types::StreamId;
 use tokio::time::Instant;
 
 use crate::TrimError;
-use crate::lock::lock;
 use crate::shared::Shared;
 
 /// Raises the starts of streams, in the metadata first. Gives the streams that were left out, as this broker does not lead them any
@@ -20,7 +19,7 @@ pub(crate) async fn trim(
 ) -> Result<Vec<StreamId>, TrimError> {
     let (mut ours, mut left_out) = (Vec::with_capacity(trims.len()), Vec::new());
     for (id, new_start) in trims {
-        let Some(stream) = lock(&shared.streams).get(&id).cloned() else {
+        let Some(stream) = shared.streams.lock().get(&id).cloned() else {
             left_out.push(id);
             continue;
         };
@@ -34,7 +33,7 @@ pub(crate) async fn trim(
         let mut part = part.to_vec();
         propose(shared, &mut part, &mut left_out).await?;
         for (id, new_start) in part {
-            let stream = lock(&shared.streams).get(&id).cloned();
+            let stream = shared.streams.lock().get(&id).cloned();
             if let Some(stream) = stream {
                 stream.raise_start(new_start);
             }

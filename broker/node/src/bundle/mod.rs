@@ -20,13 +20,14 @@ use aquifer_runtime::Clock;
 use hyper::Method;
 use serde_json::Value;
 
-use crate::admin::{AdminClient, SOCKET};
-use crate::cli::Bundle;
-use crate::commands::{Outcome, runtime, show};
+use crate::arguments::Bundle;
 use crate::doctor;
 use crate::installed;
-use crate::logging;
-use crate::options::{Given, metadata_dir, redacted};
+use aquifer_cli::{Outcome, show};
+use aquifer_daemon::admin::{AdminClient, SOCKET};
+use aquifer_daemon::logging;
+use aquifer_daemon::runtime;
+use aquifer_settings::{RawConfig, metadata_dir, redacted};
 
 use archive::Archive;
 use redact::Secrets;
@@ -76,7 +77,7 @@ fn told(path: &Path, node: Option<&str>, missing: &[String]) -> String {
 /// Fills the archive; says what was not found.
 async fn collect(
     mut archive: Archive,
-    given: &Given,
+    given: &RawConfig,
     node: Option<&str>,
     bundle: &Bundle,
 ) -> io::Result<Vec<String>> {
@@ -124,7 +125,7 @@ async fn collect(
 }
 
 /// All options that were given, and where; of secrets only that they were.
-fn configuration(given: &Given) -> String {
+fn configuration(given: &RawConfig) -> String {
     let mut text = String::new();
     for (name, value, origin) in given.all() {
         let value = redacted(name, value);

@@ -3,12 +3,12 @@
 use std::fs;
 use std::time::Duration;
 
+use aquifer_daemon::process_use;
 use indicatif::BinaryBytes;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::finding::Findings;
-use crate::process_use;
 
 /// What the unit asks for: each connection takes one.
 const OPEN_FILES: u64 = 1 << 20;

@@ -27,14 +27,16 @@ use aquifer_runtime::{Clock, Random};
 use hyper::Method;
 use serde::Serialize;
 
-use crate::admin::{AdminClient, MARKER, NodeReport, SOCKET};
-use crate::cli::{Doctor, Installed, NodeFormat};
-use crate::commands::{runtime, show};
+use crate::arguments::{Doctor, Installed};
 use crate::installed;
-use crate::keys;
-use crate::logging;
-use crate::options::{Given, Problems, Settings, StorageSettings, fit_memory};
-use crate::process_use;
+use aquifer_cli::OutputFormat;
+use aquifer_cli::show;
+use aquifer_daemon::admin::{AdminClient, MARKER, NodeReport, SOCKET};
+use aquifer_daemon::keys;
+use aquifer_daemon::logging;
+use aquifer_daemon::process_use;
+use aquifer_daemon::runtime;
+use aquifer_settings::{Problems, RawConfig, Settings, StorageSettings, fit_memory};
 
 use disk::Place;
 pub(crate) use finding::{Finding, Findings, State};
@@ -66,8 +68,8 @@ pub(crate) fn run(doctor: &Doctor) -> Result<ExitCode, Box<dyn Error>> {
     };
     let fit = findings.count(State::Problem) == 0;
     match doctor.format {
-        NodeFormat::Text => show(&findings.to_string()),
-        NodeFormat::Json => {
+        OutputFormat::Text => show(&findings.to_string()),
+        OutputFormat::Json => {
             let told = Told { fit, findings: &findings.0 };
             show(&serde_json::to_string(&told).expect("texts always encode"));
         }
@@ -98,7 +100,7 @@ pub(crate) async fn look(installed: &Installed, skip_store: bool) -> Findings {
     if let Some(settings) = &settings {
         let from = config.as_ref().map(|config| format!(", from {}", config.display()));
         findings.fine("configuration", format!("of node {}{}", settings.node, from.unwrap_or_default()));
-        for warning in settings.warnings.iter().chain(&crate::file_modes::warnings(settings)) {
+        for warning in settings.warnings.iter().chain(&aquifer_daemon::file_modes::warnings(settings)) {
             findings.notice("configuration", warning);
         }
     }
@@ -170,9 +172,9 @@ async fn look_as_unit(installed: &Installed, skip_store: bool) -> Findings {
 }
 
 /// What a start makes of the options.
-fn check(mut given: Given) -> Result<Settings, Problems> {
+fn check(mut given: RawConfig) -> Result<Settings, Problems> {
     fit_memory(&mut given, process_use::memory_limit());
-    Settings::from_given(&given)
+    Settings::from_raw(&given)
 }
 
 async fn disks(settings: &Settings, runs: bool, unit: Option<&Unit>, findings: &mut Findings) {

@@ -5,13 +5,13 @@ use std::io::{self, ErrorKind};
 use std::net::TcpListener;
 use std::time::Duration;
 
+use aquifer_settings::Settings;
 use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use super::finding::Findings;
-use crate::options::Settings;
 
 /// How long a name or a controller may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);

@@ -10,7 +10,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::finding::{Finding, Findings};
-use crate::cli::Installed;
+use crate::arguments::Installed;
 use crate::installed;
 
 const UNIT: &str = "aquifer.service";

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use aquifer_image::{Acl, Image};
 use aquifer_types::LogIndex;
+use parking_lot::RwLock;
 
 use crate::{AclHost, Asker, Authorizer, Operation, Resource};
 
@@ -60,12 +61,12 @@ impl AclAuthorizer {
     fn index(&self) -> Arc<Index> {
         let image = (self.images)();
         let present = image.changed().security;
-        let (seen, index) = self.index.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let (seen, index) = self.index.read().clone();
         if seen == present {
             return index;
         }
         let index = Arc::new(Index::of(image.security().acls.iter()));
-        let mut kept = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.index.write();
         // Of two that saw different images the later one is kept.
         if kept.0 < present {
             *kept = (present, index.clone());
@@ -309,7 +310,7 @@ mod tests {
     #[test]
     fn a_change_holds_for_the_next_question() {
         use aquifer_image::{AlterAcls, Bootstrap, Command};
-        use std::sync::Mutex;
+        use parking_lot::Mutex;
         let mut image = Image::new();
         let apply = |image: &mut Image, command: Command| {
             image.apply(image.applied().next(), &command).expect("it is valid");
@@ -318,18 +319,17 @@ mod tests {
         let shared = Arc::new(Mutex::new(Arc::new(image)));
         let config = RulesConfig { super_users: ["User:root".to_owned()].into(), allow_if_none: false };
         let images = shared.clone();
-        let authorizer =
-            AclAuthorizer::new(config, Box::new(move || images.lock().expect("no panic").clone()));
+        let authorizer = AclAuthorizer::new(config, Box::new(move || images.lock().clone()));
         let allows = |who: &str| {
             let principal = Principal::user(who);
             let asker = Asker { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
             authorizer.allows(asker, Read, Resource::Topic("t"))
         };
         assert!(!allows("ann") && allows("root"));
-        let mut next = Image::clone(&shared.lock().expect("no panic"));
+        let mut next = Image::clone(&shared.lock());
         let add = vec![acl("ann", "t", acl::LITERAL, Read as i8, acl::ALLOW)];
         apply(&mut next, AlterAcls { add, remove: vec![] }.into());
-        *shared.lock().expect("no panic") = Arc::new(next);
+        *shared.lock() = Arc::new(next);
         assert!(allows("ann") && !allows("bob"));
     }
 }

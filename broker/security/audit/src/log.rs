@@ -1,12 +1,13 @@
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use aquifer_options::{Kind as OptionKind, options, ours};
 use aquifer_runtime::{CancellationToken, Clock, OnEnd, TaskGroup, blocking};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -178,7 +179,7 @@ impl Audit {
 
 impl Inner {
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     fn add_change(&self, event: Event) {

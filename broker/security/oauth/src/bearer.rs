@@ -1,11 +1,12 @@
 use std::fmt;
 use std::future::pending;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::{Identity, Mechanism, Negotiation, Principal, Proven, SaslError, Step};
 use aquifer_runtime::{CancellationToken, Clock};
 use aquifer_tls::TlsOptions;
+use parking_lot::RwLock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -109,8 +110,7 @@ impl OAuthBearer {
                 self.source.place()
             );
         }
-        *self.keys.write().unwrap_or_else(PoisonError::into_inner) =
-            Some(Loaded { keys, at: Instant::now() });
+        *self.keys.write() = Some(Loaded { keys, at: Instant::now() });
         Ok(())
     }
 
@@ -124,7 +124,7 @@ impl OAuthBearer {
     }
 
     fn loaded(&self) -> Option<Loaded> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.keys.read().clone()
     }
 
     fn log_in(&self, message: &[u8]) -> Result<Step, Refused> {

@@ -1,9 +1,10 @@
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use aquifer_access::{Principal, TlsNames};
 use aquifer_pki::{ClientVerifier, FileVersion, Reason, RejectedCertificate, Truststore, subject};
 use aquifer_runtime::Clock;
+use parking_lot::Mutex;
 use rustls::server::WantsServerCert;
 use rustls::{ConfigBuilder, ServerConfig};
 use tokio::net::TcpStream;
@@ -135,7 +136,7 @@ impl Tls {
 
     /// Takes new certificates if files or overrides have changed, and says whether it did. Blocks.
     pub fn look(&self) -> bool {
-        let _reloading = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _reloading = self.reloading.lock();
         let overrides = self.overrides.get().map(|source| source()).unwrap_or_default();
         let present = self.loaded();
         let options = overrides.apply(&self.options);
@@ -147,7 +148,7 @@ impl Tls {
         match load(&self.options, overrides) {
             Ok(new) => {
                 info!(ends_at = new.validity.1, "took new TLS certificates: {}", new.place);
-                *self.loaded.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
+                *self.loaded.lock() = Arc::new(new);
                 true
             }
             // Files may be half-way through being replaced: the next look tries again.
@@ -176,7 +177,7 @@ impl Tls {
         };
         let (builder, notices) = config_builder(options, trusted)
             .expect("the protocols were accepted at the start and cannot change");
-        *self.loaded.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Loaded {
+        *self.loaded.lock() = Arc::new(Loaded {
             config: Arc::new(builder.with_cert_resolver(present.config.cert_resolver.clone())),
             place: present.place.clone(),
             validity: present.validity,
@@ -192,7 +193,7 @@ impl Tls {
 
     /// Held no longer than a copy takes: who reads files does so before.
     fn loaded(&self) -> Arc<Loaded> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.loaded.lock().clone()
     }
 }
 

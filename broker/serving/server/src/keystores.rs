@@ -3,13 +3,14 @@
 //! The change is a dynamic config of this broker, so it outlives a restart. Passwords are never stored in the metadata.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{ConfigResource, Configs};
 use aquifer_runtime::{blocking, in_place};
 use aquifer_tls::{StoreOverrides, Tls};
 use aquifer_types::NodeId;
+use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::errors::{Failure, invalid};
@@ -26,7 +27,7 @@ impl Keystores {
     /// Applies the dynamic configs to a listener, now and whenever it checks its files.
     pub(crate) fn register(&self, listener: &str, tls: &Arc<Tls>, metadata: &MetadataClient, node: NodeId) {
         let prefix = format!("listener.name.{}.", listener.to_lowercase());
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(prefix.clone(), tls.clone());
+        self.0.lock().insert(prefix.clone(), tls.clone());
         let metadata = metadata.clone();
         tls.follow(move || {
             let image = metadata.image();
@@ -90,7 +91,7 @@ impl Keystores {
     }
 
     fn listeners(&self) -> BTreeMap<String, Arc<Tls>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 

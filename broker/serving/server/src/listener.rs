@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::future::ready;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::{PendingConnections, PendingSlot};
 use aquifer_tls::Tls;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::{info, warn};
 
@@ -65,7 +66,7 @@ impl Open {
         own: ListenerLimits,
     ) -> Result<OpenGuard, &'static str> {
         let (ip, listener) = (arrival.ip, arrival.listener.clone());
-        let counts = &mut *self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = &mut *self.inner.lock();
         let of_ip = counts.per_ip.get(&ip).copied().unwrap_or(0);
         if of_ip >= limits.overrides.get(ip).unwrap_or(limits.per_ip) {
             return Err("max.connections.per.ip");
@@ -97,7 +98,7 @@ impl Open {
 
 impl Drop for OpenGuard {
     fn drop(&mut self) {
-        let mut counts = self.open.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.open.inner.lock();
         counts.total -= 1;
         // Listeners are few and stay.
         if let Some(of_listener) = counts.per_listener.get_mut(&self.listener) {

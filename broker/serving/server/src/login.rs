@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_access::{
@@ -22,6 +22,7 @@ use aquifer_access::{
 };
 use aquifer_image::Image;
 use aquifer_types::LogIndex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::config::LoginLimits;
 use crate::handlers::api_versions;
@@ -353,7 +354,7 @@ impl Peer {
 
 impl Session {
     fn exchange(&self) -> MutexGuard<'_, Exchange> {
-        self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
+        self.exchange.lock()
     }
 
     /// Whether the password is the one of the login. Looked up only after credentials have changed.

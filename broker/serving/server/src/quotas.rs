@@ -7,14 +7,15 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::hash::Hash;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use aquifer_access::{Allowance, Bucket, Limit, Quota, QuotaRules};
 use aquifer_image::Image;
 use aquifer_options::{Kind, kafka, options};
 use aquifer_runtime::CancellationToken;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -117,7 +118,7 @@ impl Quotas {
 
     fn set(&self, image: &Image) {
         let rules = Arc::new(QuotaRules::of(&image.security().quotas));
-        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = rules.clone();
+        *self.rules.write() = rules.clone();
         for quota in Quota::ALL {
             self.limited[quota as usize].store(rules.has(quota), Ordering::Relaxed);
         }
@@ -222,7 +223,7 @@ impl Quotas {
     }
 
     fn rules(&self) -> Arc<QuotaRules> {
-        self.rules.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.rules.read().clone()
     }
 
     fn now_ms(&self) -> i64 {
@@ -264,7 +265,7 @@ impl<K: Eq + Hash> Recent<K> {
         now_ms: i64,
         work: impl FnOnce(&mut Bucket) -> T,
     ) -> Option<T> {
-        let mut remembered = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut remembered = self.0.lock();
         let Remembered { buckets, swept_ms } = &mut *remembered;
         if !buckets.contains_key(&key) {
             if now_ms - *swept_ms >= SWEEP_MS {

@@ -3,9 +3,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// A client that goes on is told of again after so long.
@@ -30,7 +30,7 @@ struct Told {
 impl Refusals {
     /// Notes one more; how many there were since the last line, if it is time for another one.
     pub(crate) fn note(&self, refused: Refused, now: Instant) -> Option<u64> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if let Some(told) = all.get_mut(&refused) {
             told.untold += 1;
             if now - told.at < TELL_EVERY {

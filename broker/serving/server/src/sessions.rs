@@ -1,12 +1,13 @@
 //! Incremental fetch sessions (KIP-227): the broker remembers what a consumer fetches and what it told it.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use aquifer_access::Principal;
 use aquifer_runtime::Random;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::StrBytes;
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use crate::session_cache::SessionCache;
@@ -126,7 +127,7 @@ impl FetchSessions {
     /// worth telling in an incremental answer.
     pub(crate) fn tell(&self, session: i32, told: &[Telling<'_>]) -> Vec<bool> {
         let Some(session) = self.lock().get(session).cloned() else { return vec![true; told.len()] };
-        let mut session = lock(&session);
+        let mut session = session.lock();
         told.iter().map(|telling| session.tell(telling)).collect()
     }
 
@@ -142,7 +143,7 @@ impl FetchSessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, SessionCache<Arc<Mutex<Session>>>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     /// Forgets a session, if it is this one's.
@@ -167,7 +168,7 @@ impl FetchSessions {
             next_turn: 0,
         }));
         // The memory is reserved first, and the session is filled without the lock of the cache.
-        let mut filled = lock(&session);
+        let mut filled = session.lock();
         let mut cache = self.lock();
         let id = loop {
             // Positive, and hard to guess: another client must not meet it by chance.
@@ -189,7 +190,7 @@ impl FetchSessions {
     fn go_on(&self, owner: &Principal, request: SessionRequest) -> Result<Fetching, Code> {
         let id = request.id;
         let session = self.lock().owned(owner, id).cloned().ok_or(Code::FetchSessionIdNotFound)?;
-        let mut session = lock(&session);
+        let mut session = session.lock();
         if session.epoch != request.epoch {
             return Err(Code::InvalidFetchSessionEpoch);
         }
@@ -216,11 +217,6 @@ impl FetchSessions {
         }
         Ok(Fetching { session: id, incremental: true, wanted })
     }
-}
-
-/// May be held while the cache is locked; the cache never locks a session.
-fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
-    session.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// What is about to be told about a partition.

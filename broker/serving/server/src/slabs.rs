@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::CancellationToken;
 use bytes::BytesMut;
+use parking_lot::Mutex;
 
 /// Slabs come in multiples of this, so that little of one is empty.
 const STEP: usize = 64 << 10;
@@ -30,7 +31,7 @@ impl Slabs {
     pub(crate) fn take(&self, size: usize) -> Option<BytesMut> {
         let shelf = self.shelf(size)?;
         let room = size.next_multiple_of(STEP);
-        let mut shelf = shelf.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shelf = shelf.lock();
         let looked_at = shelf.len().min(LOOKED_AT);
         let free = (0..looked_at).find(|at| shelf[*at].try_reclaim(room));
         let slab = free.and_then(|at| shelf.remove(at));
@@ -41,7 +42,7 @@ impl Slabs {
     pub(crate) fn hand_out(&self, frame: &mut BytesMut, size: usize) {
         if let Some(shelf) = self.shelf(size) {
             let handle = frame.split_off(frame.len());
-            shelf.lock().unwrap_or_else(PoisonError::into_inner).push_back(handle);
+            shelf.lock().push_back(handle);
         }
     }
 
@@ -54,7 +55,7 @@ impl Slabs {
     fn trim(&self) {
         for (shelf, room) in self.0.iter().zip((STEP..).step_by(STEP)) {
             let mut keep = true;
-            shelf.lock().unwrap_or_else(PoisonError::into_inner).retain_mut(|slab| {
+            shelf.lock().retain_mut(|slab| {
                 if slab.try_reclaim(room) {
                     keep = !keep;
                     return keep;
@@ -75,7 +76,7 @@ impl Slabs {
 
     #[cfg(test)]
     fn handles(&self) -> usize {
-        self.0.iter().map(|shelf| shelf.lock().expect("not poisoned").len()).sum()
+        self.0.iter().map(|shelf| shelf.lock().len()).sum()
     }
 }
 

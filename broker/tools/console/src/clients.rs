@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError, console_client_id};
+use parking_lot::Mutex;
 
 /// Clients that are kept; the one that was used longest ago makes way.
 const MOST_CLIENTS: usize = 16;
@@ -22,7 +23,7 @@ impl Clients {
 
     /// The client for a browser at `address`.
     pub(crate) fn for_browser(&self, address: IpAddr) -> Result<Arc<Client>, ClientError> {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.lock();
         let known = recent.iter().position(|(known, _)| *known == address);
         let client = match known.and_then(|at| recent.remove(at)) {
             Some((_, client)) => client,

@@ -1,6 +1,6 @@
 use std::hash::{DefaultHasher, Hasher as _};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError};
 use aquifer_options::Secret;
@@ -8,6 +8,7 @@ use aquifer_runtime::Clock;
 use bytes::Bytes;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
+use parking_lot::Mutex;
 use subtle::ConstantTimeEq as _;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -331,8 +332,8 @@ impl Console {
         Some(Session { notice, ..session.clone() })
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Sessions<Session>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Sessions<Session>> {
+        self.sessions.lock()
     }
 }
 

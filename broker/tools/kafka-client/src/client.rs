@@ -1,5 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -9,6 +9,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::apis::Api;
@@ -103,7 +104,7 @@ impl Client {
                 Err(error) if error.may_pass() && self.answered().is_some() => error,
                 done => return done,
             };
-            *self.leaders.lock().unwrap_or_else(PoisonError::into_inner) = Arc::default();
+            *self.leaders.lock() = Arc::default();
             let limit = if error.is_unknown_topic() { NEWS_LIMIT } else { self.options.api_timeout };
             if begun.elapsed() + pause > limit {
                 return Err(error);
@@ -169,7 +170,7 @@ impl Client {
 
     /// Sends requests that any broker can answer to `address` first from now on.
     pub(crate) fn prefer(&self, address: String) {
-        *self.answered.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
+        *self.answered.lock() = Some(address);
     }
 
     /// Sends `request` to one broker.
@@ -212,7 +213,7 @@ impl Client {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<i32, Vec<TopicPartition>>, ClientError> {
-        let known = self.leaders.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = self.leaders.lock().clone();
         let known = match partitions.iter().all(|partition| known.contains_key(partition)) {
             true => known,
             false => self.learn_leaders(partitions).await?,
@@ -242,7 +243,7 @@ impl Client {
             partitions.map(|found| (TopicPartition::new(&topic.name, found.index), found.leader))
         });
         let leaders = Arc::new(leaders.collect());
-        *self.leaders.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&leaders);
+        *self.leaders.lock() = Arc::clone(&leaders);
         Ok(leaders)
     }
 
@@ -257,15 +258,15 @@ impl Client {
     }
 
     fn answered(&self) -> Option<String> {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.answered.lock().clone()
     }
 
     fn nodes(&self) -> Vec<Node> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.nodes.lock().clone()
     }
 
     fn learn(&self, nodes: &[Node]) {
-        *self.nodes.lock().unwrap_or_else(PoisonError::into_inner) = nodes.to_vec();
+        *self.nodes.lock() = nodes.to_vec();
     }
 }
 

@@ -1,7 +1,7 @@
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::apis::Api;
@@ -45,8 +45,7 @@ impl Pool {
     }
 
     async fn take(&self, address: &str) -> Result<Connection, ClientError> {
-        let newest =
-            self.idle.lock().unwrap_or_else(PoisonError::into_inner).get_mut(address).and_then(Vec::pop);
+        let newest = self.idle.lock().get_mut(address).and_then(Vec::pop);
         match newest {
             Some((since, connection)) if since.elapsed() < LONGEST_IDLE => Ok(connection),
             _ => self.way.connect(address).await,
@@ -54,7 +53,7 @@ impl Pool {
     }
 
     fn put_back(&self, connection: Connection) {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         let kept = idle.entry(connection.address().to_owned()).or_default();
         kept.retain(|(since, _)| since.elapsed() < LONGEST_IDLE);
         if kept.len() < MOST_IDLE {

@@ -1,10 +1,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::Random;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::backend::{LogBackend, StateKey, WriteBatch};
 use crate::snapshot::SnapshotPlace;
@@ -141,7 +142,7 @@ impl MemoryStorage {
 
     fn lock(&self) -> MutexGuard<'_, Disk> {
         // Every change under this lock is complete before anything can panic.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

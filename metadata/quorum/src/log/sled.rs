@@ -2,9 +2,10 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 
 use super::backend::{LogBackend, StateKey, WriteBatch};
@@ -73,7 +74,7 @@ impl SledLog {
     }
 
     fn get(&self) -> io::Result<Open> {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         open.clone().ok_or_else(|| io::Error::other("the log is closed"))
     }
 }
@@ -151,7 +152,7 @@ impl LogBackend for SledLog {
     }
 
     fn close(&self) {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let open = self.open.lock().take();
         if let Some(Open { db, file, .. }) = open {
             drop(db);
             released(&file);

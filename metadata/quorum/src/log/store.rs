@@ -3,12 +3,13 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
@@ -109,7 +110,7 @@ impl RaftLog {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // The state is changed only after the backend has taken a change, in steps that do not panic.
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.lock()
     }
 
     async fn queue(&self, waiter: Waiter) -> io::Result<()> {

@@ -1,8 +1,9 @@
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::backend::{LogBackend, StateKey, WriteBatch};
@@ -34,7 +35,7 @@ impl Watched {
 
     fn under_way(&self) -> MutexGuard<'_, UnderWay> {
         // Two times that do not depend on each other.
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+        self.under_way.lock()
     }
 }
 

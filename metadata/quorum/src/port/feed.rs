@@ -1,12 +1,13 @@
 //! The feed for brokers that are no members.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{Image, Rejection, Supported, encode_snapshot};
 use aquifer_peer::{Caller, Declined, Listener};
 use aquifer_types::{LogIndex, NodeId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -111,7 +112,7 @@ async fn answer(
 /// The image that was encoded last, if the feed still goes on from there; else this one. Blocks.
 fn snapshot(encoded: &Encoded, feed_start: LogIndex, index: LogIndex, image: &Image) -> (LogIndex, Bytes) {
     // Held while encoding: who comes meanwhile waits for the same bytes instead of making them again.
-    let mut encoded = encoded.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut encoded = encoded.lock();
     if let Some((known, bytes)) = encoded.as_ref().filter(|(known, _)| *known >= feed_start) {
         return (*known, bytes.clone());
     }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{Command, Image, Supported, decode_snapshot};
 use aquifer_peer::{CallError, Channel, Declined, Peers};
 use aquifer_types::{LogIndex, NodeId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
@@ -240,9 +241,9 @@ impl RemoteQuorum {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Controllers> {
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Controllers> {
         // Only names that are whole between two statements.
-        self.inner.controllers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.controllers.lock()
     }
 }
 

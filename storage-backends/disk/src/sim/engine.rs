@@ -61,7 +61,7 @@ impl Drop for Attachment {
 
 impl SimulatedDisk {
     /// The disk's state, if it still belongs to this process and works.
-    fn alive(&self, incarnation: u64) -> Result<std::sync::MutexGuard<'_, super::State>, DiskError> {
+    fn alive(&self, incarnation: u64) -> Result<parking_lot::MutexGuard<'_, super::State>, DiskError> {
         let mut state = self.state();
         state.settle(Instant::now());
         if state.incarnation != incarnation {

@@ -114,8 +114,8 @@ impl Session for ApartSession {
 
 #[cfg(test)]
 mod tests {
+    use parking_lot::Mutex;
     use std::sync::mpsc::{Receiver, channel};
-    use std::sync::{Mutex, PoisonError};
     use std::time::Duration;
 
     use super::*;
@@ -128,7 +128,7 @@ mod tests {
     #[async_trait]
     impl Backend for Blocking {
         async fn head(&self, _: &str) -> Result<ObjectInfo, Failure> {
-            let told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let told = self.0.lock();
             let _ = told.recv_timeout(Duration::from_secs(20));
             Err(Failure::none(ErrorKind::NotFound, ""))
         }

@@ -5,8 +5,8 @@ mod site;
 mod ticket;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use aquifer_runtime::Random;
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use hdfs_native::client::FileStatus;
 use hdfs_native::file::FileWriter;
 use hdfs_native::{HdfsError, WriteOptions};
+use parking_lot::Mutex;
 use tracing::warn;
 use url::Url;
 
@@ -374,7 +375,7 @@ impl HdfsSession {
     }
 
     fn take(&self) -> Option<FileWriter> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.writer.lock().take()
     }
 }
 
@@ -408,7 +409,7 @@ impl Session for HdfsSession {
         for piece in pieces {
             Box::pin(writer.write_bytes(piece.clone())).await.map_err(|error| self.failed(&error))?;
         }
-        *self.writer.lock().unwrap_or_else(PoisonError::into_inner) = Some(writer);
+        *self.writer.lock() = Some(writer);
         Ok(())
     }
 

@@ -1,11 +1,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, PutMode};
+use parking_lot::Mutex;
 
 use super::{Backend, Orphan, Page, Read, Session, object};
 use crate::error::Failure;
@@ -72,18 +73,17 @@ impl Session for MemorySession {
     }
 
     async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), Failure> {
-        self.parts.lock().unwrap_or_else(PoisonError::into_inner).insert(index, pieces.to_vec());
+        self.parts.lock().insert(index, pieces.to_vec());
         Ok(())
     }
 
     async fn complete(&self) -> Result<(), Failure> {
-        let parts: Vec<Bytes> =
-            self.parts.lock().unwrap_or_else(PoisonError::into_inner).values().flatten().cloned().collect();
+        let parts: Vec<Bytes> = self.parts.lock().values().flatten().cloned().collect();
         put_new(&self.objects, &self.key, &parts).await
     }
 
     async fn abort(&self) -> Result<(), Failure> {
-        self.parts.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.parts.lock().clear();
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ mod unfinished;
 use std::collections::BTreeMap;
 use std::env;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aquifer_runtime::Clock;
 use async_trait::async_trait;
@@ -15,6 +15,7 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, S3ConditionalP
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody, HttpResponse};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::{HeaderValue, MultipartId, ObjectStore, PutMode, RetryConfig};
+use parking_lot::Mutex;
 use url::Url;
 
 use super::{Backend, Orphan, Page, Read, Session, object};
@@ -192,10 +193,7 @@ impl Backend for S3Backend {
         }
         uploads.retain(|upload| upload.key.starts_with(&self.prefix));
         if key.is_none() {
-            self.first_seen
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .date(&mut uploads, self.clock.wall_ms());
+            self.first_seen.lock().date(&mut uploads, self.clock.wall_ms());
         }
         Ok(uploads
             .into_iter()
@@ -257,12 +255,12 @@ impl Session for S3Session {
         let part = object::payload(pieces);
         let part = self.bucket.put_part(&self.path, &self.id, index as usize, part).await;
         let part = part.map_err(|error| object::failure(&error))?;
-        self.parts.lock().unwrap_or_else(PoisonError::into_inner).insert(index, part);
+        self.parts.lock().insert(index, part);
         Ok(())
     }
 
     async fn complete(&self) -> Result<(), Failure> {
-        let parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+        let parts = self.parts.lock().values().cloned().collect();
         let completed = self.bucket.complete_multipart(&self.path, &self.id, parts).await;
         completed.map(drop).map_err(|error| object::failure(&error))
     }

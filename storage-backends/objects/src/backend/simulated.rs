@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use tokio::time::sleep_until;
 
 use super::{Backend, Orphan, Page, Read, Session};
@@ -53,7 +54,7 @@ impl SimulatedBackend {
                 if !answered || self.store.is_dead(self.process) {
                     return pending().await;
                 }
-                result.lock().unwrap_or_else(PoisonError::into_inner).take().expect("its time has come")
+                result.lock().take().expect("its time has come")
             }
         }
     }
@@ -129,18 +130,17 @@ impl Session for SimulatedSession {
 
     async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), Failure> {
         self.backend.ask().await?;
-        self.parts.lock().unwrap_or_else(PoisonError::into_inner).insert(index, pieces.to_vec());
+        self.parts.lock().insert(index, pieces.to_vec());
         Ok(())
     }
 
     async fn complete(&self) -> Result<(), Failure> {
-        let parts: Vec<Bytes> =
-            self.parts.lock().unwrap_or_else(PoisonError::into_inner).values().flatten().cloned().collect();
+        let parts: Vec<Bytes> = self.parts.lock().values().flatten().cloned().collect();
         self.backend.put_new(&self.key, &parts, 0).await
     }
 
     async fn abort(&self) -> Result<(), Failure> {
-        self.parts.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.parts.lock().clear();
         Ok(())
     }
 }

@@ -18,11 +18,12 @@ mod refusal;
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use aquifer_disk::{BLOCK, Disk};
 use aquifer_runtime::{CancellationToken, OnEnd, TaskGroup};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use self::copy_table::CopyTable;
@@ -316,7 +317,7 @@ impl MirrorStore {
     }
 
     fn copy_table(&self) -> MutexGuard<'_, CopyTable> {
-        lock(&self.0.copies)
+        self.0.copies.lock()
     }
 }
 
@@ -366,15 +367,10 @@ fn durable(copies: &Mutex<CopyTable>, tags: &mut Vec<Tag>) {
             }
             Tag::Seal => {}
             Tag::Moved { from, to } => {
-                let mut copies = lock(copies);
+                let mut copies = copies.lock();
                 let to = *to.get().expect("its place was noted under the lock that is held now");
                 copies.moved(from, to);
             }
         }
     }
-}
-
-fn lock(copies: &Mutex<CopyTable>) -> MutexGuard<'_, CopyTable> {
-    // Copies are changed after the log has taken the entry. So a panic loses at most a frame that was not acknowledged.
-    copies.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,8 @@
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use rdkafka::client::ClientContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
@@ -113,7 +114,7 @@ impl Producers {
 
     /// What follows counts; gives what was acknowledged before.
     pub(crate) fn measure(&self) -> u64 {
-        let mut tally = lock(&self.tally);
+        let mut tally = self.tally.lock();
         tally.latency_us.reset();
         tally.measured_from_us = self.begun.elapsed().as_micros() as u64;
         tally.acknowledged
@@ -121,7 +122,7 @@ impl Producers {
 
     /// What was acknowledged so far.
     pub(crate) fn tally(&self) -> Tally {
-        lock(&self.tally).clone()
+        self.tally.lock().clone()
     }
 
     /// Waits until all that was sent is acknowledged, and committed if that is how it is sent.
@@ -152,7 +153,7 @@ impl Producers {
         committed.map_err(BenchError::client("commit a transaction"))?;
         // Records go round: so many partitions have a part in it.
         let partitions = (self.sent - transaction.first).min(self.topic.partitions as u64);
-        lock(&self.tally).markers += partitions;
+        self.tally.lock().markers += partitions;
         Ok(())
     }
 
@@ -201,11 +202,6 @@ pub(super) fn pause(span: Duration) {
     }
 }
 
-fn lock(tally: &Mutex<Tally>) -> std::sync::MutexGuard<'_, Tally> {
-    // Counters have no invariant that a panic elsewhere could have broken.
-    tally.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Tally {
     /// Offsets that the topic must have by now.
     pub(crate) fn offsets(&self) -> u64 {
@@ -228,7 +224,7 @@ impl ProducerContext for Reports {
     fn delivery(&self, report: &DeliveryResult<'_>, sent_us: usize) {
         let now_us = self.begun.elapsed().as_micros() as u64;
         let sent_us = sent_us as u64 - 1;
-        let mut tally = lock(&self.tally);
+        let mut tally = self.tally.lock();
         match report {
             Ok(_) => {
                 tally.acknowledged += 1;

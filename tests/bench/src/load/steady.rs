@@ -1,7 +1,8 @@
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rdkafka::client::ClientContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
@@ -71,7 +72,7 @@ impl Steady {
         }
         self.producer.flush(LIMIT).map_err(BenchError::client("wait for the last acknowledgements"))?;
         let sent = self.sent.load(Ordering::Relaxed);
-        let flows = lock(&self.flows);
+        let flows = self.flows.lock();
         let acknowledged: u64 = flows.partitions.iter().map(|flow| flow.acknowledged).sum();
         match &flows.failure {
             None if acknowledged == sent => Ok(sent),
@@ -108,7 +109,7 @@ impl Steady {
     /// Waits until so many more were acknowledged in each partition; false if they are not within `limit`.
     pub(crate) fn flows(&self, records: u64, limit: Duration) -> bool {
         let acknowledged =
-            || -> Vec<u64> { lock(&self.flows).partitions.iter().map(|flow| flow.acknowledged).collect() };
+            || -> Vec<u64> { self.flows.lock().partitions.iter().map(|flow| flow.acknowledged).collect() };
         let (before, begun) = (acknowledged(), Instant::now());
         while acknowledged().iter().zip(&before).any(|(now, before)| now - before < records) {
             if begun.elapsed() > limit {
@@ -125,24 +126,19 @@ impl Steady {
             return Ok(());
         }
         let name = &self.topic.name;
-        let failure = lock(&self.flows).failure.clone().unwrap_or_default();
+        let failure = self.flows.lock().failure.clone().unwrap_or_default();
         Err(BenchError::Wrong(format!("acknowledgements of {name} stayed away for {LIMIT:?} {failure}")))
     }
 
     /// Begins to measure anew; an interruption that lasts goes on to count.
     pub(crate) fn mark(&self) {
-        lock(&self.flows).partitions.iter_mut().for_each(|flow| flow.longest = Duration::ZERO);
+        self.flows.lock().partitions.iter_mut().for_each(|flow| flow.longest = Duration::ZERO);
     }
 
     /// The longest time between two acknowledgements since [`Self::mark`], for each partition.
     pub(crate) fn gaps(&self) -> Vec<Duration> {
-        lock(&self.flows).partitions.iter().map(|flow| flow.longest).collect()
+        self.flows.lock().partitions.iter().map(|flow| flow.longest).collect()
     }
-}
-
-fn lock(flows: &Mutex<Flows>) -> MutexGuard<'_, Flows> {
-    // Counters have no invariant that a panic elsewhere could have broken.
-    flows.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Takes delivery reports, on librdkafka's polling thread.
@@ -154,7 +150,7 @@ impl ProducerContext for Reports {
     type DeliveryOpaque = ();
 
     fn delivery(&self, report: &DeliveryResult<'_>, (): ()) {
-        let (now, mut flows) = (Instant::now(), lock(&self.0));
+        let (now, mut flows) = (Instant::now(), self.0.lock());
         match report {
             Ok(message) => {
                 let flow = &mut flows.partitions[message.partition() as usize];

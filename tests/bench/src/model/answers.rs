@@ -1,6 +1,6 @@
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
@@ -21,6 +21,7 @@ use kafka_protocol::messages::{
     ProduceResponse, ProducerId, ResponseHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::log::Log;
 
@@ -216,7 +217,7 @@ impl Topics {
 
     fn ends(&self) -> MutexGuard<'_, HashMap<String, Arc<[AtomicI64]>>> {
         // Changed by one call each time.
-        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ends.lock()
     }
 }
 

@@ -3,7 +3,8 @@ use std::fs::File;
 use std::io;
 use std::mem;
 use std::os::unix::fs::FileExt;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Writes past the page cache begin and end at such places, in memory too.
 const BLOCK: usize = 4096;
@@ -35,8 +36,8 @@ impl Log {
     /// Where the log ends with these bytes.
     pub(super) fn append(&self, bytes: &[u8]) -> u64 {
         let full = |state: &mut State| state.filling.len() + bytes.len() > BUFFER;
-        let state = self.written.wait_while(self.lock(), full);
-        let mut state = state.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.lock();
+        self.written.wait_while(&mut state, full);
         state.filling.bytes.extend_from_slice(bytes);
         state.appended += bytes.len() as u64;
         self.filled.notify_one();
@@ -48,15 +49,15 @@ impl Log {
     }
 
     pub(super) fn wait(&self, end: u64) {
-        drop(self.written.wait_while(self.lock(), |state| state.durable < end));
+        self.written.wait_while(&mut self.lock(), |state| state.durable < end);
     }
 
     /// Writes what is appended, round and round in `file`, until that fails.
     pub(super) fn write(&self, file: &File, length: u64) -> io::Result<Infallible> {
         let (mut writing, mut at) = (Buffer::new(), 0);
         loop {
-            let state = self.filled.wait_while(self.lock(), |state| state.filling.len() == 0);
-            let mut state = state.unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.lock();
+            self.filled.wait_while(&mut state, |state| state.filling.len() == 0);
             mem::swap(&mut state.filling, &mut writing);
             let end = state.appended;
             drop(state);
@@ -75,7 +76,7 @@ impl Log {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         // Numbers and bytes; no panic can leave them half changed.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

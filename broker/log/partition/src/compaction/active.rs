@@ -4,9 +4,8 @@
 //! start another compaction. So the leader tracks since when the newest part of the log has been written. After a restart or move, all
 //! existing records count as rolled.
 
-use std::sync::{MutexGuard, PoisonError};
-
 use aquifer_stream::ReadRequest;
+use parking_lot::MutexGuard;
 
 use crate::partition::{Partition, stream_offset};
 
@@ -37,7 +36,7 @@ impl ActiveSegment {
 
 impl Partition {
     pub(super) fn active_segment(&self) -> MutexGuard<'_, ActiveSegment> {
-        self.active_segment.lock().unwrap_or_else(PoisonError::into_inner)
+        self.active_segment.lock()
     }
 
     /// Rolls the active segment if it is time. Returns whether records that exceed `max.compaction.lag.ms` wait for an upload.

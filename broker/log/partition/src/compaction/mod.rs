@@ -25,7 +25,7 @@ mod tests;
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aquifer_image::Level;
@@ -34,6 +34,7 @@ use aquifer_options::Options as _;
 use aquifer_runtime::OnEnd;
 use aquifer_types::TopicId;
 use futures::StreamExt;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
@@ -208,7 +209,7 @@ impl Inner {
 
 impl Compaction {
     fn without_aborted(&self) -> MutexGuard<'_, VecDeque<(Instant, Weak<Partition>, i64)>> {
-        self.without_aborted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.without_aborted.lock()
     }
 
     /// Forgets aborted transactions of which nothing is left. Their markers can be removed once a checkpoint without them is stored.
@@ -222,7 +223,7 @@ impl Compaction {
     }
 
     fn failures(&self) -> MutexGuard<'_, HashMap<(TopicId, i32), Failure>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failures.lock()
     }
 
     /// Counters and gauges, and the partitions that could not be compacted.

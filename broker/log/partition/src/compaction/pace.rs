@@ -1,7 +1,7 @@
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aquifer_stream::Streams;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The longest wait for a budget that is very small.
@@ -30,7 +30,7 @@ impl Pace {
         let cost = Duration::try_from_secs_f64(bytes as f64 / bytes_per_second).unwrap_or(LONGEST_WAIT);
         let now = Instant::now();
         let paid_at = {
-            let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut paid_at = self.paid_at.lock();
             let next = paid_at.map_or(now, |paid_at| paid_at.max(now)) + cost.min(LONGEST_WAIT);
             *paid_at = Some(next);
             next
@@ -46,7 +46,7 @@ impl Pace {
     }
 
     fn must_wait(&self, is_late: bool) -> bool {
-        let mut late_since = self.late_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut late_since = self.late_since.lock();
         if !is_late {
             *late_since = None;
             return false;

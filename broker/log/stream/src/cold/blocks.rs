@@ -2,21 +2,21 @@
 //! cache and are evicted together.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use aquifer_runtime::OnEnd;
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Shared as SharedFuture;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::Place;
 use super::lru::Lru;
 use crate::ReadError;
 use crate::format::{Block, IndexEntry, ObjectIndex, StreamKind};
-use crate::lock::lock;
 use crate::shared::Shared;
 
 type Key = (ObjectId, usize);
@@ -56,19 +56,19 @@ impl BlockCache {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        lock(&self.0).runs.bytes()
+        self.0.lock().runs.bytes()
     }
 
     #[cfg(test)]
     pub(super) fn clear(&self) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.runs.clear();
         state.run_of.clear();
     }
 
     /// Whether a block is cached or being fetched.
     pub(super) fn is_expected(&self, object: ObjectId, number: usize) -> bool {
-        lock(&self.0).expects((object, number))
+        self.0.lock().expects((object, number))
     }
 }
 
@@ -101,7 +101,7 @@ pub(super) fn cached_block(
     object: ObjectId,
     number: usize,
 ) -> Option<Result<Block, ReadError>> {
-    let run = lock(&shared.cold.blocks.0).cached((object, number))?;
+    let run = shared.cold.blocks.0.lock().cached((object, number))?;
     shared.cold.counters.block_hits.fetch_add(1, Ordering::Relaxed);
     Some(run.block(number).cloned())
 }
@@ -117,7 +117,7 @@ pub(super) async fn block(
     let object = place.object;
     let cold = &shared.cold;
     let fetch = {
-        let mut state = lock(&cold.blocks.0);
+        let mut state = cold.blocks.0.lock();
         if let Some(run) = state.cached((object, number)) {
             cold.counters.block_hits.fetch_add(1, Ordering::Relaxed);
             return run.block(number).cloned();
@@ -150,7 +150,7 @@ fn start_fetch(
     shared.tasks.spawn("block-fetch", OnEnd::Continue, async move {
         let fetched = read_run(&task, &place, &index, blocks.clone()).await;
         {
-            let mut state = lock(&task.cold.blocks.0);
+            let mut state = task.cold.blocks.0.lock();
             for number in blocks.clone() {
                 state.fetching.remove(&(place.object, number));
             }

@@ -1,19 +1,19 @@
 //! The cache of objects' indexes. Readers of the same object share one fetch.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use aquifer_runtime::OnEnd;
 use aquifer_types::ObjectId;
 use futures::FutureExt;
 use futures::future::Shared as SharedFuture;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::lru::Lru;
 use super::{ColdReader, Place};
 use crate::ReadError;
 use crate::format::{FOOTER_BYTES, Footer, ObjectIndex};
-use crate::lock::lock;
 use crate::shared::Shared;
 
 /// The first read of an object fetches this many of its last bytes: the footer, and the whole index of all but the largest objects.
@@ -37,16 +37,16 @@ impl IndexCache {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        lock(&self.0).cached.bytes()
+        self.0.lock().cached.bytes()
     }
 
     pub(super) fn forget(&self, object: ObjectId) {
-        lock(&self.0).cached.remove(&object);
+        self.0.lock().cached.remove(&object);
     }
 
     #[cfg(test)]
     pub(super) fn clear(&self) {
-        lock(&self.0).cached.clear();
+        self.0.lock().cached.clear();
     }
 }
 
@@ -54,7 +54,7 @@ impl IndexCache {
 pub(super) async fn index(shared: &Arc<Shared>, place: &Place) -> Result<Arc<ObjectIndex>, ReadError> {
     let object = place.object;
     let fetch = {
-        let mut state = lock(&shared.cold.indexes.0);
+        let mut state = shared.cold.indexes.0.lock();
         if let Some(index) = state.cached.get(&object) {
             let index = Arc::clone(index);
             drop(state);
@@ -80,7 +80,7 @@ fn start_fetch(shared: &Arc<Shared>, place: &Place) -> Fetch {
         }
         let fetched = fetched.map(Arc::new).map_err(|error| cold.count_damage(error));
         {
-            let mut state = lock(&cold.indexes.0);
+            let mut state = cold.indexes.0.lock();
             state.fetching.remove(&(place.object, place.is_state));
             if let Ok(index) = &fetched {
                 let bytes = size_of_val(index.entries.as_slice()) + size_of::<ObjectIndex>();

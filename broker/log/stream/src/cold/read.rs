@@ -11,7 +11,6 @@ use super::blocks::{block, cached_block};
 use super::indexes::index;
 use super::{Place, read_ahead};
 use crate::format::{Block, ObjectIndex};
-use crate::lock::lock;
 use crate::stream::StreamInner;
 use crate::{Batch, ReadError, ReadRequest};
 
@@ -68,7 +67,7 @@ impl StreamInner {
     ) -> Result<Vec<Batch>, ReadError> {
         let shared = &self.shared;
         let share = shared.cold.readers.share(self.data);
-        let (window, goes_on) = lock(&self.read_ahead).window(request.offset);
+        let (window, goes_on) = self.read_ahead.lock().window(request.offset);
         let window = window.min(share);
         let index = index(shared, place).await?;
         let Some(mut number) = index.block_at(self.data.get(), request.offset) else {
@@ -89,7 +88,7 @@ impl StreamInner {
             }
         }
         let next = taker.taken.last().map_or(request.offset, |batch| batch.end);
-        lock(&self.read_ahead).note(request.offset, next);
+        self.read_ahead.lock().note(request.offset, next);
         // With less room, what is fetched ahead would push out what other readers are about to get to.
         if goes_on && share >= read_ahead::NARROWEST_WINDOW {
             self.read_ahead(place, &index, next, window);

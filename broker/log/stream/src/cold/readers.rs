@@ -1,11 +1,9 @@
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use aquifer_types::StreamId;
+use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::lock::lock;
 
 /// A stream that was not read from objects for so long has no share of the cache.
 const IDLE: Duration = Duration::from_secs(2);
@@ -39,7 +37,7 @@ impl Readers {
     /// Notes a read of the stream. Gives how many bytes may be fetched at a time for it.
     pub(super) fn share(&self, stream: StreamId) -> u64 {
         let now = Instant::now();
-        let mut active = lock(&self.active);
+        let mut active = self.active.lock();
         let Active { last_reads, checked } = &mut *active;
         last_reads.insert(stream, now);
         if now.duration_since(*checked) >= IDLE {

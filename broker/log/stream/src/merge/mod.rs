@@ -25,7 +25,6 @@ use tracing::{debug, warn};
 use self::plan::Rule;
 use crate::cold::{Place, read_whole};
 use crate::format::{StreamKind, WrittenRange};
-use crate::lock::lock;
 use crate::outage::put_checked;
 use crate::shared::{Shared, object_of};
 use crate::sweep::is_mostly_unused;
@@ -113,7 +112,7 @@ impl Merger {
             return Ok(());
         }
         fence::ensure_ours(&self.shared).await?;
-        let mut streams: Vec<_> = lock(&self.shared.streams).keys().copied().collect();
+        let mut streams: Vec<_> = self.shared.streams.lock().keys().copied().collect();
         // In the order of streams in objects, so that reads of an object are adjacent.
         streams.sort_unstable();
         let before = streams.partition_point(|stream| *stream < self.next);

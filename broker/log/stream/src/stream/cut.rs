@@ -7,7 +7,6 @@ use aquifer_types::StreamId;
 
 use super::{Log, StreamInner};
 use crate::Batch;
-use crate::lock::lock;
 
 /// A stream's part of an upload: batches, and a checkpoint of the partition's state at their end.
 #[derive(Debug)]
@@ -27,7 +26,7 @@ impl StreamInner {
     /// is attached that gives a checkpoint.
     pub(crate) fn cut(self: &Arc<Self>, renew: bool) -> Option<Cut> {
         {
-            let log = lock(&self.log);
+            let log = self.log.lock();
             if log.cache.cut_end() == log.cache.end() && !renew {
                 return None;
             }
@@ -36,7 +35,7 @@ impl StreamInner {
         // Without the lock of this stream: the partition takes its own, and holds that one while it appends.
         let (cut, checkpoint) = owner.checkpoint();
         let meta = *self.meta.get()?;
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         let nothing_new = cut == log.cache.cut_end() && !renew;
         if self.removed.load(Ordering::Acquire) || cut < log.cache.cut_end() || nothing_new {
             return None;
@@ -54,7 +53,7 @@ impl StreamInner {
     /// attached partition, as another broker may lead it by now.
     pub(crate) fn cut_durable(self: &Arc<Self>) -> Option<Cut> {
         let end = self.committed_end();
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         let is_new = !self.removed.load(Ordering::Acquire) && end > log.cache.cut_end();
         (is_new && self.meta().is_some() && self.owner().is_some()).then(|| self.take(&mut log, end, None))
     }
@@ -69,7 +68,7 @@ impl StreamInner {
 
     /// Cancels the stream's last cut.
     pub(crate) fn cancel_cut(&self, cut: &Cut) {
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         if self.removed.load(Ordering::Acquire) {
             return;
         }

@@ -1,8 +1,5 @@
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use tokio::sync::watch;
-
-use crate::lock::lock;
 
 /// Where the uploader can be stopped for good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +28,7 @@ impl Default for Faults {
 impl Faults {
     /// From now on the first upload that comes to `stage` stays there.
     pub(crate) fn stop_at(&self, stage: Stage) {
-        *lock(&self.stop_at) = Some(stage);
+        *self.stop_at.lock() = Some(stage);
     }
 
     /// Waits until an upload has stopped.
@@ -41,7 +38,7 @@ impl Faults {
     }
 
     pub(crate) async fn reached(&self, stage: Stage) {
-        if *lock(&self.stop_at) == Some(stage) {
+        if *self.stop_at.lock() == Some(stage) {
             self.stopped.send_replace(true);
             std::future::pending::<()>().await;
         }

@@ -4,7 +4,6 @@ use tokio::time::{Instant, sleep};
 
 use super::Stage;
 use super::world::{NOON_MS, World};
-use crate::lock::lock;
 use crate::shared::EVICTABLE_LIMIT;
 use crate::upload_rate::UNAVAILABLE_AFTER;
 use crate::{AppendError, Backpressure, OpenError, ReadRequest};
@@ -54,9 +53,9 @@ async fn producers_keep_to_the_pace_of_a_store_that_works_and_go_on_without_one(
     let owner = node.open(topic, 0).await;
     node.streams.0.faults.stop_at(Stage::Prepared);
     owner.write(1, 300_000).await;
-    lock(&node.streams.0.signals.upload_rate).begins(Instant::now());
+    node.streams.0.signals.upload_rate.lock().begins(Instant::now());
     sleep(Duration::from_millis(100)).await;
-    lock(&node.streams.0.signals.upload_rate).ends(100_000, Instant::now());
+    node.streams.0.signals.upload_rate.lock().ends(100_000, Instant::now());
     assert_eq!(node.streams.backpressure(), Backpressure::Free, "so much keeps it busy");
     owner.write(1, 20_000).await;
     let pause = node.streams.backpressure().pause().as_millis();
@@ -255,7 +254,7 @@ async fn what_was_trimmed_is_not_remembered_behind_a_stream_that_rests() {
         node.streams.flush().await.expect("flushed");
         busy.stream.trim(busy.stream.committed_end()).await.expect("trimmed");
     }
-    let remembered = lock(&node.streams.0.evictable).len();
+    let remembered = node.streams.0.evictable.lock().len();
     assert!(remembered <= EVICTABLE_LIMIT, "{remembered} ranges");
     assert!(resting.stream.read_cached(&ReadRequest::new(0, 1_000)).is_some(), "it is cached");
     world.stop(node).await;

@@ -87,7 +87,7 @@ async fn a_replay_never_evicts_the_tail() {
     }
     node.streams.flush().await.expect("flushed");
     // Only the newest batches stay in the log cache.
-    let stream = &node.streams.0.streams.lock().expect("ours")[&owner.stream.id()].clone();
+    let stream = &node.streams.0.streams.lock()[&owner.stream.id()].clone();
     stream.evict(390, u64::MAX);
     owner.check_all(30_000).await;
     let fetched = node.streams.stats().fetched_bytes;

@@ -9,7 +9,6 @@ use aquifer_runtime::Random;
 
 use super::Stage;
 use super::world::{OTHERS, World};
-use crate::lock::lock;
 use crate::{ReadError, ReadRequest, TrimError};
 
 #[tokio::test(start_paused = true)]
@@ -298,10 +297,10 @@ async fn a_checkpoint_that_is_written_anew_may_come_after_its_partition_went_awa
     assert!(matches!(handed, Ok(Outcome::HandedOver { kept }) if kept.is_empty()));
 
     stays.append(5, 1_000).expect("room");
-    lock(&node.streams.0.renewing).insert(moved.stream.id(), Arc::clone(&moved.stream.0));
+    node.streams.0.renewing.lock().insert(moved.stream.id(), Arc::clone(&moved.stream.0));
     node.streams.flush().await.expect("the other partition's records go to the store all the same");
     assert_eq!(stays.stream.offloaded_end(), 15);
-    lock(&node.streams.0.renewing).insert(moved.stream.id(), Arc::clone(&moved.stream.0));
+    node.streams.0.renewing.lock().insert(moved.stream.id(), Arc::clone(&moved.stream.0));
     node.streams.flush().await.expect("also when there is nothing else");
     stays.check_all(10_000).await;
     world.stop(node).await;

@@ -1,5 +1,5 @@
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aquifer_checksum::{Checksum, SummedBytes};
@@ -16,9 +16,9 @@ use aquifer_spool::{Spool, SpoolConfig, SpoolFiles, SpoolParts};
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, TopicId};
 use aquifer_wal::{Identity, WalConfig};
 use bytes::{BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::lock::lock;
 use crate::{
     AppendError, Batch, Checkpoint, Description, Lsn, Mirroring, OpenError, ReadError, ReadRequest, Stream,
     Streams, StreamsConfig, StreamsParts,
@@ -276,7 +276,7 @@ impl Node {
         let weak = Arc::downgrade(&owner);
         let weak: Weak<dyn Checkpoint> = weak;
         owner.stream.attach(weak);
-        lock(&self.owners).push(Arc::clone(&owner));
+        self.owners.lock().push(Arc::clone(&owner));
         owner
     }
 
@@ -284,7 +284,7 @@ impl Node {
     pub(super) fn empty_caches(&self) {
         let shared = &self.streams.0;
         shared.cold.clear();
-        for stream in lock(&shared.streams).values() {
+        for stream in shared.streams.lock().values() {
             let freed = stream.evict(u64::MAX, u64::MAX);
             shared.gauges.tail_cache_bytes.fetch_sub(freed, std::sync::atomic::Ordering::Relaxed);
         }
@@ -300,12 +300,12 @@ pub(super) struct Owner {
 
 impl Checkpoint for Owner {
     fn checkpoint(&self) -> (u64, Option<Bytes>) {
-        let sum = lock(&self.sum);
+        let sum = self.sum.lock();
         (self.stream.end(), Some(Bytes::copy_from_slice(&sum.to_le_bytes())))
     }
 
     fn committed(&self, end: u64) {
-        lock(&self.committed).push(end);
+        self.committed.lock().push(end);
     }
 }
 
@@ -316,7 +316,7 @@ impl Owner {
     }
 
     pub(super) fn append_at(&self, records: u32, size: usize, timestamp_ms: i64) -> Result<Lsn, AppendError> {
-        let mut sum = lock(&self.sum);
+        let mut sum = self.sum.lock();
         let first = self.stream.end();
         let batch = batch(self.stream.id().get(), first, records, size, timestamp_ms);
         let payload = batch.payload.clone();
@@ -332,12 +332,12 @@ impl Owner {
     }
 
     pub(super) fn sum(&self) -> u64 {
-        *lock(&self.sum)
+        *self.sum.lock()
     }
 
     /// The high watermarks that were published, in order.
     pub(super) fn published(&self) -> Vec<u64> {
-        lock(&self.committed).clone()
+        self.committed.lock().clone()
     }
 
     /// Reads everything from `offset` to the committed end in portions.

@@ -32,7 +32,6 @@ use tracing::info;
 use self::job::{Done, Job};
 pub(crate) use self::job::{UploadError, prepare_object};
 pub(crate) use self::put::{Draft, NewObject, PutError, STREAMS_PER_OBJECT, Target, Written, commit_ranges};
-use crate::lock::lock;
 use crate::segment;
 use crate::shared::Shared;
 use crate::stream::{Cut, StreamInner};
@@ -171,7 +170,7 @@ impl Uploader {
             let Some(job) = self.queued.pop_front_if(|job| job.durable_below <= committed) else { return };
             let (committed, next_turn) = oneshot::channel();
             let turn = self.turn.replace(next_turn);
-            lock(&self.shared.signals.upload_rate).begins(Instant::now());
+            self.shared.signals.upload_rate.lock().begins(Instant::now());
             let run = job::run(Arc::clone(&self.shared), job, turn, committed);
             self.in_flight.push_back(Box::pin(run));
         }
@@ -243,8 +242,8 @@ impl Uploader {
     async fn cut(&mut self) {
         let shared = Arc::clone(&self.shared);
         let flush = shared.signals.flush_asked.load(Ordering::Acquire);
-        let mut streams = lock(&shared.dirty).clone();
-        let renewing = std::mem::take(&mut *lock(&shared.renewing));
+        let mut streams = shared.dirty.lock().clone();
+        let renewing = std::mem::take(&mut *shared.renewing.lock());
         streams.extend(renewing.iter().map(|(id, stream)| (*id, Arc::clone(stream))));
         let cut = |stream: &Arc<StreamInner>| stream.cut(renewing.contains_key(&stream.data));
         let (mut jobs, mut job) = pack(&shared, streams.into_values(), cut).await;
@@ -282,10 +281,10 @@ impl Uploader {
             for cut in job.cuts.iter().rev() {
                 cut.stream.cancel_cut(cut);
                 // The next full cut adds the checkpoint that is missing now.
-                lock(&shared.renewing).insert(cut.stream.data, Arc::clone(&cut.stream));
+                shared.renewing.lock().insert(cut.stream.data, Arc::clone(&cut.stream));
             }
         }
-        let streams = lock(&shared.dirty).clone();
+        let streams = shared.dirty.lock().clone();
         let (jobs, last) = pack(&shared, streams.into_values(), StreamInner::cut_durable).await;
         self.queued.extend(jobs.into_iter().chain([last]).filter(|job| !job.cuts.is_empty()));
         if !self.queued.is_empty() {
@@ -297,7 +296,7 @@ impl Uploader {
     /// Completes a job that was committed. Called in the order of the jobs.
     fn finished(&mut self, done: Done) {
         let gauges = &self.shared.gauges;
-        lock(&self.shared.signals.upload_rate).ends(done.object_bytes.unwrap_or(0), Instant::now());
+        self.shared.signals.upload_rate.lock().ends(done.object_bytes.unwrap_or(0), Instant::now());
         if let Some(object_bytes) = done.object_bytes {
             gauges.objects_committed.fetch_add(1, Ordering::Relaxed);
             gauges.object_bytes_committed.fetch_add(object_bytes, Ordering::Relaxed);
@@ -368,7 +367,7 @@ pub(crate) fn oldest_needed(shared: &Shared) -> u64 {
     // Read before the streams. The stream of every record with a smaller LSN is marked dirty by now, and its lock is held until the record
     // is in the cache.
     let usage = shared.wal.usage();
-    let dirty: Vec<_> = lock(&shared.dirty).values().cloned().collect();
+    let dirty: Vec<_> = shared.dirty.lock().values().cloned().collect();
     let oldest = dirty.iter().filter_map(|stream| stream.oldest_unoffloaded_lsn()).min();
     oldest.unwrap_or(u64::MAX).min(usage.committed.0).min(usage.appended.0)
 }

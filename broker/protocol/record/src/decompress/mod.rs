@@ -13,7 +13,7 @@ mod snappy;
 mod window;
 mod zstd;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::gzip::Gzip;
 use self::lz4::Lz4;
@@ -64,7 +64,7 @@ impl Decompressors {
     }
 
     fn kept(&self) -> MutexGuard<'_, Vec<Contexts>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Each API asks for the right that Kafka asks for, and refuses in its own words who has not got it.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aquifer_access::Operation::{self, *};
 use aquifer_access::{Asker, Authorizer, Resource};
@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
     offset_commit_request as commit, offset_for_leader_epoch_request as epochs,
     txn_offset_commit_request as txn_commit,
 };
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::client::{Client, batch, fetch, produce, text, topic, transactional_batch};
@@ -28,14 +29,14 @@ pub(crate) struct Rights(Mutex<BTreeSet<String>>);
 impl Rights {
     pub(crate) fn set(&self, rights: &[(Operation, Resource<'_>)]) {
         let rights = rights.iter().map(|right| format!("{right:?}")).collect();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = rights;
+        *self.0.lock() = rights;
     }
 }
 
 impl Authorizer for Rights {
     fn allows(&self, _: Asker<'_>, operation: Operation, resource: Resource<'_>) -> bool {
         let right = format!("{:?}", (operation, resource));
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&right)
+        self.0.lock().contains(&right)
     }
 
     fn is_unlimited(&self, _: Asker<'_>) -> bool {

@@ -4,7 +4,7 @@ mod staged;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use std::{fs, io, mem};
 
@@ -13,6 +13,7 @@ use aquifer_runtime::Random;
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::local::LocalFileSystem;
+use parking_lot::Mutex;
 
 use self::root::Root;
 use self::staged::{Sealed, Staged};
@@ -245,11 +246,11 @@ enum State {
 
 impl FileSession {
     fn take(&self) -> State {
-        mem::replace(&mut *self.state.lock().unwrap_or_else(PoisonError::into_inner), State::Unusable)
+        mem::replace(&mut *self.state.lock(), State::Unusable)
     }
 
     fn put_back(&self, state: State) {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.state.lock() = state;
     }
 }
 

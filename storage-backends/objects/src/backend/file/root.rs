@@ -2,8 +2,9 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
+
+use parking_lot::Mutex;
 
 use crate::error::{ErrorKind, Failure};
 
@@ -32,7 +33,7 @@ impl Root {
     pub(super) fn check(&self) -> Result<(), Failure> {
         let is_there = || {
             let found = identity(&self.path)?;
-            let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.known.lock();
             if *known != found && fs::read_dir(&self.path)?.next().is_some() {
                 *known = found;
             }

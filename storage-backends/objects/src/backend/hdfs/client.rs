@@ -2,12 +2,13 @@
 
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use aquifer_runtime::Pool;
 use hdfs_native::{Client, ClientBuilder, HdfsError};
+use parking_lot::Mutex;
 use tracing::warn;
 
 use super::site;
@@ -64,7 +65,7 @@ impl Clients {
 
     /// The client to use now. To be kept for as long as something that it opened is used.
     pub(super) fn get(&self) -> Arc<Connected> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if current.silent.load(Ordering::Relaxed) {
             match connect(&self.authority, &self.options, self.time_limit, Order::Random) {
                 Ok(next) => *current = Arc::new(next),

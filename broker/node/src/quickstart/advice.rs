@@ -1,0 +1,146 @@
+//! What a quickstart tells a person to try: commands that can be pasted as they are.
+
+use std::path::Path;
+use std::time::Duration;
+
+use crate::arguments::QUICKSTART_LISTEN;
+use crate::quickstart::cluster::{NodeEntry, file_of};
+
+/// This program as it was called.
+pub(crate) fn called() -> String {
+    std::env::args().next().unwrap_or_else(|| "aquifer".to_owned())
+}
+
+/// This program as it can be called from any directory: by its name if it was found by that.
+fn program() -> String {
+    let called = called();
+    let path = std::env::current_exe().ok().filter(|_| called.contains('/'));
+    quoted(&path.map_or(called, |path| path.display().to_string()))
+}
+
+/// A word as a shell takes it.
+pub(crate) fn quoted(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+…".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// How clients find the cluster.
+pub(crate) enum Way<'a> {
+    /// By the address of a broker.
+    Address(&'a str),
+    /// By a file for Kafka's clients, already quoted.
+    File(&'a str),
+}
+
+/// Aquifer's own commands for a first look at a cluster.
+pub(crate) fn commands(way: &Way<'_>) -> String {
+    let program = program();
+    let connect = match way {
+        Way::Address(QUICKSTART_LISTEN) => String::new(),
+        Way::Address(address) => format!(" --bootstrap-server {address}"),
+        Way::File(file) => format!(" --command-config {file}"),
+    };
+    format!(
+        "    {program} topic create greetings --if-not-exists{connect}\n    \
+         echo hello | {program} produce greetings{connect}\n    \
+         {program} consume greetings --group readers --from-beginning --until-end{connect}\n    \
+         {program} group describe readers{connect}\n    \
+         {program} cluster status{connect}\n"
+    )
+}
+
+pub(crate) fn greeting(took: Duration, kafka: &str, http: Option<&str>, store: &str, dir: &Path) -> String {
+    let at = |path: &str| http.map_or_else(|| "off".to_owned(), |address| format!("http://{address}{path}"));
+    let (console, metrics) = (at("/"), at("/metrics"));
+    format!(
+        "\n  Aquifer is ready. It took {:.2} s.\n\n    \
+         Kafka     {kafka}\n    \
+         console   {console}\n    \
+         metrics   {metrics}\n    \
+         store     {store}\n    \
+         files     {}\n\n",
+        took.as_secs_f64(),
+        dir.display()
+    )
+}
+
+/// What to try with an open node.
+pub(crate) fn advice(kafka: &str) -> String {
+    format!(
+        "\n  Try, in another terminal:\n\n{}\n  \
+         All clients for Kafka work as well, such as kcat:\n\n    \
+         echo hello | kcat -P -b {kafka} -t greetings\n    \
+         kcat -C -b {kafka} -t greetings -e\n\n  \
+         Ctrl-C stops it; the records stay.\n",
+        commands(&Way::Address(kafka))
+    )
+}
+
+/// What to say of several nodes.
+pub(crate) fn cluster_greeting(entries: &[NodeEntry], dir: &Path) -> String {
+    let mut text = String::from("\n  Aquifer is ready.\n\n");
+    for entry in entries {
+        text.push_str(&format!("    {entry}\n"));
+    }
+    let (first, last) = (&entries[0], &entries[entries.len() - 1]);
+    let bootstrap: Vec<&str> = entries.iter().map(NodeEntry::kafka).collect();
+    text.push_str(&format!(
+        "\n    console   http://{}/\n    \
+         files     {}\n\n  \
+         A record is on the disks of up to three nodes before it is acknowledged (wal.mode mirror).\n\n  \
+         Try, in another terminal:\n\n\
+         {}\n  \
+         Lose a node, with kcat for a client:\n\n    \
+         echo hello | kcat -P -b {} -t greetings\n    \
+         kill -9 {}        # node {} dies\n    \
+         kcat -C -b {first} -t greetings -e        # others lead its partitions\n    \
+         {}        # and comes back, in that terminal\n\n  \
+         Ctrl-C stops all of them; the records stay.\n",
+        first.http(),
+        dir.display(),
+        commands(&Way::Address(first.kafka())),
+        bootstrap.join(","),
+        last.pid(),
+        last.id(),
+        serve_again(&file_of(dir, last.id())),
+        first = first.kafka(),
+    ));
+    text
+}
+
+/// What to say when one of several nodes has ended.
+pub(crate) fn ended(id: u32, how: &str, dir: &Path) -> String {
+    format!(
+        "\n  Node {id} has ended ({how}); its log is {}/node-{id}/log. To start it again, in another terminal:\n\n    \
+         {}\n\n  It is that terminal's then: Ctrl-C here stops the others.",
+        dir.display(),
+        serve_again(&file_of(dir, id))
+    )
+}
+
+/// The command that starts a node again that has these options.
+fn serve_again(options: &Path) -> String {
+    format!("{} serve --config {}", program(), quoted(&options.display().to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_are_quoted_for_a_shell_where_they_must_be() {
+        assert_eq!(quoted("/a/b-c_d.properties"), "/a/b-c_d.properties");
+        assert_eq!(quoted("it's here"), r"'it'\''s here'");
+        assert_eq!(quoted(""), "''");
+    }
+
+    #[test]
+    fn commands_name_the_cluster_unless_it_is_where_they_look_anyway() {
+        assert!(!commands(&Way::Address(QUICKSTART_LISTEN)).contains("--bootstrap-server"));
+        let other = commands(&Way::Address("127.0.0.1:7"));
+        assert!(other.lines().all(|line| line.ends_with(" --bootstrap-server 127.0.0.1:7")), "{other}");
+    }
+}

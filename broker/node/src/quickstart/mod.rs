@@ -1,0 +1,323 @@
+//! `aquifer quickstart`: one node in this process, or several as processes of their own, with everything under one directory.
+
+mod advice;
+mod cluster;
+mod demo;
+mod security;
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use tokio::time::{Duration, Instant, timeout};
+
+use self::advice::{advice, called, cluster_greeting, ended, greeting, quoted};
+use self::cluster::{Found, LocalCluster, Plan, found};
+use self::security::QuickstartSecurity;
+use crate::arguments::{QUICKSTART_DIR, QUICKSTART_LISTEN, Quickstart};
+use crate::configuration::given;
+use crate::options_file;
+use aquifer_cli::{Outcome, show};
+use aquifer_daemon::LogLevels;
+use aquifer_daemon::Node;
+use aquifer_daemon::Stop;
+use aquifer_daemon::huge_pages::SmallPages;
+use aquifer_daemon::logging;
+use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
+use aquifer_daemon::process_use;
+use aquifer_daemon::runtime;
+use aquifer_settings::{Settings, check_values, fit_memory, is_secret};
+
+/// A stop that takes longer is explained.
+const TELL_AFTER: Duration = Duration::from_secs(1);
+
+/// What is wrong with what was asked for.
+#[derive(Debug, thiserror::Error)]
+enum QuickstartError {
+    #[error("cannot make the directory {dir} (--dir): {source}")]
+    Directory { dir: String, source: io::Error },
+    #[error("cannot write {path}: {source}")]
+    Log { path: String, source: io::Error },
+    #[error("--listen {0}: expected HOST:PORT, such as {QUICKSTART_LISTEN}")]
+    Listen(String),
+    #[error("{dir} has {there}; start that with\n\n    {command}\n\nor give another directory with --dir")]
+    Other { dir: String, there: String, command: String },
+}
+
+/// Runs it until it is told to stop, or the demo is over.
+pub(crate) fn run(arguments: &Quickstart) -> Outcome {
+    check_listen(&arguments.listen)?;
+    aquifer_daemon::file_modes::create_private();
+    let dir = directory(&arguments.dir)?;
+    check_found(arguments, found(&dir)?)?;
+    check_secured(arguments, found(&dir)?, security::is_there(&dir))?;
+    if arguments.nodes > 1 { runtime()?.block_on(several(arguments, dir)) } else { one(arguments, &dir) }
+}
+
+fn check_listen(listen: &str) -> Result<(), QuickstartError> {
+    let port = listen.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+    match port.and_then(|(_, port)| port.parse::<u16>().ok()) {
+        Some(_) => Ok(()),
+        None => Err(QuickstartError::Listen(listen.to_owned())),
+    }
+}
+
+fn directory(dir: &Path) -> Result<PathBuf, QuickstartError> {
+    fs::create_dir_all(dir)
+        .and_then(|()| dir.canonicalize())
+        .map_err(|source| QuickstartError::Directory { dir: dir.display().to_string(), source })
+}
+
+/// What an earlier run left is gone on with as it was, or not at all: its nodes know each other by their number and ports.
+fn check_found(arguments: &Quickstart, found: Found) -> Result<(), QuickstartError> {
+    let (there, nodes) = match found {
+        Found::One if arguments.nodes > 1 => ("a single node".to_owned(), Some(1)),
+        Found::Several(Some(nodes)) if arguments.nodes != nodes => {
+            (format!("a cluster of {nodes} nodes"), Some(nodes))
+        }
+        Found::Several(None) if arguments.nodes == 1 => {
+            ("nodes of a cluster that was never ready".to_owned(), None)
+        }
+        Found::Nothing | Found::One | Found::Several(_) => return Ok(()),
+    };
+    let command = again(arguments, nodes);
+    Err(QuickstartError::Other { dir: arguments.dir.display().to_string(), there, command })
+}
+
+/// A node stays secured, or open, as it began: its users are made with its cluster.
+fn check_secured(arguments: &Quickstart, found: Found, secured: bool) -> Result<(), QuickstartError> {
+    let there = match (found, secured) {
+        (_, true) if !arguments.secure => "a secured node",
+        (Found::One, false) if arguments.secure => "a node that is open to everybody",
+        _ => return Ok(()),
+    };
+    let fitting = Quickstart { secure: secured, ..arguments.clone() };
+    let (dir, command) = (arguments.dir.display().to_string(), again(&fitting, Some(1)));
+    Err(QuickstartError::Other { dir, there: there.to_owned(), command })
+}
+
+fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
+    let log_levels = log_to(&dir.join(options_file::LOG))?;
+    let pages = SmallPages::begin();
+    let mut given = given(None, &arguments.sets)?;
+    let below = |name: &str| dir.join(name).display().to_string();
+    let store = arguments.store.clone().unwrap_or_else(|| format!("file://{}", below("store")));
+    let host = arguments.listen.rsplit_once(':').map_or("", |(host, _)| host);
+    let security = arguments.secure.then(|| QuickstartSecurity::open(dir, host)).transpose()?;
+    for (name, value) in security.iter().flat_map(|security| security.options(&arguments.listen)) {
+        given.default_to(name, value);
+    }
+    for (name, value) in [
+        ("node.id", "1".to_owned()),
+        ("listeners", format!("PLAINTEXT://{}", arguments.listen)),
+        ("metadata.dir", below("metadata")),
+        ("wal.dir", below("wal")),
+        ("wal.size", "512MiB".to_owned()),
+        ("store.url", store.clone()),
+        ("http.listen", "127.0.0.1:0".to_owned()),
+        ("offsets.topic.replication.factor", "1".to_owned()),
+        ("group.initial.rebalance.delay.ms", "0".to_owned()),
+    ] {
+        given.default_to(name, value);
+    }
+    // A node that runs there already keeps its own.
+    if !aquifer_quorum::is_in_use(&dir.join("metadata")) {
+        options_file::write(&dir.join(options_file::NAME), &options_file::options(&given))?;
+    }
+    let pages = pages.stay_if(fit_memory(&mut given, process_use::memory_limit()));
+    let settings = Settings::from_raw(&given)?;
+    runtime()?.block_on(async {
+        let began = Instant::now();
+        let (node, mut signals) = started(settings, pages, log_levels).await?;
+        let kafka = node.kafka_address().unwrap_or_default();
+        show(&greeting(began.elapsed(), &kafka, node.http_address().as_deref(), &store, dir));
+        let result = if arguments.demo {
+            demo::run(&kafka).await.map(|()| Stop::Graceful)
+        } else {
+            show(&match &security {
+                Some(security) => security.tell(&kafka)?,
+                None => advice(&kafka),
+            });
+            until_stopped(&node, &mut signals).await
+        };
+        stopped(node, *result.as_ref().unwrap_or(&Stop::Graceful), signals).await?;
+        if arguments.demo && result.is_ok() {
+            let go_on = again(arguments, Some(1));
+            show(&format!("  The records stay in {}. To go on:\n\n    {go_on}\n", dir.display()));
+        }
+        result.map(drop)
+    })
+}
+
+/// Warnings go to the terminal, and all that a report needs to a file.
+fn log_to(path: &Path) -> Result<LogLevels, QuickstartError> {
+    let file = fs::File::options().create(true).append(true).open(path);
+    let file = file.map_err(|source| QuickstartError::Log { path: path.display().to_string(), source })?;
+    Ok(logging::start_with_file("warn", file))
+}
+
+/// Stops the node, and says why if that takes long.
+async fn stopped(node: Node, how: Stop, signals: StopSignals) -> Outcome {
+    let mut stopping = Box::pin(stop(node, how, signals));
+    match timeout(TELL_AFTER, &mut stopping).await {
+        Ok(stopped) => stopped,
+        Err(_) => {
+            show("  Stopping: what is in the write-ahead log goes to the store first.");
+            stopping.await
+        }
+    }
+}
+
+/// Runs several nodes as processes until it is told to stop.
+async fn several(arguments: &Quickstart, dir: PathBuf) -> Outcome {
+    // Each node has a log of its own.
+    logging::start("warn");
+    let given = given(None, &arguments.sets)?;
+    check_values(&given)?;
+    let store = arguments.store.clone().unwrap_or_else(|| format!("file://{}", dir.join("store").display()));
+    let (listen, nodes) = (arguments.listen.clone(), arguments.nodes);
+    let memory_bytes = process_use::memory_limit();
+    let plan = Plan { dir: dir.clone(), listen, nodes, store, given, memory_bytes };
+    let mut cluster = LocalCluster::start(&plan).await?;
+    let mut stop = StopSignals::listen()?;
+    show(&cluster_greeting(&cluster.entries, &dir));
+    loop {
+        tokio::select! {
+            _ = stop.received() => break,
+            (id, how) = cluster.ended() => show(&ended(id, &how, &dir)),
+        }
+    }
+    show("\n  Stopping all nodes.");
+    tokio::select! {
+        () = cluster.stop() => {}
+        // Whoever asks again does not want to wait: what is acknowledged outlives that, too.
+        _ = stop.received() => show("  Killing those that still run."),
+    }
+    Ok(())
+}
+
+/// The command that starts so many nodes in the same directory, and in the same way otherwise but for the demo.
+fn again(arguments: &Quickstart, nodes: Option<u32>) -> String {
+    let Quickstart { dir, listen, nodes: _, secure, store, demo: _, sets } = arguments;
+    let mut words = vec![called(), "quickstart".to_owned()];
+    if *secure {
+        words.push("--secure".to_owned());
+    }
+    let mut option = |name: &str, value: String| words.extend([name.to_owned(), value]);
+    match nodes {
+        Some(1) => {}
+        Some(nodes) => option("--nodes", nodes.to_string()),
+        None => option("--nodes", "N".to_owned()),
+    }
+    if dir != Path::new(QUICKSTART_DIR) {
+        option("--dir", dir.display().to_string());
+    }
+    if listen != QUICKSTART_LISTEN {
+        option("--listen", listen.clone());
+    }
+    if let Some(store) = store {
+        option("--store", aquifer_options::redact_url(store));
+    }
+    for assignment in &sets.assignments {
+        let shown = match assignment.split_once('=') {
+            Some((name, _)) if is_credential(name.trim()) => format!("{}=…", name.trim()),
+            Some((name, value)) => format!("{name}={}", aquifer_settings::redacted(name.trim(), value)),
+            None => assignment.clone(),
+        };
+        option("--set", shown);
+    }
+    words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+}
+
+/// Whether an option's value is nobody's business who looks over a shoulder; an access key is half of a secret.
+fn is_credential(name: &str) -> bool {
+    is_secret(name) || name.ends_with(".key")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::arguments::{Cli, Command};
+
+    fn arguments(words: &str) -> Quickstart {
+        let words = ["aquifer", "quickstart"].into_iter().chain(words.split_whitespace());
+        match Cli::parse_from(words).command {
+            Command::Quickstart(arguments) => arguments,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Without the program.
+    fn going_on(words: &str, nodes: Option<u32>) -> String {
+        let command = again(&arguments(words), nodes);
+        command.split_once(' ').expect("several words").1.to_owned()
+    }
+
+    #[test]
+    fn the_command_to_go_on_says_what_was_said_but_for_secrets_and_the_demo() {
+        assert_eq!(going_on("--demo", Some(1)), "quickstart");
+        let said = "--dir a --listen 127.0.0.1:1 --store s3://b/c --set store.s3.access.key=hush \
+                    --set store.s3.secret.key=hush --set num.partitions=3";
+        assert_eq!(
+            going_on(&format!("--demo {said}"), Some(1)),
+            format!("quickstart {}", said.replace("hush", "…"))
+        );
+        assert_eq!(going_on("--nodes 5", Some(3)), "quickstart --nodes 3");
+    }
+
+    #[test]
+    fn what_is_there_is_gone_on_with_as_it_was_or_refused_with_the_command_that_fits() {
+        let refused =
+            |words: &str, found: Found| check_found(&arguments(words), found).unwrap_err().to_string();
+        let five = refused("--nodes 5 --dir d", Found::Several(Some(3)));
+        assert!(
+            five.starts_with("d has a cluster of 3 nodes; ") && five.contains("--nodes 3 --dir d"),
+            "{five}"
+        );
+        let one = refused("--dir d", Found::Several(Some(3)));
+        assert!(one.contains("--nodes 3 --dir d"), "{one}");
+        let several = refused("--nodes 3 --dir d", Found::One);
+        assert!(several.contains("a single node") && several.contains("quickstart --dir d"), "{several}");
+        assert!(refused("--dir d", Found::Several(None)).contains("--nodes N --dir d"));
+        for (words, found) in [
+            ("", Found::Nothing),
+            ("--nodes 3", Found::Nothing),
+            ("", Found::One),
+            ("--nodes 3", Found::Several(Some(3))),
+            ("--nodes 3", Found::Several(None)),
+        ] {
+            assert!(check_found(&arguments(words), found).is_ok(), "{words}");
+        }
+    }
+
+    #[test]
+    fn a_node_stays_secured_or_open_as_it_began() {
+        let refused = |words: &str, found, secured| {
+            check_secured(&arguments(words), found, secured).map_err(|error| error.to_string())
+        };
+        let open = refused("--dir d", Found::One, true).expect_err("it would be open");
+        assert!(open.contains("a secured node") && open.contains("quickstart --secure --dir d"), "{open}");
+        let secured = refused("--secure --dir d", Found::One, false).expect_err("its user would be missing");
+        assert!(secured.contains("open to everybody") && !secured.contains("--secure"), "{secured}");
+        for (words, found, there) in [
+            ("--secure", Found::Nothing, false),
+            ("--secure", Found::Nothing, true),
+            ("--secure", Found::One, true),
+            ("", Found::One, false),
+        ] {
+            assert_eq!(refused(words, found, there), Ok(()), "{words}");
+        }
+    }
+
+    #[test]
+    fn an_address_is_a_host_and_a_port() {
+        for good in ["127.0.0.1:0", "localhost:9092", "[::1]:9092"] {
+            assert!(check_listen(good).is_ok(), "{good}");
+        }
+        for bad in ["9092", ":9092", "localhost", "localhost:port", "localhost:99999"] {
+            assert!(check_listen(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! What `aquifer quickstart --secure` keeps: made by the first start, used by those after it.
+//!
+//! ```text
+//!   DIR/security/ca.pem  ca.key       a CA of its own
+//!   DIR/security/keystore.pem         the listener's certificate, made anew by each start for the address of that start
+//!   DIR/security/password             of the user admin
+//!   DIR/security/client.properties    settings for Java and Kafka's tools
+//!   DIR/security/librdkafka.conf      the same for librdkafka and kcat
+//! ```
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use aquifer_runtime::Random;
+
+use crate::certs::{self, CertsError};
+use crate::quickstart::advice::{Way, commands, quoted};
+
+/// Its directory below that of the quickstart.
+const DIR: &str = "security";
+/// Who may do everything.
+const ADMIN: &str = "admin";
+
+/// Why a node cannot be secured.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SecurityError {
+    #[error("{path}: {source}")]
+    File { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Certificates(#[from] CertsError),
+}
+
+/// What clients need.
+pub(crate) struct QuickstartSecurity {
+    dir: PathBuf,
+    password: String,
+}
+
+/// Whether an earlier start was secured.
+pub(crate) fn is_there(dir: &Path) -> bool {
+    dir.join(DIR).exists()
+}
+
+impl QuickstartSecurity {
+    /// Takes what an earlier start has made, or makes it, for a listener on `host`.
+    pub(crate) fn open(dir: &Path, host: &str) -> Result<Self, SecurityError> {
+        let dir = dir.join(DIR);
+        fs::create_dir_all(&dir).map_err(failed(&dir))?;
+        let path = dir.join("password");
+        let password = match fs::read_to_string(&path) {
+            Ok(password) => password.trim().to_owned(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let random = Random::from_os();
+                let password = format!("{:016x}{:016x}", random.next_u64(), random.next_u64());
+                write(&path, &password)?;
+                password
+            }
+            Err(source) => return Err(SecurityError::File { path, source }),
+        };
+        let mut names = vec![host.trim_matches(['[', ']']).to_owned()];
+        names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+        names.dedup();
+        write(&dir.join("keystore.pem"), &certs::host_keystore(&dir, &names)?)?;
+        Ok(Self { dir, password })
+    }
+
+    /// The node's options, for a listener on `listen`.
+    pub(crate) fn options(&self, listen: &str) -> [(&'static str, String); 9] {
+        [
+            ("listeners", format!("SASL_SSL://{listen}")),
+            ("ssl.keystore.location", self.path("keystore.pem")),
+            ("ssl.keystore.type", "PEM".to_owned()),
+            // The console is a client too.
+            ("ssl.truststore.location", self.path("ca.pem")),
+            ("ssl.truststore.type", "PEM".to_owned()),
+            ("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512".to_owned()),
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()),
+            ("super.users", format!("User:{ADMIN}")),
+            (
+                "cluster.first.users",
+                ["SCRAM-SHA-256", "SCRAM-SHA-512"]
+                    .map(|mechanism| format!("{mechanism}=[name={ADMIN},password={}]", self.password))
+                    .join(","),
+            ),
+        ]
+    }
+
+    /// Writes the clients' settings for `bootstrap`, and says what they are.
+    pub(crate) fn tell(&self, bootstrap: &str) -> Result<String, SecurityError> {
+        let java = format!(
+            "bootstrap.servers={bootstrap}\n\
+             security.protocol=SASL_SSL\n\
+             sasl.mechanism=SCRAM-SHA-256\n\
+             sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{ADMIN}\" password=\"{}\";\n\
+             ssl.truststore.type=PEM\n\
+             ssl.truststore.location={}\n",
+            self.password,
+            aquifer_properties::escape(&self.path("ca.pem")),
+        );
+        let librdkafka = format!(
+            "bootstrap.servers={bootstrap}\n\
+             security.protocol=SASL_SSL\n\
+             sasl.mechanism=SCRAM-SHA-256\n\
+             sasl.username={ADMIN}\n\
+             sasl.password={}\n\
+             ssl.ca.location={}\n",
+            self.password,
+            self.path("ca.pem"),
+        );
+        let (properties, conf) = (self.dir.join("client.properties"), self.dir.join("librdkafka.conf"));
+        write(&properties, &java)?;
+        write(&conf, &librdkafka)?;
+        let [properties, conf] = [properties, conf].map(|path| quoted(&path.display().to_string()));
+        let indented = |text: &str| text.lines().map(|line| format!("    {line}\n")).collect::<String>();
+        Ok(format!(
+            "\n  Clients need TLS and a password; the user {ADMIN} may do everything. In the console, sign in as {ADMIN} with\n\n    \
+             {}\n\n  \
+             Java, and Kafka's tools with --command-config {properties}\n\n{}\n  \
+             librdkafka, and kcat with -F {conf}\n\n{}\n  \
+             Try, in another terminal:\n\n\
+             {}\n  \
+             The same with others:\n\n    \
+             echo hello | kcat -F {conf} -P -t greetings\n    \
+             kcat -F {conf} -C -t greetings -e\n    \
+             kafka-acls.sh --bootstrap-server {bootstrap} --command-config {properties} --list\n\n  \
+             Ctrl-C stops it; the records, the certificates and the password stay.\n",
+            self.password,
+            indented(&java),
+            indented(&librdkafka),
+            commands(&Way::File(&properties)),
+        ))
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.join(name).display().to_string()
+    }
+}
+
+/// Writes a file that its owner alone can read, whole or not at all.
+fn write(path: &Path, text: &str) -> Result<(), SecurityError> {
+    let staged = path.with_extension("new");
+    let write = || {
+        let mut file =
+            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&staged)?;
+        file.write_all(text.as_bytes())?;
+        fs::rename(&staged, path)
+    };
+    write().map_err(failed(path))
+}
+
+fn failed(path: &Path) -> impl Fn(io::Error) -> SecurityError {
+    let path = path.to_owned();
+    move |source| SecurityError::File { path: path.clone(), source }
+}

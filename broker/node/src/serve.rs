@@ -1,0 +1,67 @@
+//! `aquifer serve` and `aquifer check`.
+
+use std::time::Duration;
+
+use aquifer_cli::{Outcome, show};
+use aquifer_daemon::huge_pages::SmallPages;
+use aquifer_daemon::notify::{READY, STOPPING, notify};
+use aquifer_daemon::process::{started, stop, until_stopped};
+use aquifer_daemon::{file_modes, keys, logging, process_use, runtime};
+use aquifer_settings::{Settings, fit_memory};
+use tracing::info;
+
+use crate::arguments::{Check, Serve};
+use crate::configuration::given;
+
+/// How long calls to the operating system that are under way may take when the process ends.
+const LAST_CALLS: Duration = Duration::from_secs(2);
+
+pub(crate) fn serve(arguments: &Serve) -> Outcome {
+    let pages = SmallPages::begin();
+    file_modes::create_private();
+    let log_levels = logging::start("info");
+    if arguments.end_with_parent {
+        rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::QUIT))?;
+    }
+    let mut given = given(arguments.config.as_deref(), &arguments.sets)?;
+    let pages = pages.stay_if(fit_memory(&mut given, process_use::memory_limit()));
+    for notice in given.notices() {
+        info!("{notice}");
+    }
+    let settings = Settings::from_raw(&given)?;
+    let runtime = runtime()?;
+    let outcome = runtime.block_on(async {
+        let (node, mut signals) = started(settings, pages, log_levels).await?;
+        notify(READY);
+        let how = match until_stopped(&node, &mut signals).await {
+            Ok(how) => how,
+            Err(failure) => {
+                node.abandon().await;
+                return Err(failure);
+            }
+        };
+        notify(STOPPING);
+        stop(node, how, signals).await
+    });
+    // A disk that does not answer must not keep the process from ending.
+    runtime.shutdown_timeout(LAST_CALLS);
+    outcome
+}
+
+/// Names, values and what they need of each other, keys and certificates; neither addresses nor the store are looked at.
+pub(crate) fn check(arguments: &Check) -> Outcome {
+    let mut given = given(arguments.config.as_deref(), &arguments.sets)?;
+    fit_memory(&mut given, process_use::memory_limit());
+    given.notices().iter().for_each(|notice| show(notice));
+    let settings = Settings::from_raw(&given)?;
+    let found = keys::look(&settings);
+    found.notices.iter().for_each(|notice| show(notice));
+    if !found.problems.is_empty() {
+        return Err(keys::Unusable(found.problems).into());
+    }
+    settings.warnings.iter().for_each(|warning| show(&format!("warning: {warning}")));
+    let verdict =
+        if settings.warnings.is_empty() { "is sound" } else { "is valid, but see the warnings above" };
+    show(&format!("the configuration of node {} {verdict}", settings.node));
+    Ok(())
+}

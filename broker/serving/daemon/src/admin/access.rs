@@ -1,0 +1,476 @@
+//! Users and ACLs as an operator's file wants them: what it names is brought about, everything else stays.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use aquifer_access::{AclHost, NewUser, Operation, Resource, SALT_BYTES, ScramMechanism, acl};
+use aquifer_audit::{Actor, Audit};
+use aquifer_client::MetadataClient;
+use aquifer_image::{Acl, AclFilter, AlterAcls, Image, ScramChange, Security};
+use aquifer_runtime::{Random, blocking};
+use aquifer_server::alter_credentials;
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::error::Category;
+
+use super::access_audit::{Change, record};
+use super::router::{Call, Reply};
+use crate::port::salt;
+
+/// The metadata of this node's broker, once it has them.
+#[derive(Clone, Default)]
+pub(crate) struct OpenMetadata(Arc<OnceLock<MetadataClient>>);
+
+impl OpenMetadata {
+    /// From now on users and ACLs can be changed through this node.
+    pub(crate) fn set(&self, metadata: MetadataClient) {
+        // A node joins its cluster once.
+        let _ = self.0.set(metadata);
+    }
+
+    pub(super) fn image(&self) -> Option<Arc<Image>> {
+        self.0.get().map(MetadataClient::image)
+    }
+}
+
+/// What a file wants.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccessSpec {
+    #[serde(default)]
+    users: Vec<UserWish>,
+    #[serde(default)]
+    acls: Vec<AclWish>,
+}
+
+/// Somebody who can log in by SCRAM, or shall not.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct UserWish {
+    name: String,
+    password: Option<String>,
+    /// Without them: all that there are.
+    #[serde(default)]
+    mechanisms: Vec<String>,
+    #[serde(default)]
+    absent: bool,
+}
+
+impl fmt::Debug for UserWish {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "UserWish({})", self.name)
+    }
+}
+
+/// Rules for one resource, one for each operation. Exactly one resource is named.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AclWish {
+    principal: String,
+    operations: Vec<String>,
+    topic: Option<String>,
+    group: Option<String>,
+    transactional_id: Option<String>,
+    delegation_token: Option<String>,
+    user: Option<String>,
+    #[serde(default)]
+    cluster: bool,
+    /// The name is the beginning of names.
+    #[serde(default)]
+    prefixed: bool,
+    #[serde(default)]
+    deny: bool,
+    host: Option<String>,
+    #[serde(default)]
+    absent: bool,
+}
+
+/// What was done, or would be.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Changes {
+    /// A sentence for each; none if all is as the file wants it.
+    pub changes: Vec<String>,
+}
+
+/// What is to be proposed.
+#[derive(Debug, Default)]
+struct Plan {
+    scram: Vec<ScramChange>,
+    acls: AlterAcls,
+    /// `acls` for the audit log.
+    audited: Vec<Change>,
+    changes: Changes,
+}
+
+impl AccessSpec {
+    /// Reads a file. An error shows nothing of it that may be a secret.
+    pub fn read(bytes: &[u8]) -> Result<Self, String> {
+        serde_json::from_slice(bytes).map_err(|error| {
+            let text = error.to_string();
+            let what = match error.classify() {
+                Category::Data if text.starts_with("unknown field") || text.starts_with("missing field") => {
+                    return text;
+                }
+                Category::Data => format!("a value has another type than it should{}", expected_type(&text)),
+                Category::Syntax | Category::Eof | Category::Io => "this is no JSON".to_owned(),
+            };
+            format!("{what} at line {} column {}", error.line(), error.column())
+        })
+    }
+
+    /// What has to change for it. Takes milliseconds for each password.
+    fn plan(&self, present: &Security, mut salt: impl FnMut() -> [u8; SALT_BYTES]) -> Result<Plan, String> {
+        let mut plan = Plan::default();
+        // Entries that contradict each other would undo each other's change on every run.
+        let (mut users, mut acls) = (BTreeMap::new(), BTreeMap::new());
+        for user in &self.users {
+            let password = user.password.as_ref().filter(|_| !user.absent);
+            for mechanism in user.mechanisms()? {
+                if *users.entry((&user.name, mechanism as i8)).or_insert(password) != password {
+                    return Err(format!(
+                        "user '{}' is listed twice with different settings: remove one entry",
+                        user.name
+                    ));
+                }
+            }
+            user.plan(present, &mut salt, &mut plan)?;
+        }
+        for wish in &self.acls {
+            for acl in wish.rules()? {
+                match acls.insert(acl.clone(), wish.absent) {
+                    Some(absent) if absent == wish.absent => continue,
+                    Some(_) => {
+                        let rule = described(&acl);
+                        return Err(format!("the ACL '{rule}' is both wanted and absent: remove one entry"));
+                    }
+                    None => {}
+                }
+                if present.acls.contains(&acl) == wish.absent {
+                    let done = if wish.absent { "removed" } else { "added" };
+                    plan.changes.changes.push(format!("ACL {done}: {}", described(&acl)));
+                    plan.audited.push(Change::of_acl(&acl, wish.absent));
+                    match wish.absent {
+                        true => plan.acls.remove.push(AclFilter::from(acl)),
+                        false => plan.acls.add.push(acl),
+                    }
+                }
+            }
+        }
+        Ok(plan)
+    }
+}
+
+/// The type that a parser's error asks for. The rest of its text may quote a password.
+fn expected_type(error: &str) -> &'static str {
+    let expected = error.rsplit_once(", expected ").map_or("", |(_, expected)| expected);
+    let types = [
+        ("a sequence", ": expected a list in [brackets]"),
+        ("a string", ": expected a string in quotes"),
+        ("a boolean", ": expected true or false"),
+        ("struct", ": expected an object in {braces}"),
+    ];
+    types.into_iter().find(|(name, _)| expected.starts_with(name)).map_or("", |(_, text)| text)
+}
+
+impl UserWish {
+    fn plan(
+        &self,
+        present: &Security,
+        salt: &mut impl FnMut() -> [u8; SALT_BYTES],
+        plan: &mut Plan,
+    ) -> Result<(), String> {
+        let name = &self.name;
+        if name.is_empty() {
+            return Err("a user has an empty name".to_owned());
+        }
+        for mechanism in self.mechanisms()? {
+            let kept = present.scram.get(&(name.clone(), mechanism as i8));
+            let change = match (&self.password, self.absent) {
+                (_, true) if kept.is_none() => continue,
+                (_, true) => ScramChange { user: name.clone(), mechanism: mechanism as i8, keys: None },
+                (Some(password), false) if !password.is_empty() => {
+                    let user = NewUser::new(mechanism, name.as_str(), password.as_str());
+                    if kept.is_some_and(|keys| user.is_kept(keys)) {
+                        continue;
+                    }
+                    user.change(salt())
+                }
+                _ => return Err(format!("user '{name}' needs a password, or \"absent\": true")),
+            };
+            let done = if self.absent { "removed" } else { "set" };
+            plan.changes.changes.push(format!("user {name}: password for {} {done}", mechanism.name()));
+            plan.scram.push(change);
+        }
+        Ok(())
+    }
+
+    fn mechanisms(&self) -> Result<Vec<ScramMechanism>, String> {
+        if self.mechanisms.is_empty() {
+            return Ok(ScramMechanism::ALL.to_vec());
+        }
+        let known = |name: &String| {
+            let unknown =
+                || format!("user '{}': there are SCRAM-SHA-256 and SCRAM-SHA-512, not '{name}'", self.name);
+            ScramMechanism::named(name).ok_or_else(unknown)
+        };
+        self.mechanisms.iter().map(known).collect()
+    }
+}
+
+impl AclWish {
+    fn rules(&self) -> Result<Vec<Acl>, String> {
+        let wrong = |what: &str| Err(format!("an ACL of '{}' {what}", self.principal));
+        if self.principal.strip_prefix("User:").is_none_or(str::is_empty) {
+            return wrong("must have a principal like User:alice");
+        }
+        let mut named = [
+            self.topic.as_deref().map(Resource::Topic),
+            self.group.as_deref().map(Resource::Group),
+            self.transactional_id.as_deref().map(Resource::TransactionalId),
+            self.delegation_token.as_deref().map(Resource::DelegationToken),
+            self.user.as_deref().map(Resource::User),
+            self.cluster.then_some(Resource::Cluster),
+        ]
+        .into_iter()
+        .flatten();
+        let (Some(resource), None) = (named.next(), named.next()) else {
+            return wrong("must name one of topic, group, transactional_id, delegation_token, user, cluster");
+        };
+        if resource.name().is_empty() {
+            return wrong("names a resource that has no name");
+        }
+        if self.operations.is_empty() {
+            return wrong("needs operations, such as [\"Read\"]");
+        }
+        // A stored ACL with such a host can still be removed.
+        if let (Some(Err(error)), false) = (self.host.as_deref().map(str::parse::<AclHost>), self.absent) {
+            return wrong(&format!("is invalid: {error}"));
+        }
+        let rule = |name: &String| match operation(name) {
+            Some(operation) => Ok(Acl {
+                resource_type: resource.number(),
+                resource_name: resource.name().to_owned(),
+                pattern_type: if self.prefixed { acl::PREFIXED } else { acl::LITERAL },
+                principal: self.principal.clone(),
+                host: self.host.clone().unwrap_or_else(|| acl::ANY.to_owned()),
+                operation,
+                permission: if self.deny { acl::DENY } else { acl::ALLOW },
+            }),
+            None => Err(format!(
+                "an ACL of '{}' names the operation '{name}': there are {}",
+                self.principal,
+                names()
+            )),
+        };
+        self.operations.iter().map(rule).collect()
+    }
+}
+
+const ALL: &str = "All";
+
+fn operations() -> impl Iterator<Item = Operation> {
+    use Operation::*;
+    [
+        Read,
+        Write,
+        Create,
+        Delete,
+        Alter,
+        Describe,
+        ClusterAction,
+        DescribeConfigs,
+        AlterConfigs,
+        IdempotentWrite,
+        CreateTokens,
+        DescribeTokens,
+        TwoPhaseCommit,
+    ]
+    .into_iter()
+}
+
+fn names() -> String {
+    operations().fold(ALL.to_owned(), |names, operation| format!("{names}, {operation:?}"))
+}
+
+/// Kafka's number of an operation by its name, also in the spelling that `kafka-acls.sh` lists: `DESCRIBE_CONFIGS`.
+fn operation(name: &str) -> Option<i8> {
+    let name = name.replace(['_', '-'], "");
+    let same = |known: &str| known.eq_ignore_ascii_case(&name);
+    let all = same(ALL).then_some(acl::ALL_OPERATIONS);
+    all.or_else(|| operations().find(|known| same(&format!("{known:?}"))).map(|known| known as i8))
+}
+
+fn described(acl: &Acl) -> String {
+    let kind = match acl.resource_type {
+        2 => "topic",
+        3 => "group",
+        4 => "cluster",
+        5 => "transactional id",
+        6 => "delegation token",
+        _ => "user",
+    };
+    let operation = operations().find(|known| *known as i8 == acl.operation);
+    let operation = operation.map_or_else(|| ALL.to_owned(), |known| format!("{known:?}"));
+    let may = if acl.permission == acl::DENY { "may not" } else { "may" };
+    let prefixed = if acl.pattern_type == acl::PREFIXED { "…" } else { "" };
+    let host = if acl.host == acl::ANY { String::new() } else { format!(" from {}", acl.host) };
+    format!("{} {may} {operation} {kind} {}{prefixed}{host}", acl.principal, acl.resource_name)
+}
+
+/// Brings about what the call's body wants; with `preview` it only tells what that would be.
+pub(super) async fn answer(open: &OpenMetadata, audit: &Audit, call: Call, preview: bool) -> Reply {
+    let wishes = match AccessSpec::read(call.body()) {
+        Ok(wishes) => wishes,
+        Err(reason) => return Reply::error(StatusCode::BAD_REQUEST, reason),
+    };
+    let Some(metadata) = open.0.get() else {
+        return Reply::from(Err::<Changes, _>(
+            "this node is no broker, or has not joined its cluster yet: ask a broker".to_owned(),
+        ));
+    };
+    Reply::from(apply(metadata, audit, &call.actor, wishes, preview).await)
+}
+
+async fn apply(
+    metadata: &MetadataClient,
+    audit: &Audit,
+    actor: &Actor,
+    wishes: AccessSpec,
+    preview: bool,
+) -> Result<Changes, String> {
+    let (image, random) = (metadata.image(), Random::from_os());
+    let planned = blocking(move || wishes.plan(image.security(), || salt(&random))).await;
+    let Plan { scram, acls, audited, changes } = planned.map_err(|error| error.to_string())??;
+    if preview {
+        return Ok(changes);
+    }
+    if !scram.is_empty() {
+        let audited = scram.iter().map(Change::of_credential).collect();
+        let revoked =
+            |id: &str, owner: &str| record(audit, actor, vec![Change::of_revocation(id, owner)], None);
+        let done = alter_credentials(metadata, scram, revoked).await.map_err(|error| error.to_string());
+        record(audit, actor, audited, done.as_ref().err());
+        done?;
+    }
+    if !acls.add.is_empty() || !acls.remove.is_empty() {
+        let done = metadata.propose(acls).await.map_err(|error| error.to_string());
+        record(audit, actor, audited, done.as_ref().err());
+        done?;
+    }
+    Ok(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = r#"{
+        "users": [{"name": "ann", "password": "hush"}, {"name": "bob", "absent": true}],
+        "acls": [
+            {"principal": "User:ann", "operations": ["read", "Describe"], "topic": "orders-", "prefixed": true},
+            {"principal": "User:bob", "operations": ["All"], "cluster": true, "deny": true, "host": "10.0.0.1"},
+            {"principal": "User:bob", "operations": ["All"], "topic": "*", "absent": true}
+        ]
+    }"#;
+
+    fn plan(text: &str, present: &Security) -> Result<Plan, String> {
+        AccessSpec::read(text.as_bytes())?.plan(present, || [1; SALT_BYTES])
+    }
+
+    /// What the metadata have when that is done.
+    fn carried_out(plan: Plan, present: &mut Security) -> Vec<String> {
+        for ScramChange { user, mechanism, keys } in plan.scram {
+            match keys {
+                Some(keys) => present.scram.insert((user, mechanism), Arc::new(keys)),
+                None => present.scram.remove(&(user, mechanism)),
+            };
+        }
+        for filter in &plan.acls.remove {
+            let gone: Vec<Acl> = filter.among(&present.acls).cloned().collect();
+            gone.iter().for_each(|acl| drop(present.acls.remove(acl)));
+        }
+        present.acls.extend(plan.acls.add);
+        plan.changes.changes
+    }
+
+    #[test]
+    fn a_file_is_brought_about_once_and_the_rest_stays() {
+        let mut present = Security::default();
+        let before = r#"{"users": [{"name": "bob", "password": "x", "mechanisms": ["SCRAM-SHA-256"]}, {"name": "eve", "password": "y"}],
+                         "acls": [{"principal": "User:bob", "operations": ["All"], "topic": "*"}]}"#;
+        carried_out(plan(before, &present).expect("it is sound"), &mut present);
+        let changes = carried_out(plan(FILE, &present).expect("it is sound"), &mut present);
+        assert_eq!(
+            changes,
+            [
+                "user ann: password for SCRAM-SHA-256 set",
+                "user ann: password for SCRAM-SHA-512 set",
+                "user bob: password for SCRAM-SHA-256 removed",
+                "ACL added: User:ann may Read topic orders-…",
+                "ACL added: User:ann may Describe topic orders-…",
+                "ACL added: User:bob may not All cluster kafka-cluster from 10.0.0.1",
+                "ACL removed: User:bob may All topic *",
+            ]
+        );
+        let users: Vec<_> = present.scram.keys().map(|(user, _)| user.as_str()).collect();
+        assert_eq!(users, ["ann", "ann", "eve", "eve"]);
+        assert_eq!(carried_out(plan(FILE, &present).expect("it is sound"), &mut present), [""; 0]);
+        let other = FILE.replace("hush", "other");
+        assert_eq!(plan(&other, &present).expect("it is sound").scram.len(), 2, "another password");
+    }
+
+    #[test]
+    fn a_rule_may_be_repeated_in_another_spelling_but_not_contradicted() {
+        let file = |absent: bool| {
+            let rule = |operation, absent| serde_json::json!({"principal": "User:a", "operations": [operation], "topic": "t", "absent": absent});
+            serde_json::json!({"acls": [rule("DESCRIBE_CONFIGS", false), rule("DescribeConfigs", absent)]})
+                .to_string()
+        };
+        assert_eq!(plan(&file(false), &Security::default()).expect("it is sound").acls.add.len(), 1);
+        let error = plan(&file(true), &Security::default()).expect_err("it contradicts itself");
+        assert!(error.contains("both wanted and absent"), "{error}");
+    }
+
+    #[test]
+    fn a_host_that_cannot_match_can_be_removed_but_not_added() {
+        let with = |host: &str, absent: bool| {
+            let rule =
+                format!(r#""principal": "User:a", "operations": ["Read"], "topic": "t", "host": "{host}""#);
+            plan(&format!(r#"{{"acls": [{{{rule}, "absent": {absent}}}]}}"#), &Security::default())
+        };
+        assert_eq!(with("10.0.0.0/8", false).expect("a network").acls.add.len(), 1);
+        assert!(with("db.example.org", false).expect_err("a name").contains("can never match"));
+        with("db.example.org", true).expect("removal is allowed");
+    }
+
+    #[test]
+    fn what_is_wrong_is_told_without_secrets() {
+        for (text, reason) in [
+            ("hush", "this is no JSON at line 1"),
+            (r#"{"acls": [{"principal": "User:a", "operations": "hush"}]}"#, "expected a list"),
+            (
+                r#"{"users": [{"name": "a", "password": "hush"}, {"name": "a", "absent": true}]}"#,
+                "listed twice",
+            ),
+            (r#"{"users": [{"name": "ann", "password": 1234}]}"#, "a value has another type"),
+            (r#"{"users": [{"name": "ann", "passwort": "hush"}]}"#, "unknown field `passwort`"),
+            (r#"{"users": [{"name": "ann"}]}"#, "user 'ann' needs a password"),
+            (r#"{"users": [{"name": "ann", "password": "hush", "mechanisms": ["MD5"]}]}"#, "not 'MD5'"),
+            (r#"{"acls": [{"principal": "ann", "operations": ["Read"], "topic": "t"}]}"#, "like User:alice"),
+            (r#"{"acls": [{"principal": "User:a", "operations": ["Read"]}]}"#, "must name one of topic"),
+            (
+                r#"{"acls": [{"principal": "User:a", "operations": ["Read"], "topic": "t", "group": "g"}]}"#,
+                "must name one of topic",
+            ),
+            (
+                r#"{"acls": [{"principal": "User:a", "operations": ["See"], "topic": "t"}]}"#,
+                "there are All, Read",
+            ),
+        ] {
+            let error = plan(text, &Security::default()).expect_err("it is wrong");
+            assert!(error.contains(reason), "{error}");
+            assert!(!error.contains("hush") && !error.contains("1234"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! What this node knows of the object store and the spool, for answers about nodes.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use aquifer_objects::{ErrorKind, Store};
+use aquifer_stream::Streams;
+use tokio::time::timeout;
+
+use super::request::{Answer, Backlog, NodeReport, SpoolReport, Verdict};
+
+/// How long the store may take to answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// The object that marks a store as a cluster's. It is written before any other.
+pub const MARKER: &str = "cluster";
+
+/// The storage of this node, as far as it is open; a controller that is no broker has none.
+#[derive(Clone, Default)]
+pub(crate) struct OpenStore {
+    store: Arc<OnceLock<Store>>,
+    streams: Arc<OnceLock<Streams>>,
+}
+
+impl OpenStore {
+    /// From now on it is asked.
+    pub(crate) fn set(&self, store: Store) {
+        // A node opens its store once.
+        let _ = self.store.set(store);
+    }
+
+    /// The same for the streams, which come later.
+    pub(crate) fn set_streams(&self, streams: Streams) {
+        let _ = self.streams.set(streams);
+    }
+
+    pub(super) fn streams(&self) -> Option<&Streams> {
+        self.streams.get()
+    }
+
+    /// Checks within `limit` that the store answers, has its marker, and accepted the last write. An idle broker would not notice an outage.
+    pub(crate) async fn probe(&self, limit: Duration) -> Result<(), String> {
+        let store = self.store.get().ok_or("the object store is not open yet")?;
+        let url = store.url();
+        // A single failure says little.
+        let marker = async {
+            match store.head_once(MARKER).await {
+                Err(error) if error.kind.is_transient() => store.head_once(MARKER).await,
+                answer => answer,
+            }
+        };
+        match timeout(limit, marker).await {
+            Err(_) => Err(format!("the object store {url} did not answer within {limit:?}")),
+            Ok(Err(error)) if error.kind == ErrorKind::NotFound => Err(format!(
+                "the object store {url} has no '{MARKER}' object: it is missing, empty or not mounted"
+            )),
+            Ok(Err(error)) => Err(format!("the object store is unavailable: {error}")),
+            Ok(Ok(_)) => store
+                .refusal()
+                .map_or(Ok(()), |error| Err(format!("the object store rejects writes: {error}"))),
+        }
+    }
+
+    /// Adds to an answer what only a broker knows.
+    pub(super) async fn consider(&self, answer: Answer) -> Answer {
+        match answer {
+            Answer::Verdict(verdict) => Answer::Verdict(self.verdict(verdict).await),
+            Answer::Node(report) => Answer::Node(self.report(report)),
+        }
+    }
+
+    /// A node that stops writes what its WAL holds to the store or to the spool. If neither takes it, its partitions stay closed.
+    async fn verdict(&self, verdict: Verdict) -> Verdict {
+        if let Some(streams) = self.streams()
+            && streams.can_stop_without_store().await
+        {
+            return verdict;
+        }
+        let Some(store) = self.store.get() else { return verdict };
+        let Some(reason) = trouble(store).await else { return verdict };
+        let reasons = verdict.reasons.into_iter().chain([reason]).collect();
+        Verdict { node: verdict.node, safe: false, reasons }
+    }
+
+    fn report(&self, report: NodeReport) -> NodeReport {
+        let Some((streams, status)) =
+            self.streams().and_then(|streams| Some((streams, streams.spool_status()?)))
+        else {
+            return report;
+        };
+        let seconds = |time: Option<Duration>| time.map(|time| time.as_secs());
+        let backlog = (status.waiting_objects > 0).then(|| Backlog {
+            objects: status.waiting_objects,
+            bytes: status.waiting_bytes,
+            unreadable_objects: status.unreadable_objects,
+            stored_in_s: seconds(status.stored_in),
+        });
+        let spool = (streams.registration().0 == report.node).then(|| SpoolReport {
+            used_bytes: status.used_bytes,
+            room_bytes: status.room_bytes,
+            bound_by_ranges: status.is_bound_by_ranges,
+            store_away_s: seconds(streams.outage()),
+            full_in_s: seconds(status.full_in),
+        });
+        NodeReport { backlog, spool, ..report }
+    }
+}
+
+async fn trouble(store: &Store) -> Option<String> {
+    match timeout(ANSWER_LIMIT, store.head_once(MARKER)).await {
+        Err(_) => Some(away(format!("{} said nothing within {ANSWER_LIMIT:?}", store.url()))),
+        Ok(Err(error)) if matches!(error.kind, ErrorKind::Timeout | ErrorKind::Unavailable) => {
+            Some(away(error.to_string()))
+        }
+        // It answers. What is wrong with keys or certificates may be just what the restart is for.
+        Ok(_) => {
+            let full = store.refusal().filter(|refusal| refusal.kind == ErrorKind::Full);
+            full.map(|refusal| format!("the object store takes nothing, {NO_SPOOL}: {refusal}"))
+        }
+    }
+}
+
+const NO_SPOOL: &str =
+    "and too few spools have room for what a WAL holds (wal.spool.size), so partitions would stay closed";
+
+fn away(reason: String) -> String {
+    format!("the object store is away, {NO_SPOOL}: {reason}")
+}

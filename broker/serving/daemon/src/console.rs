@@ -1,0 +1,293 @@
+//! What the web console needs of this node, and the way by which it reaches the cluster.
+
+use std::convert::Infallible;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use aquifer_audit::{Actor, Audit, Event, Kind};
+use aquifer_console::{
+    Console, Entrance, History, Host, Lags, NodeChange, NodeReport, Point, SAMPLE_EVERY, shown,
+};
+use aquifer_heartbeat::Port;
+use aquifer_image::{Endpoint, SecurityProtocol};
+use aquifer_kafka_client::{ClientConfig, ClientOptions};
+use aquifer_peer::{Caller, Channel, Class};
+use aquifer_runtime::{Clock, OnEnd, TaskGroup};
+use aquifer_settings::Listener;
+use aquifer_tls::TlsOptions;
+use aquifer_types::NodeId;
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{interval, timeout};
+use tracing::warn;
+
+use crate::admin::{Action, Answer, Operators, Request, State};
+use crate::health::GrowingHealth;
+
+/// A node's numbers over time, for the console of another one. Questions are empty: a release that does not know the channel takes
+/// nothing else, and says so.
+pub(crate) const HISTORY: Channel = Channel {
+    id: 25,
+    name: "console-history",
+    class: Class::Bulk,
+    max_bytes: 4 << 20,
+    in_flight_bytes: 16 << 20,
+    in_flight_calls: 16,
+};
+
+/// How far a group was behind while the node that is asked coordinated it. The question is the group's name.
+pub(crate) const LAGS: Channel = Channel { id: 26, name: "console-lags", ..HISTORY };
+
+/// How long the controllers, or another node, may take to answer somebody who looks at a page.
+const LOOK_LIMIT: Duration = Duration::from_secs(3);
+/// How long one of the console's calls may take with all that is tried again.
+const CALL_LIMIT: Duration = Duration::from_secs(10);
+/// Mechanisms with a name and a password, in the order in which they are tried.
+const PASSWORDS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
+/// The console among the audit log's listeners.
+const LISTENER: &str = "console";
+
+/// This node, as the console sees it. Its parts come while the node starts.
+pub(crate) struct ConsoleHost {
+    node: NodeId,
+    clock: Clock,
+    health: Arc<GrowingHealth>,
+    audit: Audit,
+    history: Arc<Mutex<History>>,
+    lags: Arc<Mutex<Lags>>,
+    ways: OnceLock<(Operators, Option<Port>, TaskGroup)>,
+}
+
+impl ConsoleHost {
+    pub(crate) fn new(node: NodeId, clock: Clock, health: Arc<GrowingHealth>, audit: Audit) -> Arc<Self> {
+        let (history, lags) = (Arc::default(), Arc::default());
+        Arc::new(Self { node, clock, health, audit, history, lags, ways: OnceLock::new() })
+    }
+
+    /// A console that reaches the cluster through one of this node's listeners.
+    pub(crate) fn console(self: &Arc<Self>, listeners: &[Listener], endpoints: &[Endpoint]) -> Console {
+        let open = |entrance| Console::new(entrance, self.clone(), self.clock.clone());
+        open(entrance(listeners, endpoints)).unwrap_or_else(|error| {
+            warn!(%error, "the web console has no way to the brokers");
+            open(Entrance::Closed(error.to_string())).expect("nothing is opened")
+        })
+    }
+
+    /// The ways to the other nodes are there: from now on it answers them, and counts.
+    pub(crate) fn start(self: &Arc<Self>, operators: Operators, port: Option<Port>, tasks: &TaskGroup) {
+        if let Some(port) = &port {
+            let history = self.history.clone();
+            port.listener.serve(&HISTORY, move |_: Caller, _: Bytes| {
+                let points = history.lock().told();
+                async move { Ok(serde_json::to_vec(&points).expect("numbers always encode").into()) }
+            });
+            let lags = self.lags.clone();
+            port.listener.serve(&LAGS, move |_: Caller, group: Bytes| {
+                let known = lags.lock().of(&String::from_utf8_lossy(&group));
+                async move { Ok(serde_json::to_vec(&known).expect("numbers always encode").into()) }
+            });
+        }
+        assert!(self.ways.set((operators, port, tasks.clone())).is_ok(), "a node starts once");
+        let (this, stopping) = (self.clone(), tasks.stopping().clone());
+        tasks.spawn("console numbers", OnEnd::Continue, async move {
+            let mut ticks = interval(SAMPLE_EVERY);
+            while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+                let now_ms = this.clock.wall_ms();
+                if let Some(counters) = this.health.counters() {
+                    this.history.lock().add(now_ms, counters);
+                }
+                let lags = this.health.lags();
+                this.lags.lock().add(now_ms, lags.iter().map(|(group, lag)| (group.as_str(), *lag)));
+            }
+            Ok::<_, Infallible>(())
+        });
+    }
+
+    fn ways(&self) -> Result<&(Operators, Option<Port>, TaskGroup), String> {
+        self.ways.get().ok_or_else(|| "this node is starting".to_owned())
+    }
+
+    async fn ask(&self, node: u32, action: Action) -> Result<Answer, String> {
+        self.ways()?.0.ask(Request { node: NodeId(node), action }).await
+    }
+}
+
+/// What another node knows of a group's lag; nothing if it does not answer.
+async fn lags_of(port: &Port, node: NodeId, group: &str) -> Vec<(i64, i64)> {
+    let ask =
+        |group: &str| port.peers.call(node, &LAGS, Bytes::copy_from_slice(group.as_bytes()), LOOK_LIMIT);
+    // A release that does not know the channel takes no question with bytes.
+    let known = async {
+        ask("").await.ok()?;
+        ask(group).await.ok()
+    };
+    let known = known.await.and_then(|answer| serde_json::from_slice(&answer).ok());
+    known.unwrap_or_default()
+}
+
+#[async_trait]
+impl Host for ConsoleHost {
+    fn node(&self) -> u32 {
+        self.node.get()
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        crate::http::Health::ready(&*self.health)
+    }
+
+    fn concerns(&self) -> Vec<String> {
+        self.health.concerns()
+    }
+
+    async fn quorum_lost(&self) -> Option<String> {
+        self.ways().ok()?.0.quorum_lost().await
+    }
+
+    async fn describe(&self, node: u32) -> Result<NodeReport, String> {
+        let asked = timeout(LOOK_LIMIT, self.ask(node, Action::Describe)).await;
+        let answer = asked.map_err(|_| format!("the controllers did not answer within {LOOK_LIMIT:?}"))??;
+        let Answer::Node(report) = answer else {
+            return Err("the answer is about something else".to_owned());
+        };
+        Ok(NodeReport {
+            state: report.state.to_string(),
+            in_service: report.state == State::InService,
+            leads: report.leads,
+            moving: report.moving,
+            left: report.left,
+        })
+    }
+
+    async fn hazards(&self, node: u32) -> Result<Vec<String>, String> {
+        match self.ask(node, Action::SafeToStop).await? {
+            Answer::Verdict(verdict) => Ok(verdict.reasons),
+            Answer::Node(_) => Err("the answer is about something else".to_owned()),
+        }
+    }
+
+    async fn change(&self, node: u32, change: NodeChange, user: &str, address: &str) -> Result<(), String> {
+        let (action, name) = match change {
+            NodeChange::Drain => (Action::Drain, "drain"),
+            NodeChange::Resume => (Action::Resume, "resume"),
+        };
+        let (operators, _, tasks) = self.ways()?;
+        let operators = operators.clone();
+        let (audit, actor) = (self.audit.clone(), actor(user, address));
+        let (done, result) = oneshot::channel();
+        // A browser that goes away ends its request, but neither the change nor its line in the audit log.
+        tasks.spawn("console change", OnEnd::Continue, async move {
+            let result = operators.ask(Request { node: NodeId(node), action }).await.map(drop);
+            audit.tell(|| Event {
+                kind: Kind::Change,
+                actor,
+                action: name.to_owned(),
+                resource: format!("node:{node}"),
+                details: String::new(),
+                error: result.clone().err(),
+            });
+            // Nobody may wait any more.
+            let _ = done.send(result);
+            Ok::<_, Infallible>(())
+        });
+        result.await.unwrap_or_else(|_| Err("the change failed; the node's log says why".to_owned()))
+    }
+
+    async fn history(&self, node: u32, since_ms: i64) -> Result<Vec<Point>, String> {
+        if node == self.node.get() {
+            return Ok(self.history.lock().since(since_ms));
+        }
+        let port = self.ways()?.1.as_ref().ok_or_else(|| format!("there is no node {node}"))?;
+        let asked = port.peers.call(NodeId(node), &HISTORY, Bytes::new(), LOOK_LIMIT).await;
+        let answer = asked.map_err(|error| format!("node {node} does not tell its numbers: {error}"))?;
+        let points: Vec<Point> =
+            serde_json::from_slice(&answer).map_err(|error| format!("node {node}: {error}"))?;
+        Ok(shown(&points, since_ms))
+    }
+
+    async fn lags(&self, group: &str) -> Vec<(i64, i64)> {
+        // A group may have had several coordinators in these hours: each knows its part.
+        let mut known = self.lags.lock().of(group);
+        if let Ok((_, Some(port), _)) = self.ways() {
+            let others = self.health.other_brokers().into_iter().filter(|node| *node != self.node);
+            let told = join_all(others.map(|node| lags_of(port, node, group))).await;
+            known.extend(told.into_iter().flatten());
+        }
+        known.sort_unstable();
+        known
+    }
+
+    fn refused(&self, user: &str, address: &str, reason: &str) {
+        self.audit.tell(|| Event::refused_login(actor(user, address), reason.to_owned()));
+    }
+}
+
+fn actor(user: &str, address: &str) -> Actor {
+    Actor {
+        user: format!("User:{user}"),
+        address: address.to_owned(),
+        listener: LISTENER.to_owned(),
+        client_id: String::new(),
+    }
+}
+
+/// The way to the brokers: the first listener where users log in with a password, or the first of all where none asks who clients are.
+fn entrance(listeners: &[Listener], endpoints: &[Endpoint]) -> Entrance {
+    let ways = || listeners.iter().zip(endpoints);
+    let mechanisms = |listener: &Listener| -> Vec<String> {
+        let offered = listener.sasl.as_ref().map_or(&[][..], |sasl| &sasl.mechanisms);
+        let known = PASSWORDS.iter().filter(|name| offered.iter().any(|offered| offered == *name));
+        known.map(|name| (*name).to_owned()).collect()
+    };
+    if let Some((listener, endpoint)) = ways().find(|(listener, _)| !mechanisms(listener).is_empty()) {
+        return Entrance::Login { config: config(listener, endpoint), mechanisms: mechanisms(listener) };
+    }
+    if listeners.is_empty() {
+        return Entrance::Closed("This node is a controller only. Open the console of a broker.".to_owned());
+    }
+    let asks_who = |listener: &Listener| {
+        listener.sasl.is_some() || listener.tls.as_ref().is_some_and(|tls| tls.client_auth != "none")
+    };
+    // A private listener without logins is no way around those of the others.
+    match ways().next().filter(|_| !listeners.iter().any(asks_who)) {
+        Some((listener, endpoint)) => Entrance::Open(config(listener, endpoint)),
+        None => Entrance::Closed(
+            "People sign in here with a password, which no listener takes: add SCRAM-SHA-512 to sasl.enabled.mechanisms, and make users \
+             with `aquifer user create`."
+                .to_owned(),
+        ),
+    }
+}
+
+fn config(listener: &Listener, endpoint: &Endpoint) -> ClientConfig {
+    let Endpoint { host, port, .. } = endpoint;
+    let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let protocol = match listener.protocol {
+        SecurityProtocol::Plaintext => "PLAINTEXT",
+        SecurityProtocol::Ssl => "SSL",
+        SecurityProtocol::SaslPlaintext => "SASL_PLAINTEXT",
+        SecurityProtocol::SaslSsl => "SASL_SSL",
+    };
+    let options = ClientOptions {
+        bootstrap_servers: vec![address],
+        client_id: LISTENER.to_owned(),
+        security_protocol: protocol.to_owned(),
+        request_timeout: CALL_LIMIT,
+        api_timeout: CALL_LIMIT,
+        ..ClientOptions::default()
+    };
+    // Whom to trust, but not the node's own key: with that everybody would be the node.
+    let trusted = listener.tls.clone().unwrap_or_default();
+    let tls = TlsOptions {
+        truststore: trusted.truststore,
+        truststore_type: trusted.truststore_type,
+        truststore_password: trusted.truststore_password,
+        authorities: trusted.authorities,
+        protocols: trusted.protocols,
+        cipher_suites: trusted.cipher_suites,
+        ..TlsOptions::default()
+    };
+    ClientConfig { options, tls, typed: None }
+}

@@ -1,0 +1,208 @@
+//! What the HTTP port tells of a node.
+
+use std::convert::Infallible;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use aquifer_console::Counters;
+use aquifer_groups::Groups;
+use aquifer_kafka_client::spool_concerns;
+use aquifer_partition::Partitions;
+use aquifer_quorum::{Quorum, Role};
+use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_stream::Streams;
+use aquifer_transactions::Transactions;
+use aquifer_types::NodeId;
+use tokio::time::{Instant, sleep};
+
+use crate::http::Health;
+use crate::metrics::{Page, readiness_gauge};
+use crate::readiness::Readiness;
+
+/// A member of the quorum that did not hear its leader for so long may show what is not so any more.
+const LEADER_SILENCE: Duration = Duration::from_secs(5);
+/// How often a running node looks whether it is ready.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The layers that have a say.
+pub(crate) struct NodeHealth {
+    pub(crate) page: Page,
+    /// Absent on a node that is a controller only.
+    pub(crate) broker: Option<BrokerHealth>,
+    /// Absent on a node that is a broker only.
+    pub(crate) quorum: Option<Quorum>,
+    pub(crate) serving: TaskGroup,
+}
+
+/// The health of a node from the moment on at which its port is open: until the layers are there, it is starting.
+#[derive(Default)]
+pub(crate) struct GrowingHealth(OnceLock<NodeHealth>);
+
+impl GrowingHealth {
+    /// The layers are there.
+    pub(crate) fn complete(&self, health: NodeHealth) {
+        assert!(self.0.set(health).is_ok(), "a node starts once");
+    }
+}
+
+impl GrowingHealth {
+    /// What this node has counted until now, if it is a broker and serves.
+    pub(crate) fn counters(&self) -> Option<Counters> {
+        Some(self.0.get()?.page.broker.as_ref()?.counters())
+    }
+
+    /// Records that the groups which this node coordinates have not read.
+    pub(crate) fn lags(&self) -> Vec<(String, i64)> {
+        self.0.get().map_or_else(Vec::new, |health| health.page.group_lags())
+    }
+
+    /// What needs attention although this node is ready.
+    pub(crate) fn concerns(&self) -> Vec<String> {
+        let Some(BrokerHealth { streams, .. }) = self.0.get().and_then(|health| health.broker.as_ref())
+        else {
+            return Vec::new();
+        };
+        let status = streams.spool_status().unwrap_or_default();
+        let concerns =
+            spool_concerns(streams.outage().is_some(), status.room_bytes, status.unreadable_objects);
+        concerns.into_iter().chain(streams.store_mismatch()).collect()
+    }
+
+    /// The other brokers that serve.
+    pub(crate) fn other_brokers(&self) -> Vec<NodeId> {
+        let metadata = self.0.get().and_then(|health| Some(&health.page.broker.as_ref()?.metadata));
+        metadata.map_or_else(Vec::new, |metadata| {
+            let image = metadata.image();
+            image.brokers().filter(|broker| broker.serves()).map(|broker| broker.node).collect()
+        })
+    }
+}
+
+impl Health for GrowingHealth {
+    fn ready(&self) -> Result<(), String> {
+        let starting = || Err("starting; the log says what is waited for".to_owned());
+        self.0.get().map_or_else(starting, Health::ready)
+    }
+
+    fn metrics(&self) -> String {
+        let layers = self.0.get().map_or_else(|| Page::default().render(), Health::metrics);
+        readiness_gauge(self.ready().is_ok()) + &layers
+    }
+}
+
+/// A broker's.
+pub(crate) struct BrokerHealth {
+    pub(crate) partitions: Partitions,
+    pub(crate) groups: Groups,
+    pub(crate) transactions: Transactions,
+    pub(crate) streams: Streams,
+}
+
+impl Health for NodeHealth {
+    fn ready(&self) -> Result<(), String> {
+        let stopping = self.serving.stopping().is_cancelled();
+        let broker = self.broker.as_ref();
+        let all_open = broker.is_none_or(|broker| broker.partitions.all_open());
+        let loading =
+            broker.map_or(0, |broker| broker.groups.still_loading() + broker.transactions.still_loading());
+        readiness(stopping, all_open, loading, broker.map(|broker| broker.streams.stats().wal_copies))?;
+        self.quorum.as_ref().map_or(Ok(()), hears_the_quorum)?;
+        // After the quorum: without it nothing is offloaded either.
+        broker.map_or(Ok(()), |broker| broker.streams.write_readiness())
+    }
+
+    fn metrics(&self) -> String {
+        self.page.render()
+    }
+}
+
+fn hears_the_quorum(quorum: &Quorum) -> Result<(), String> {
+    if quorum.leader().is_none() {
+        return Err("the metadata quorum has no leader that is known here".to_owned());
+    }
+    if let Err(full) = quorum.check_space() {
+        return Err(format!("this node learns of no changes any more: {full}"));
+    }
+    let silence = quorum.silence();
+    if silence >= LEADER_SILENCE {
+        let who = match quorum.status().role {
+            Role::Leader => "a majority of the metadata quorum, which this node leads,",
+            _ => "the leader of the metadata quorum",
+        };
+        return Err(format!("{who} was not heard for {} s", silence.as_secs()));
+    }
+    Ok(())
+}
+
+/// Has the log say so when the node is not ready, and why, until it stops.
+pub(crate) fn watch_readiness(health: Arc<dyn Health>, serving: &TaskGroup) {
+    let stopping = serving.stopping().clone();
+    serving.spawn("readiness", OnEnd::Continue, async move {
+        let mut readiness = Readiness::default();
+        let watching = async {
+            loop {
+                sleep(LOOK_EVERY).await;
+                if let Some(word) = readiness.look(health.ready(), Instant::now()) {
+                    word.tell();
+                }
+            }
+        };
+        let _: Option<()> = stopping.run_until_cancelled(watching).await;
+        Ok::<_, Infallible>(())
+    });
+}
+
+/// `wal_copies`: of the present segment, on a broker.
+fn readiness(
+    stopping: bool,
+    all_open: bool,
+    groups_loading: usize,
+    wal_copies: Option<u64>,
+) -> Result<(), String> {
+    if stopping {
+        return Err("stopping".to_owned());
+    }
+    if !all_open {
+        return Err("some partitions are not open yet".to_owned());
+    }
+    if groups_loading > 0 {
+        return Err(format!(
+            "the groups of {groups_loading} partitions of __consumer_offsets are not loaded yet"
+        ));
+    }
+    if wal_copies == Some(0) {
+        return Err(
+            "too few brokers mirror this node's WAL (wal.min.copies): nothing is acknowledged".to_owned()
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GrowingHealth, Health, readiness};
+
+    #[test]
+    fn a_node_that_starts_is_not_ready_and_has_metrics_of_its_process() {
+        let health = GrowingHealth::default();
+        assert!(health.ready().is_err_and(|reason| reason.contains("starting")));
+        assert!(health.metrics().contains("aquifer_build_info"), "{}", health.metrics());
+        assert!(health.metrics().lines().any(|line| line == "aquifer_ready 0"), "{}", health.metrics());
+    }
+
+    #[test]
+    fn a_node_is_ready_when_partitions_are_open_groups_loaded_and_the_wal_has_copies() {
+        assert_eq!(readiness(false, true, 0, Some(1)), Ok(()));
+        assert_eq!(readiness(false, true, 0, None), Ok(()), "a controller has no WAL");
+        let unready = [
+            (true, true, 0, 3, "stopping"),
+            (false, false, 0, 3, "open"),
+            (false, true, 3, 3, "groups of 3"),
+            (false, true, 0, 0, "wal.min.copies"),
+        ];
+        for (stopping, all_open, loading, copies, word) in unready {
+            let reason = readiness(stopping, all_open, loading, Some(copies)).expect_err("not ready");
+            assert!(reason.contains(word), "{reason}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The real machine of a broker: the directories below `wal.dir`, and the object store that `store.url` names.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use aquifer_disk::{Disk, DiskOptions};
+use aquifer_image::{Endpoint, Image};
+use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSettings};
+use aquifer_mirror::{PeerCopies, Takeovers};
+use aquifer_objects::Store;
+use aquifer_runtime::{Clock, Random};
+use aquifer_settings::{Settings, StorageSettings};
+use aquifer_types::DiskId;
+use aquifer_wal::{MirrorStoreConfig, OpenError};
+use tokio::sync::watch;
+use tracing::{error, warn};
+
+use crate::admin::OpenLayers;
+use crate::disk_id;
+
+/// The directory below `wal.dir` in which a damaged mirror is kept for inspection.
+const DAMAGED_MIRROR: &str = "mirror.damaged";
+
+pub(crate) struct Machine<'a> {
+    pub(crate) settings: &'a Settings,
+    pub(crate) storage: &'a StorageSettings,
+    pub(crate) clock: &'a Clock,
+    pub(crate) random: &'a Random,
+    /// The admin API answers before the broker serves, from the layers that are open by then.
+    pub(crate) open: OpenLayers,
+    pub(crate) takeovers: watch::Sender<Option<Takeovers<PeerCopies>>>,
+}
+
+impl Machine<'_> {
+    /// The configuration of a broker whose clients connect to `endpoints`.
+    pub(crate) fn config(&self, endpoints: Vec<Endpoint>) -> BrokerConfig {
+        let Self { settings, storage, .. } = self;
+        let files = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
+        BrokerConfig {
+            node: settings.node,
+            rack: settings.rack.clone(),
+            endpoints,
+            heartbeat_interval: settings.cluster.heartbeat,
+            mode: storage.mode,
+            min_copies: storage.min_copies,
+            wal: storage.wal.clone(),
+            mirror: MirrorStoreConfig { wal: storage.mirror.clone(), ..MirrorStoreConfig::default() },
+            spool: Some(SpoolSettings { files, min_copies: storage.min_copies }),
+            streams: storage.streams.clone(),
+            partitions: settings.partitions.clone(),
+            groups: settings.groups.clone(),
+            transactions: settings.transactions.clone(),
+        }
+    }
+
+    fn path(&self, directory: Directory) -> PathBuf {
+        let wal = &self.storage.wal_dir;
+        match directory {
+            Directory::Wal => wal.clone(),
+            Directory::Mirror => wal.join("mirror"),
+            Directory::Spool => wal.join("spool"),
+        }
+    }
+
+    /// Warns of each user in `cluster.first.users` who cannot log in, because the cluster was founded without that user.
+    fn warn_of_missing_users(&self, image: &Image) {
+        let scram = &image.security().scram;
+        for user in &self.settings.first_users {
+            if !scram.contains_key(&(user.name.clone(), user.mechanism as i8)) {
+                warn!(
+                    user = user.name,
+                    "cluster.first.users names a user that this cluster does not have: the option applies only when a cluster \
+                     is created; add users later with `aquifer access apply`"
+                );
+            }
+        }
+    }
+}
+
+impl Host for Machine<'_> {
+    async fn open_store(&self) -> Result<Store> {
+        let StorageSettings { url, store, .. } = self.storage;
+        Ok(aquifer_objects::open(url, store, self.clock.clone(), self.random.clone()).await?)
+    }
+
+    fn exists(&self, directory: Directory) -> bool {
+        self.path(directory).exists()
+    }
+
+    async fn open_disk(&self, directory: Directory) -> Result<Arc<dyn Disk>> {
+        Ok(aquifer_disk::open(&self.path(directory), &DiskOptions { engine: self.storage.engine }).await?)
+    }
+
+    fn disk_id(&self, directory: Directory) -> Result<DiskId> {
+        Ok(disk_id::of(&self.path(directory), self.random)?)
+    }
+
+    fn discard_mirror(&self, damage: &OpenError) -> Result<()> {
+        let kept = self.storage.wal_dir.join(DAMAGED_MIRROR);
+        error!(error = %damage, kept = %kept.display(), "discarding this node's damaged copies of other brokers' WAL segments");
+        if kept.exists() {
+            std::fs::remove_dir_all(&kept)?;
+        }
+        Ok(std::fs::rename(self.path(Directory::Mirror), kept)?)
+    }
+
+    fn opened(&self, layer: Opened<'_>) {
+        match layer {
+            Opened::Metadata(metadata) => {
+                self.warn_of_missing_users(&metadata.image());
+                self.open.metadata.set(metadata.clone());
+            }
+            Opened::Store(store) => self.open.store.set(store.clone()),
+            Opened::Takeovers(takeovers) => _ = self.takeovers.send_replace(Some(takeovers.clone())),
+            Opened::Streams(streams) => self.open.store.set_streams(streams.clone()),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! What a start needs of keys, certificates and the audit log, looked at without a start: for `aquifer check`.
+
+use std::io::ErrorKind;
+
+use aquifer_peer::{NodeTls, Security, SetupError};
+use aquifer_settings::{InternalPort, Settings};
+use aquifer_tls::Concern;
+use aquifer_types::NodeId;
+
+use crate::internal_certificate;
+use crate::listeners::certificates;
+use crate::logins::Logins;
+
+/// What was found.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// A start would be refused, or clients would refuse the node.
+    pub problems: Vec<String>,
+    /// To be seen to, sooner or later.
+    pub notices: Vec<String>,
+}
+
+/// Files that would not do.
+#[derive(Debug, thiserror::Error)]
+#[error("files that a start would use:\n  - {}", .0.join("\n  - "))]
+pub struct Unusable(pub Vec<String>);
+
+/// Looks at all of them.
+pub fn look(settings: &Settings) -> Findings {
+    let mut findings = Findings::default();
+    let http = settings.http.listen.as_ref().and(settings.http.tls.as_ref()).map(|tls| ("http", tls));
+    let clients = settings
+        .listeners
+        .iter()
+        .filter_map(|listener| Some((listener.name.as_str(), listener.tls.as_ref()?)));
+    for (listener, options) in clients.chain(http) {
+        match certificates(listener, options) {
+            Err(error) => findings.problems.push(error.to_string()),
+            Ok(tls) => {
+                findings
+                    .notices
+                    .extend(tls.notices().iter().map(|notice| format!("listener '{listener}': {notice}")));
+                findings.add_concern(listener, tls.concern());
+            }
+        }
+    }
+    for listener in &settings.listeners {
+        if let Some(Err(error)) = listener.sasl.as_ref().map(|sasl| Logins::check(&listener.name, sasl)) {
+            findings.problems.push(error.to_string());
+        }
+    }
+    if let Err(error) = settings.audit.check() {
+        findings.problems.push(error.to_string());
+    }
+    if let Some(internal) = &settings.cluster.internal {
+        findings.look_at_internal(internal, settings.node);
+    }
+    findings
+}
+
+impl Findings {
+    fn add_concern(&mut self, listener: &str, concern: Option<Concern>) {
+        let Some(concern) = concern else { return };
+        let list = if concern.is_refused() { &mut self.problems } else { &mut self.notices };
+        list.push(format!("listener '{listener}': {concern}"));
+    }
+
+    /// Configurations of nodes are checked elsewhere too, before their certificates have come there.
+    fn look_at_internal(&mut self, internal: &InternalPort, node: NodeId) {
+        let Security::Tls(files) = &internal.security else { return };
+        let error = match NodeTls::load(files, node) {
+            Ok(tls) => {
+                let rejected = tls.own_rejection().map(|rejected| {
+                    format!("listener '{}': by this node's own truststore, {rejected}", internal.name)
+                });
+                self.notices.extend(rejected);
+                return self.add_concern(&internal.name, internal_certificate::concern(&tls));
+            }
+            Err(error) => error,
+        };
+        let told = format!("listener '{}': {error}", internal.name);
+        match error {
+            SetupError::File { source, .. } if source.kind() == ErrorKind::NotFound => {
+                self.notices.push(told);
+            }
+            _ => self.problems.push(told),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use aquifer_peer::{TlsFiles, node_uri};
+    use aquifer_runtime::Clock;
+    use rcgen::{CertificateParams, KeyPair, SanType};
+
+    use super::*;
+
+    /// The findings for an internal certificate that ends so many days from now.
+    fn ending_in(days: i64) -> Findings {
+        let mut params = CertificateParams::default();
+        params.subject_alt_names.push(SanType::URI(node_uri(NodeId(1)).try_into().expect("ASCII")));
+        let end = Clock::system().wall_ms() / 1000 + days * 24 * 3600;
+        params.not_after = (UNIX_EPOCH + Duration::from_secs(end.unsigned_abs())).into();
+        let key = KeyPair::generate().expect("a key");
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let pem = key.serialize_pem() + &params.self_signed(&key).expect("a certificate").pem();
+        std::fs::write(&file, pem).expect("written");
+        let path = file.path().to_owned();
+        let security = Security::Tls(TlsFiles { certificate: path.clone(), key: path.clone(), ca: path });
+        let port =
+            InternalPort { name: "CONTROLLER".to_owned(), listen: String::new(), advertised: None, security };
+        let mut findings = Findings::default();
+        findings.look_at_internal(&port, NodeId(1));
+        findings
+    }
+
+    #[test]
+    fn the_expiry_of_the_internal_certificate_is_reported() {
+        let (valid, soon, expired) = (ending_in(400), ending_in(5), ending_in(-2));
+        assert!(valid.problems.is_empty() && valid.notices.is_empty(), "{valid:?}");
+        assert!(soon.problems.is_empty() && soon.notices[0].contains("ends in"), "{soon:?}");
+        assert!(expired.problems[0].contains("ended 2 days ago"), "{expired:?}");
+    }
+}

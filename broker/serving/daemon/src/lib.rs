@@ -1,0 +1,39 @@
+//! A running node: its start and shutdown, listeners, admin API, health checks, metrics and HTTP port.
+//!
+//! This crate decides nothing about records or metadata. It opens the backends that the settings name, gives each layer the
+//! layers below it, and stops them in the opposite order.
+//!
+//! ```text
+//!   settings ──> quorum, metadata client, store, WAL, streams, partitions, coordinators, server ──> HTTP, console
+//! ```
+
+pub mod admin;
+mod console;
+mod console_port;
+mod disk_id;
+pub mod file_modes;
+mod health;
+mod host;
+mod http;
+pub mod huge_pages;
+mod internal_certificate;
+pub mod keys;
+mod lag;
+mod listeners;
+mod log_levels;
+pub mod logging;
+mod logins;
+mod metrics;
+mod node;
+pub mod notify;
+mod port;
+pub mod process;
+pub mod process_use;
+mod readiness;
+mod sampling;
+mod self_check;
+
+pub use aquifer_lifecycle::Stop;
+pub use log_levels::LogLevels;
+pub use node::Node;
+pub use process::runtime;

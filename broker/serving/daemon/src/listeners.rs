@@ -1,0 +1,122 @@
+//! The node's ports: taken first, so that a port in use is told before anything was changed. Clients are refused until the broker listens.
+
+use std::sync::Arc;
+
+use aquifer_image::Endpoint;
+use aquifer_peer::{Reserved, listen_on, reserve};
+use aquifer_runtime::{Clock, TaskGroup};
+use aquifer_settings::{HttpSettings, Listener};
+use aquifer_tls::{Tls, TlsError, TlsOptions};
+use tokio::net::TcpListener;
+
+use crate::http::Protection;
+use crate::logins::Logins;
+
+/// A port that the node cannot have.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot listen on {address} ({option}): {source}; another process may use the port, or the address is not this machine's"
+)]
+struct ListenError {
+    option: &'static str,
+    address: String,
+    source: std::io::Error,
+}
+
+/// A listener that cannot speak TLS.
+#[derive(Debug, thiserror::Error)]
+#[error("the listener '{listener}' cannot speak TLS: {error}")]
+pub(crate) struct CertificateError {
+    listener: String,
+    error: TlsError,
+}
+
+/// Reads the keys and certificates of one listener.
+///
+/// # Errors
+/// Which file is wrong, why, and what to do.
+pub(crate) fn certificates(listener: &str, options: &TlsOptions) -> Result<Tls, CertificateError> {
+    Tls::load(options.clone(), Clock::system())
+        .map_err(|error| CertificateError { listener: listener.to_owned(), error })
+}
+
+/// The ports of `listeners`, which nobody can connect to yet.
+pub(crate) struct Bound(Vec<BoundListener>);
+
+struct BoundListener {
+    address: String,
+    reserved: Reserved,
+    endpoint: Endpoint,
+    tls: Option<Arc<Tls>>,
+    logins: Option<Logins>,
+}
+
+impl Bound {
+    /// Takes the ports.
+    ///
+    /// # Errors
+    /// One is in use, or the address is not this machine's.
+    pub(crate) async fn to(listeners: &[Listener]) -> aquifer_lifecycle::Result<Self> {
+        let mut bound = Vec::new();
+        for listener in listeners {
+            let host = if listener.host.is_empty() { "::" } else { &listener.host };
+            let address = format!("{host}:{}", listener.port);
+            let reserved = match reserve((host, listener.port)).await {
+                Ok(reserved) => reserved,
+                Err(source) => return Err(ListenError { option: "listeners", address, source }.into()),
+            };
+            let port = reserved.local_addr()?.port();
+            let (host, port) = listener.advertised.clone().unwrap_or_else(|| (listener.host.clone(), port));
+            let endpoint =
+                Endpoint { listener: listener.name.clone(), host, port, security: listener.protocol };
+            let tls =
+                listener.tls.as_ref().map(|options| certificates(&listener.name, options)).transpose()?;
+            let logins = match &listener.sasl {
+                Some(settings) => Some(Logins::open(&listener.name, settings).await?),
+                None => None,
+            };
+            bound.push(BoundListener { address, reserved, endpoint, tls: tls.map(Arc::new), logins });
+        }
+        Ok(Self(bound))
+    }
+
+    /// Where clients will reach them.
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
+        self.0.iter().map(|bound| bound.endpoint.clone()).collect()
+    }
+
+    /// Their certificates, by name.
+    pub(crate) fn certificates(&self) -> Vec<(String, Arc<Tls>)> {
+        let of = |bound: &BoundListener| Some((bound.endpoint.listener.clone(), bound.tls.clone()?));
+        self.0.iter().filter_map(of).collect()
+    }
+
+    /// Lets clients connect. `tasks` keep fresh what they log in with.
+    ///
+    /// # Errors
+    /// Another process took the same port at the same moment, and was the first to listen.
+    pub(crate) fn listen(
+        self,
+        tasks: &TaskGroup,
+    ) -> aquifer_lifecycle::Result<Vec<aquifer_server::Listener>> {
+        let listening =
+            self.0.into_iter().map(|BoundListener { address, reserved, endpoint, tls, logins }| {
+                let socket = reserved.listen();
+                let socket = socket.map_err(|source| ListenError { option: "listeners", address, source })?;
+                let sasl = logins.map(|logins| logins.serve(tasks));
+                Ok(aquifer_server::Listener { name: endpoint.listener, socket, tls, sasl })
+            });
+        listening.collect()
+    }
+}
+
+/// Listens on `http.listen`: that is answered while the node starts, too.
+pub(crate) async fn bind_http(
+    settings: &HttpSettings,
+) -> aquifer_lifecycle::Result<Option<(TcpListener, Protection)>> {
+    let Some(address) = &settings.listen else { return Ok(None) };
+    let refused = |source| ListenError { option: "http.listen", address: address.to_owned(), source };
+    let tls = settings.tls.as_ref().map(|options| certificates("http", options)).transpose()?;
+    let protection = Protection { tls: tls.map(Arc::new), password: settings.password.clone() };
+    Ok(Some((listen_on(address).await.map_err(refused)?, protection)))
+}

@@ -1,0 +1,219 @@
+//! One node: binds its ports, starts its layers, and connects them to the server, the admin API and the HTTP port.
+
+use std::sync::Arc;
+
+use aquifer_access::{AclAuthorizer, AllowAll, Authorizer};
+use aquifer_audit::Audit;
+use aquifer_client::{MetadataClient, Source};
+use aquifer_heartbeat::Port;
+use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits, open_broker, quorum};
+use aquifer_runtime::{Clock, Pool, Random};
+use aquifer_server::{Server, Services};
+use aquifer_settings::Settings;
+use tokio::sync::watch;
+use tracing::info;
+
+use crate::admin::{self, OpenLayers, Operators};
+use crate::console::ConsoleHost;
+use crate::health::{BrokerHealth, GrowingHealth, NodeHealth, watch_readiness};
+use crate::host::Machine;
+use crate::listeners::{Bound, bind_http};
+use crate::log_levels::LogLevels;
+use crate::metrics::{BrokerLayers, Certificate, Page};
+use crate::self_check::SelfCheck;
+use crate::{http, lag, port};
+
+/// A running node.
+pub struct Node {
+    pub(crate) layers: Layers,
+    kafka: Option<String>,
+    http: Option<String>,
+    /// Lives as long as the node: the last uploads use store connections that reads opened on these threads.
+    _readers: Pool,
+}
+
+/// What the Kafka server needs apart from the broker's layers.
+struct ServerDeps {
+    audit: Audit,
+    readers: Pool,
+    log_levels: LogLevels,
+    operators: Operators,
+    check: SelfCheck,
+}
+
+impl Node {
+    /// Starts a node, and returns when it serves clients.
+    ///
+    /// # Errors
+    /// The error of the first layer that cannot start. No task is left running.
+    pub(crate) async fn start(settings: Settings, log_levels: LogLevels) -> Result<Self> {
+        let tasks = Tasks::default();
+        let started = tokio::select! {
+            started = Box::pin(Self::start_in(&settings, log_levels, &tasks)) => started,
+            // For example, the controllers fence a node while it waits for mirrors.
+            failure = tasks.failed() => Err(failure.to_string().into()),
+        };
+        if started.is_err() {
+            tasks.shut_down().await;
+        }
+        started
+    }
+
+    async fn start_in(settings: &Settings, log_levels: LogLevels, tasks: &Tasks) -> Result<Self> {
+        let Tasks { serving, deciding, .. } = tasks;
+        let (clock, random) = (Clock::system(), Random::from_os());
+        let (node, incarnation) = (settings.node, random.uuid());
+        // The audit log stops after every task that writes to it.
+        let audit = Audit::start(&settings.audit, node.get(), clock.clone(), deciding)?;
+        // The sockets come first, so that a port in use is reported before anything has changed.
+        let clients = Bound::to(&settings.listeners).await?;
+        let http_socket = bind_http(&settings.http).await?;
+        let mut certificates = certificates(&clients, http_socket.as_ref().map(|(_, how)| how));
+        let health = Arc::new(GrowingHealth::default());
+        let host = ConsoleHost::new(node, clock.clone(), health.clone(), audit.clone());
+        let console = settings.http.console.then(|| host.console(&settings.listeners, &clients.endpoints()));
+        let http = http_socket
+            .map(|(socket, protection)| {
+                http::serve(socket, health.clone(), console, protection, audit.clone(), serving)
+            })
+            .transpose()?;
+        let (port, internal_tls) = port::open(settings, incarnation, deciding).await?;
+        let internal_name = port.as_ref().map(|port| port.endpoint.listener.clone());
+        certificates.extend(internal_name.zip(internal_tls.map(Certificate::Internal)));
+
+        let source = port::start_quorum(settings, &random, port.as_ref(), deciding);
+        let source = logging_waits("the metadata log and the other controllers", String::new, source).await?;
+        let quorum = match &source {
+            Source::Member(quorum) => Some(quorum.clone()),
+            Source::Remote(_) => None,
+        };
+        if let (Some(port), Some(member)) = (&port, &quorum) {
+            quorum::start_controller(
+                port,
+                member,
+                settings.cluster.session,
+                settings.cluster.rebalance,
+                deciding,
+            );
+        }
+        let (takeovers, looks) = watch::channel(None);
+        let open = OpenLayers { audit: audit.clone(), health: Some(health.clone()), ..OpenLayers::default() };
+        let (dir, copies) = (&settings.metadata_dir, settings.min_copies);
+        let check = SelfCheck::new(node, source.clone(), &health, open.store.clone());
+        let operators = admin::start(dir, &check, port.as_ref(), copies, looks, open.clone(), serving)?;
+        host.start(operators.clone(), port.clone(), serving);
+        let readers = Pool::start("aquifer-read")?;
+
+        let (mut broker, mut measured, mut kafka) = (None, None, None);
+        if let Some(storage) = &settings.storage {
+            let machine = Machine { settings, storage, clock: &clock, random: &random, open, takeovers };
+            let config = machine.config(clients.endpoints());
+            kafka = config.endpoints.first().map(|first| format!("{}:{}", first.host, first.port));
+            let (clock, random, port, tasks) = (clock.clone(), random.clone(), port.clone(), tasks.clone());
+            let deps = BrokerDeps { config, clock, random, incarnation, port, source, tasks };
+            let server = ServerDeps { audit, readers: readers.clone(), log_levels, operators, check };
+            let (started, server) = Box::pin(start_broker(&deps, &machine, clients, server)).await?;
+            measured = Some(measured_layers(&started, server));
+            broker = Some(started);
+        }
+        let scraped = broker.as_ref().filter(|_| http.is_some());
+        let lags = scraped.map(|broker| lag_watch(broker, port).start(serving));
+        let options = settings.http.metrics.clone();
+        health.complete(NodeHealth {
+            page: Page { broker: measured, quorum: quorum.clone(), certificates, lags, options },
+            broker: broker.as_ref().map(|broker| BrokerHealth {
+                partitions: broker.partitions.clone(),
+                groups: broker.groups.clone(),
+                transactions: broker.transactions.clone(),
+                streams: broker.streams.clone(),
+            }),
+            quorum: quorum.clone(),
+            serving: serving.clone(),
+        });
+        watch_readiness(health, serving);
+        info!(%node, kafka = kafka.as_deref().unwrap_or("none"), "serving");
+        let layers = Layers { tasks: tasks.clone(), quorum, broker };
+        Ok(Self { layers, kafka, http: http.map(|address| address.to_string()), _readers: readers })
+    }
+
+    /// The address of the first client listener, if the node is a broker.
+    pub fn kafka_address(&self) -> Option<String> {
+        self.kafka.clone()
+    }
+
+    /// The address of the HTTP port, if the node has one.
+    pub fn http_address(&self) -> Option<String> {
+        self.http.clone()
+    }
+
+    /// Disconnects a failed node from its clients and peers.
+    pub async fn abandon(self) {
+        self.layers.abandon().await;
+    }
+}
+
+/// Starts the broker's layers, and the Kafka server on top of them.
+async fn start_broker(
+    deps: &BrokerDeps,
+    machine: &Machine<'_>,
+    clients: Bound,
+    server: ServerDeps,
+) -> Result<(Broker, Server)> {
+    let (settings, serving) = (machine.settings, &deps.tasks.serving);
+    let open = open_broker(deps, machine).await?;
+    let listeners = clients.listen(serving)?;
+    let broker = open.announce().await?;
+    let services = Services {
+        clock: deps.clock.clone(),
+        random: deps.random.clone(),
+        metadata: broker.metadata.clone(),
+        partitions: broker.partitions.clone(),
+        groups: broker.groups.clone(),
+        transactions: broker.transactions.clone(),
+        loggers: Arc::new(server.log_levels),
+        decommissioner: Arc::new(server.operators),
+        authorizer: authorizer(settings, &broker.metadata),
+        audit: server.audit,
+        readers: server.readers,
+        health: Some(Arc::new(server.check)),
+    };
+    Ok((broker, Server::start(settings.server.clone(), listeners, services, serving)))
+}
+
+/// Authorizes by the cluster's ACLs if an authorizer is configured, and allows everything otherwise.
+fn authorizer(settings: &Settings, metadata: &MetadataClient) -> Arc<dyn Authorizer> {
+    let Some(rules) = &settings.access else { return Arc::new(AllowAll) };
+    let metadata = metadata.clone();
+    Arc::new(AclAuthorizer::new(rules.clone(), Box::new(move || metadata.image())))
+}
+
+/// The layers that the metrics page reads.
+fn measured_layers(broker: &Broker, server: Server) -> BrokerLayers {
+    BrokerLayers {
+        metadata: broker.metadata.clone(),
+        server,
+        streams: broker.streams.clone(),
+        partitions: broker.partitions.clone(),
+        transactions: broker.transactions.clone(),
+        store: broker.store.clone(),
+        takeovers: broker.takeovers.clone(),
+    }
+}
+
+/// The task that computes the lag of the groups that this broker coordinates.
+fn lag_watch(broker: &Broker, port: Option<Port>) -> lag::Watch {
+    lag::Watch {
+        node: broker.node,
+        groups: broker.groups.clone(),
+        partitions: broker.partitions.clone(),
+        metadata: broker.metadata.clone(),
+        port,
+    }
+}
+
+/// The certificates that the node presents to clients, by listener.
+fn certificates(clients: &Bound, http: Option<&http::Protection>) -> Vec<(String, Certificate)> {
+    let http = http.and_then(|how| Some(("http".to_owned(), how.tls.clone()?)));
+    let all = clients.certificates().into_iter().chain(http);
+    all.map(|(name, tls)| (name, Certificate::Listener(tls))).collect()
+}

@@ -1,0 +1,117 @@
+//! The life of a node's process: its runtime, the start, the signals that stop it, and the shutdown.
+
+use std::error::Error;
+
+use aquifer_lifecycle::{Layers, Stop};
+use aquifer_settings::Settings;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::{Duration, sleep};
+use tracing::{info, warn};
+
+use crate::file_modes;
+use crate::huge_pages::SmallPages;
+use crate::log_levels::LogLevels;
+use crate::node::Node;
+
+/// How long a node that was decommissioned still answers: who asked for that through itself shall hear of it.
+const LAST_WORDS: Duration = Duration::from_secs(1);
+
+/// Threads for blocking work take turns, also at running tasks, and the allocator keeps freed memory for each. Those that a burst has
+/// left, as the opening of a log is one, must end before their next turn, or they stay for good.
+const IDLE_THREADS_END_AFTER: Duration = Duration::from_millis(100);
+
+/// Builds the runtime of a node or of a command.
+pub fn runtime() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_name("aquifer")
+        .thread_keep_alive(IDLE_THREADS_END_AFTER)
+        .build()
+}
+
+/// Starts a node. Who asks it to stop before it serves need not wait: the process ends at once, which loses nothing.
+pub async fn started(
+    settings: Settings,
+    pages: SmallPages,
+    log_levels: LogLevels,
+) -> Result<(Node, StopSignals), Box<dyn Error>> {
+    for warning in settings.warnings.iter().chain(&file_modes::warnings(&settings)) {
+        warn!("{warning}");
+    }
+    let mut stop = StopSignals::listen()?;
+    tokio::select! {
+        node = Node::start(settings, log_levels) => {
+            let node = node.map_err(|error| error as Box<dyn Error>)?;
+            let Layers { broker, tasks, .. } = &node.layers;
+            pages.until_busy(broker.as_ref().map(|broker| broker.streams.clone()), &tasks.serving);
+            Ok((node, stop))
+        }
+        (name, _) = stop.received() => {
+            info!("{name}: ended while it was starting");
+            std::process::exit(0)
+        }
+    }
+}
+
+/// SIGTERM, SIGINT and SIGQUIT as requests to stop. Before it listens, each ends the process at once.
+pub struct StopSignals {
+    terminate: Signal,
+    interrupt: Signal,
+    quit: Signal,
+}
+
+impl StopSignals {
+    /// To be called before anybody is told that the node is ready.
+    pub fn listen() -> std::io::Result<Self> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            quit: signal(SignalKind::quit())?,
+        })
+    }
+
+    /// Waits for one of them; its name, and what it asks for.
+    pub async fn received(&mut self) -> (&'static str, Stop) {
+        tokio::select! {
+            _ = self.terminate.recv() => ("SIGTERM", Stop::Graceful),
+            _ = self.interrupt.recv() => ("SIGINT", Stop::Graceful),
+            _ = self.quit.recv() => ("SIGQUIT", Stop::Immediate),
+        }
+    }
+
+    /// Waits for one that does not leave a stop its time: SIGQUIT, or Ctrl-C once more. SIGTERM may come from several sides.
+    async fn insists(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.interrupt.recv() => "SIGINT",
+            _ = self.quit.recv() => "SIGQUIT",
+        }
+    }
+}
+
+/// Stops the node. Who insists ends the process at once: what is not in the store then is in the WAL, for the next start.
+pub async fn stop(node: Node, how: Stop, mut signals: StopSignals) -> Result<(), Box<dyn Error>> {
+    tokio::select! {
+        stopped = node.layers.stop(how) => stopped.map_err(|error| error as _),
+        name = signals.insists() => {
+            info!("{name}: ended while it was stopping; what is not in the store is in the WAL");
+            std::process::exit(0)
+        }
+    }
+}
+
+/// Waits for a signal, or for an essential part of the node to fail.
+pub async fn until_stopped(node: &Node, signals: &mut StopSignals) -> Result<Stop, Box<dyn Error>> {
+    tokio::select! {
+        (name, how) = signals.received() => {
+            info!("{name}: stopping");
+            Ok(how)
+        }
+        () = node.layers.decommissioned() => {
+            info!("nothing of this node is left in the cluster: stopping for good");
+            sleep(LAST_WORDS).await;
+            Ok(Stop::Graceful)
+        }
+        failure = node.layers.tasks.failed() => Err(failure.into()),
+    }
+}

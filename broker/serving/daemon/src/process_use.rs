@@ -1,0 +1,137 @@
+//! What this process uses, as the kernel counts it.
+
+use std::fs;
+use std::path::Path;
+
+/// Ticks of /proc in a second (USER_HZ): fixed by the kernel's interface, whatever its own timer does.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// Use since the start, or now; `None` where /proc does not tell.
+#[derive(Debug, Default)]
+pub(crate) struct ProcessUse {
+    pub(crate) cpu_seconds: Option<f64>,
+    pub(crate) resident_bytes: Option<u64>,
+    pub(crate) open_fds: Option<u64>,
+    pub(crate) max_fds: Option<u64>,
+}
+
+impl ProcessUse {
+    pub(crate) fn now() -> Self {
+        let read = |name: &str| fs::read_to_string(format!("/proc/self/{name}")).ok();
+        Self {
+            cpu_seconds: read("stat")
+                .and_then(|stat| cpu_ticks(&stat))
+                .map(|ticks| ticks as f64 / TICKS_PER_SECOND),
+            resident_bytes: resident_bytes(),
+            open_fds: fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as u64),
+            max_fds: max_fds("self"),
+        }
+    }
+}
+
+/// The most files that a process, by its id, may have open; `None` if there is no limit or no such process.
+pub fn max_fds(process: &str) -> Option<u64> {
+    soft_fds(&fs::read_to_string(format!("/proc/{process}/limits")).ok()?)
+}
+
+/// The most memory that this process can have: the least limit of its cgroup and of those around it, else the machine's;
+/// `None` where the kernel does not tell.
+pub fn memory_limit() -> Option<u64> {
+    let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| kib(&text, "MemTotal:"));
+    let machine = machine.or_else(|| memory_of_numa_nodes(Path::new("/sys/devices/system/node")));
+    let group = fs::read_to_string("/proc/self/cgroup").ok().and_then(|text| group_limit(&text));
+    machine.into_iter().chain(group).min()
+}
+
+/// The machine's memory according to sysfs, which stays visible when a unit's `ProcSubset=pid` hides `/proc/meminfo`.
+fn memory_of_numa_nodes(nodes: &Path) -> Option<u64> {
+    let sizes = fs::read_dir(nodes).ok()?.flatten().filter_map(|node| {
+        let text = fs::read_to_string(node.path().join("meminfo")).ok()?;
+        kib(&text[text.find("MemTotal:")?..], "MemTotal:")
+    });
+    Some(sizes.sum()).filter(|bytes| *bytes > 0)
+}
+
+/// The least limit of the groups that `/proc/self/cgroup` names, of either version of cgroups.
+fn group_limit(groups: &str) -> Option<u64> {
+    let limits = groups.lines().filter_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let (root, file) = match controllers {
+            "" => ("/sys/fs/cgroup", "memory.max"),
+            "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let group = Path::new(root).join(path.trim_start_matches('/'));
+        let around = group.ancestors().take_while(|group| group.starts_with(root));
+        // "max", and the root that has no such file, limit nothing.
+        around.filter_map(|group| fs::read_to_string(group.join(file)).ok()?.trim().parse().ok()).min()
+    });
+    limits.min()
+}
+
+/// Clock ticks in user and system mode. The program's name before them may hold spaces and brackets.
+fn cpu_ticks(stat: &str) -> Option<u64> {
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut ticks = || fields.next()?.parse::<u64>().ok();
+    Some(ticks()? + ticks()?)
+}
+
+/// The memory that this process holds now.
+pub(crate) fn resident_bytes() -> Option<u64> {
+    kib(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+}
+
+/// The bytes of a line in kB, which are KiB.
+fn kib(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
+    Some(kib << 10)
+}
+
+/// The soft limit; `None` if there is none.
+fn soft_fds(limits: &str) -> Option<u64> {
+    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
+    line.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernels_texts_are_understood() {
+        let stat = "42 (a) b) S 1 2 3 4 5 6 7 8 9 10 150 25 0 0 20 0 30 0 12345 999 555";
+        assert_eq!(cpu_ticks(stat), Some(175));
+        assert_eq!(kib("VmHWM:\t  900 kB\nVmRSS:\t  250 kB\nThreads:\t9\n", "VmRSS:"), Some(250 << 10));
+        let limits = "Limit  Soft Limit  Hard Limit  Units\nMax open files            1024                 524288               files\n";
+        assert_eq!(soft_fds(limits), Some(1024));
+        assert_eq!(
+            soft_fds("Max open files            unlimited            unlimited            files\n"),
+            None
+        );
+    }
+
+    #[test]
+    fn this_process_uses_something() {
+        let used = ProcessUse::now();
+        assert!(
+            used.cpu_seconds.is_some() && used.open_fds > Some(0) && used.max_fds > used.open_fds,
+            "{used:?}"
+        );
+        assert!(used.resident_bytes > Some(1 << 20), "{used:?}");
+    }
+
+    #[test]
+    fn the_memory_of_all_numa_nodes_is_added_up() {
+        let nodes = tempfile::tempdir().expect("a directory");
+        assert_eq!(memory_of_numa_nodes(nodes.path()), None);
+        fs::write(nodes.path().join("online"), "0-1\n").expect("written");
+        for node in 0..2 {
+            let directory = nodes.path().join(format!("node{node}"));
+            fs::create_dir(&directory).expect("created");
+            let text = format!("Node {node} MemTotal:       262144 kB\nNode {node} MemFree:   9 kB\n");
+            fs::write(directory.join("meminfo"), text).expect("written");
+        }
+        assert_eq!(memory_of_numa_nodes(nodes.path()), Some(512 << 20));
+    }
+}

@@ -1,0 +1,70 @@
+//! The machine that a broker runs on.
+
+use std::sync::Arc;
+
+use aquifer_client::MetadataClient;
+use aquifer_disk::Disk;
+use aquifer_image::RegisterBroker;
+use aquifer_mirror::{PeerCopies, Takeovers};
+use aquifer_objects::Store;
+use aquifer_stream::Streams;
+use aquifer_types::{ClusterId, DiskId, NodeId};
+use aquifer_wal::{Identity, OpenError};
+
+use crate::Result;
+
+/// Opens the disks and the object store of a broker. A host never decides *when* something is opened.
+pub trait Host: Sync {
+    /// Opens the object store, without waiting for it to respond.
+    fn open_store(&self) -> impl Future<Output = Result<Store>> + Send;
+
+    /// Whether an earlier process created `directory`.
+    fn exists(&self, directory: Directory) -> bool;
+
+    /// Opens `directory`, and creates it if necessary.
+    fn open_disk(&self, directory: Directory) -> impl Future<Output = Result<Arc<dyn Disk>>> + Send;
+
+    /// The id of an open directory of WAL files. An empty or replaced directory has a new id.
+    fn disk_id(&self, directory: Directory) -> Result<DiskId>;
+
+    /// Replaces a damaged [`Directory::Mirror`] with an empty one.
+    fn discard_mirror(&self, damage: &OpenError) -> Result<()>;
+
+    /// Reports a layer as soon as it is open. The rest of the start can take long, and operators need answers meanwhile.
+    fn opened(&self, layer: Opened<'_>);
+
+    /// The registration to propose. The simulation changes it to imitate an earlier release.
+    fn registration(&self, registration: RegisterBroker) -> RegisterBroker {
+        registration
+    }
+}
+
+/// A directory of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Directory {
+    /// The broker's own WAL.
+    Wal,
+    /// Copies of other brokers' WAL segments.
+    Mirror,
+    /// Spooled objects and excerpts.
+    Spool,
+}
+
+/// A layer that has just been opened.
+#[derive(Clone, Copy, Debug)]
+pub enum Opened<'a> {
+    /// The broker has the current metadata.
+    Metadata(&'a MetadataClient),
+    /// The object store, which may not have responded yet.
+    Store(&'a Store),
+    /// Takeovers run. The first one recovers what the previous process of this node left.
+    Takeovers(&'a Takeovers<PeerCopies>),
+    /// The broker writes a WAL segment of its own.
+    Streams(&'a Streams),
+}
+
+/// The owner that is recorded in a directory of WAL files.
+pub(crate) fn identity(cluster: ClusterId, disk: DiskId, node: NodeId) -> Identity {
+    let cluster = cluster.0.as_u64_pair();
+    Identity { cluster: cluster.0 ^ cluster.1, disk: disk.0.as_u128(), owner: node.get() }
+}

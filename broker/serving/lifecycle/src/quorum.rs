@@ -1,0 +1,110 @@
+//! A node's connection to the metadata quorum, as a member or as a client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_client::Source;
+use aquifer_heartbeat::{HEARTBEAT, Port};
+use aquifer_peer::Channel;
+use aquifer_quorum::{
+    Formation, Network, Quorum, QuorumConfig, RemoteQuorum, agree_on_formation, stay_joined,
+    succeed_dead_leaders,
+};
+use aquifer_rebalancing::HandoverCheck;
+use aquifer_runtime::{OnEnd, Random, TaskGroup};
+use aquifer_types::NodeId;
+
+use crate::Result;
+
+/// The time limit of a proposal from a node that is not a controller.
+const PROPOSE_LIMIT: Duration = Duration::from_secs(10);
+
+/// The channels of the internal port that the layers of a node use.
+pub fn channels() -> impl Iterator<Item = Channel> {
+    aquifer_quorum::CHANNELS
+        .into_iter()
+        .chain([HEARTBEAT])
+        .chain(aquifer_mirror::CHANNELS)
+        .chain(aquifer_spool::CHANNELS)
+        .chain(aquifer_groups::CHANNELS)
+        .chain(aquifer_transactions::CHANNELS)
+}
+
+/// Connects a node that is not a controller to the controllers at `servers`.
+pub fn connect(port: &Port, servers: Vec<String>) -> Source {
+    RemoteQuorum::new(port.peers.clone(), servers, PROPOSE_LIMIT).into()
+}
+
+/// Decides whether a controller founds a cluster or joins one. A controller that `has_log` never founds one.
+pub async fn formation(port: &Port, servers: &[String], has_log: bool) -> Formation {
+    match has_log {
+        true => Formation::Join,
+        false => agree_on_formation(&port.peers, &port.listener, &port.address(), servers).await,
+    }
+}
+
+/// Starts a controller's member of the quorum, and keeps it a member.
+///
+/// # Errors
+/// The metadata log cannot be opened.
+pub async fn start_member(
+    config: QuorumConfig,
+    network: Arc<dyn Network>,
+    port: &Port,
+    servers: Vec<String>,
+    random: &Random,
+    tasks: &TaskGroup,
+) -> Result<Quorum> {
+    let quorum = Quorum::start(config, network, random, tasks).await?;
+    aquifer_quorum::serve(&quorum, &port.listener);
+    let stopping = tasks.stopping();
+    let joined = stay_joined(quorum.clone(), port.peers.clone(), port.address(), servers, stopping.clone());
+    tasks.spawn("metadata-join", OnEnd::StopGroup, joined);
+    let succession = succeed_dead_leaders(quorum.clone(), port.peers.clone(), stopping.clone());
+    tasks.spawn("metadata-succession", OnEnd::Continue, succession);
+    Ok(quorum)
+}
+
+/// Starts the duties that a member performs while it is the active controller: it fences brokers that are silent for `session`,
+/// moves partitions off brokers that leave and, with `balance`, evens out the leaders.
+pub fn start_controller(port: &Port, quorum: &Quorum, session: Duration, balance: bool, tasks: &TaskGroup) {
+    aquifer_heartbeat::start_controller(port, quorum, session, tasks);
+    aquifer_rebalancing::start(quorum, balance, handover_check(port), tasks);
+}
+
+/// Checks over `port` that a decommissioned broker has handed over its excerpts.
+pub fn handover_check(port: &Port) -> HandoverCheck {
+    let port = port.clone();
+    Box::new(move |image, node| {
+        // A controller that is not a broker does not follow the brokers' addresses.
+        port.learn_addresses(&image);
+        let peers = port.peers.clone();
+        Box::pin(async move { aquifer_spool::check_handover(&peers, &image, node).await })
+    })
+}
+
+/// Describes the node's view of the quorum, for the log of a start that waits.
+pub(crate) fn describe(source: &Source) -> String {
+    match source {
+        Source::Member(quorum) => {
+            let status = quorum.status();
+            let leader = status.leader.map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
+            format!(
+                "role: {:?}; term: {}; last known leader: {leader}; last contact: {} s ago; voters: {}; \
+                 last log index: {}; applied index: {}",
+                status.role,
+                status.term,
+                quorum.silence().as_secs(),
+                list(&status.voters),
+                status.last_log,
+                status.applied
+            )
+        }
+        Source::Remote(remote) => format!("known controllers: {}", list(&remote.controllers())),
+    }
+}
+
+fn list(nodes: &[NodeId]) -> String {
+    let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+}

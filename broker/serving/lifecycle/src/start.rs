@@ -1,0 +1,466 @@
+//! The start of a broker, phase by phase.
+//!
+//! Each phase is built from the previous one, so that no step can run too early:
+//!
+//! ```text
+//!   Joined       has the metadata, and serves the WAL copies that it keeps for other brokers
+//!   Recovered    has read its WAL, so damage is reported before anything changes; serves its spool
+//!   Registered   has fenced its earlier processes; gets neither clients nor new partitions yet
+//!   Writable     has recovered what those processes left in the WAL, and writes a segment of its own
+//!   OpenBroker   has opened its partitions and coordinators
+//!   Broker       is announced to clients
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_client::{ClientConfig, MetadataClient, Source};
+use aquifer_coordinator::Parts;
+use aquifer_disk::Disk;
+use aquifer_groups::Groups;
+use aquifer_heartbeat::{Heart, Port};
+use aquifer_image::{Endpoint, OfferMirror, Outcome, RegisterBroker};
+use aquifer_mirror::{Links, OwnCopies, PeerCopies, Takeovers};
+use aquifer_objects::Store;
+use aquifer_partition::Partitions;
+use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
+use aquifer_spool::{Spool, SpoolFiles, SpoolParts};
+use aquifer_stream::{LostSpool, Mirroring, Recoverer, Streams, StreamsParts};
+use aquifer_transactions::Transactions;
+use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
+use aquifer_wal::WalConfig;
+use tokio::time::timeout;
+use tracing::warn;
+use uuid::Uuid;
+
+use crate::config::{BrokerConfig, WalMode};
+use crate::host::{Directory, Host, Opened, identity};
+use crate::mirrors::Mirror;
+use crate::progress::logging_waits;
+use crate::tasks::Tasks;
+use crate::{Result, quorum};
+
+/// How long a start waits for all partitions to open before it serves those that are open.
+const OPENING_LIMIT: Duration = Duration::from_secs(30);
+
+/// What a broker is built from, apart from its [`Host`].
+pub struct BrokerDeps {
+    /// The configuration of the layers.
+    pub config: BrokerConfig,
+    /// The wall clock.
+    pub clock: Clock,
+    /// The source of randomness.
+    pub random: Random,
+    /// Distinguishes this process from the node's other processes.
+    pub incarnation: Uuid,
+    /// The internal port. A standalone node has none.
+    pub port: Option<Port>,
+    /// The metadata quorum.
+    pub source: Source,
+    /// The task groups that the layers run in.
+    pub tasks: Tasks,
+}
+
+/// The layers of a running broker.
+#[derive(Debug)]
+pub struct Broker {
+    /// `node.id`
+    pub node: NodeId,
+    /// The epoch of this process's registration.
+    pub epoch: BrokerEpoch,
+    /// The broker's view of the metadata.
+    pub metadata: MetadataClient,
+    /// The object store.
+    pub store: Store,
+    /// Takeovers of dead brokers. A standalone node has none.
+    pub takeovers: Option<Takeovers<PeerCopies>>,
+    /// The streams that the broker writes.
+    pub streams: Streams,
+    /// The partitions that the broker leads. They outlive the last upload, because a stream is cut at its partition's checkpoint.
+    pub partitions: Partitions,
+    /// The group coordinator.
+    pub groups: Groups,
+    /// The transaction coordinator.
+    pub transactions: Transactions,
+    pub(crate) mirror: Option<Mirror>,
+    /// A standalone node sends no heartbeats.
+    pub(crate) heartbeats: Option<TaskGroup>,
+}
+
+/// A broker whose layers are open, and that clients do not know of yet.
+pub struct OpenBroker<'a, H> {
+    start: Start<'a, H>,
+    broker: Broker,
+}
+
+/// Opens the layers of a broker.
+///
+/// # Errors
+/// The error of the first layer that cannot be opened.
+pub async fn open_broker<'a, H: Host>(deps: &'a BrokerDeps, host: &'a H) -> Result<OpenBroker<'a, H>> {
+    let start = Start { deps, host };
+    let joined = start.join().await?;
+    let recovered = start.recover(joined).await?;
+    let registered = start.register(recovered).await?;
+    let writable = start.open_streams(registered).await?;
+    let broker = start.open_partitions(writable).await;
+    Ok(OpenBroker { start, broker })
+}
+
+impl<H: Host> OpenBroker<'_, H> {
+    /// Registers the broker as serving, so that clients are sent to it.
+    ///
+    /// The caller listens before this call, and answers requests only after it. An earlier Metadata response could list no brokers,
+    /// and some clients cache that for a minute.
+    ///
+    /// # Errors
+    /// The quorum rejected the registration.
+    pub async fn announce(self) -> Result<Broker> {
+        let BrokerDeps { config, port, .. } = self.start.deps;
+        let endpoints = config.endpoints.iter().chain(port.as_ref().map(|port| &port.endpoint));
+        let serving = self.start.registration(endpoints.cloned().collect());
+        self.start.propose_registration(&self.broker.metadata, serving).await?;
+        Ok(self.broker)
+    }
+}
+
+struct Start<'a, H> {
+    deps: &'a BrokerDeps,
+    host: &'a H,
+}
+
+struct Joined {
+    metadata: MetadataClient,
+    cluster: ClusterId,
+    mirror: Option<Mirror>,
+}
+
+struct Recovered {
+    joined: Joined,
+    store: Store,
+    spool: Option<SpoolFiles>,
+    disk: Arc<dyn Disk>,
+    disk_id: DiskId,
+    /// `None` if acknowledged records do not depend on the WAL. It is then opened once the metadata shows whether it is needed.
+    wal: Option<aquifer_wal::Opened>,
+}
+
+struct Registered {
+    joined: Joined,
+    store: Store,
+    spool: Option<SpoolFiles>,
+    disk_id: DiskId,
+    epoch: BrokerEpoch,
+    heartbeats: Option<TaskGroup>,
+    wal: aquifer_wal::Opened,
+}
+
+struct Writable {
+    joined: Joined,
+    store: Store,
+    epoch: BrokerEpoch,
+    heartbeats: Option<TaskGroup>,
+    takeovers: Option<Takeovers<PeerCopies>>,
+    streams: Streams,
+}
+
+/// The phases.
+impl<H: Host> Start<'_, H> {
+    async fn join(&self) -> Result<Joined> {
+        let BrokerDeps { random, port, source, tasks, .. } = self.deps;
+        let defaults = ClientConfig::default();
+        let config = ClientConfig { form_limit: defaults.form_limit.filter(|_| port.is_none()), ..defaults };
+        let metadata = MetadataClient::start(source.clone(), config, random, &tasks.storing);
+        let metadata =
+            self.waiting_for_quorum("the current metadata from the quorum leader", metadata).await?;
+        let cluster = metadata.image().cluster_id().expect("the client waits until there is a cluster");
+        self.host.opened(Opened::Metadata(&metadata));
+        let mirror = match port {
+            Some(port) => {
+                let opening = Mirror::open(self.deps, self.host, port, cluster, &metadata);
+                logging_waits("the recovery of the WAL mirror", String::new, opening).await?
+            }
+            None => None,
+        };
+        Ok(Joined { metadata, cluster, mirror })
+    }
+
+    async fn recover(&self, joined: Joined) -> Result<Recovered> {
+        let config = &self.deps.config;
+        let store = self.host.open_store().await?;
+        self.host.opened(Opened::Store(&store));
+        let disk = self.host.open_disk(Directory::Wal).await?;
+        let disk_id = self.host.disk_id(Directory::Wal)?;
+        let wal = match config.mode {
+            WalMode::Local | WalMode::Mirror | WalMode::MirrorFast => {
+                let opening = self.open_wal(&joined, disk.clone(), disk_id, false);
+                Some(logging_waits("the recovery of the WAL", String::new, opening).await?)
+            }
+            WalMode::Object => None,
+        };
+        // The WAL comes first, because it rejects the directory of another node or cluster.
+        let spool = self.open_spool(joined.cluster).await?;
+        if wal.as_ref().is_none_or(|wal| wal.blank) {
+            let limit = config.streams.store_wait;
+            match spool.as_ref().is_some_and(|files| files.limit_bytes() > 0) {
+                true => _ = aquifer_stream::until_answered_or_missed(&store, &joined.metadata, limit).await?,
+                false => aquifer_stream::until_answered(&store, limit).await?,
+            }
+        }
+        Ok(Recovered { joined, store, spool, disk, disk_id, wal })
+    }
+
+    async fn register(&self, recovered: Recovered) -> Result<Registered> {
+        let Recovered { joined, store, spool, disk, disk_id, wal } = recovered;
+        let BrokerDeps { config, port, source, tasks, .. } = self.deps;
+        let metadata = &joined.metadata;
+        // A standalone node has no peer that could send clients here too early.
+        let endpoints = match port {
+            Some(port) => vec![port.endpoint.clone()],
+            None => config.endpoints.clone(),
+        };
+        let epoch = self.propose_registration(metadata, self.registration(endpoints).starting()).await?;
+        let heartbeats = port.clone().map(|port| {
+            let heartbeats = tasks.storing.child();
+            let (source, metadata, interval) = (source.clone(), metadata.clone(), config.heartbeat_interval);
+            Heart { port, source, metadata, epoch, interval }.start(&heartbeats);
+            propagate_failure(&heartbeats, &tasks.storing);
+            heartbeats
+        });
+        let wal = match wal {
+            Some(wal) => wal,
+            None => {
+                // An earlier process may have run in another mode, and acknowledged the records of the segments that it listed.
+                let disposable = metadata.image().segments_of(config.node).next().is_none();
+                self.open_wal(&joined, disk, disk_id, disposable).await?
+            }
+        };
+        Ok(Registered { joined, store, spool, disk_id, epoch, heartbeats, wal })
+    }
+
+    async fn open_streams(&self, registered: Registered) -> Result<Writable> {
+        let Registered { joined, store, spool, disk_id, epoch, heartbeats, wal } = registered;
+        let BrokerDeps { config, clock, port, tasks, .. } = self.deps;
+        let (node, metadata) = (config.node, &joined.metadata);
+        aquifer_stream::accept_store_state(&config.streams, &store, metadata, (node, epoch)).await;
+        let spool = self.start_spool(spool, metadata, epoch).await?;
+        let mut takeovers = None;
+        if let Some(port) = port {
+            self.offer_mirror(&joined, epoch).await?;
+            let left = OwnCopies::new(node, disk_id, &wal.recovered);
+            let recoverer = Recoverer {
+                copies: PeerCopies::new(port.peers.clone(), Some(left.clone())),
+                metadata: metadata.clone(),
+                store: store.clone(),
+                // A single spool replica would make the records of mirrored segments less durable than they were.
+                spool: spool.clone().filter(|_| config.mode != WalMode::Local),
+                clock: clock.clone(),
+                node,
+                broker_epoch: epoch,
+                describe: aquifer_partition::describe,
+            };
+            let started = takeovers.insert(Takeovers::start(recoverer, &tasks.storing));
+            self.host.opened(Opened::Takeovers(started));
+            let what = "the recovery of the WAL segments of its previous process";
+            logging_waits(what, String::new, started.recover_own()).await?;
+            left.forget();
+        }
+        let parts = StreamsParts {
+            mirroring: self.mirroring(),
+            wal,
+            store: store.clone(),
+            spool,
+            metadata: metadata.clone(),
+            node,
+            broker_epoch: epoch,
+            disk: disk_id,
+            describe: aquifer_partition::describe,
+            clock: clock.clone(),
+            tasks: tasks.storing.clone(),
+        };
+        let opening = Streams::open(config.streams.clone(), parts);
+        let streams = self.waiting_for_quorum("the object store and its first WAL segment", opening).await?;
+        if config.streams.accept_blank_wal {
+            streams.give_up(LostSpool::Own, aquifer_partition::filler).await?;
+        }
+        self.host.opened(Opened::Streams(&streams));
+        Ok(Writable { joined, store, epoch, heartbeats, takeovers, streams })
+    }
+
+    async fn open_partitions(&self, writable: Writable) -> Broker {
+        let Writable {
+            joined: Joined { metadata, mirror, .. },
+            store,
+            epoch,
+            heartbeats,
+            takeovers,
+            streams,
+        } = writable;
+        let BrokerDeps { config, clock, random, port, tasks, .. } = self.deps;
+        let node = config.node;
+        let partitions = Partitions::start(
+            config.partitions.clone(),
+            streams.clone(),
+            metadata.clone(),
+            clock.clone(),
+            &tasks.storing,
+        );
+        let parts = Parts {
+            node,
+            partitions: partitions.clone(),
+            metadata: metadata.clone(),
+            clock: clock.clone(),
+            random: random.clone(),
+        };
+        let port = port.as_ref().map(|port| (&port.peers, &port.listener));
+        let groups = Groups::start(config.groups.clone(), parts.clone(), port, &tasks.serving);
+        let transactions =
+            Transactions::start(config.transactions.clone(), parts, groups.clone(), port, &tasks.serving);
+        logging_waits("its partitions to open", String::new, until_open(&partitions)).await;
+        Broker {
+            node,
+            epoch,
+            metadata,
+            store,
+            takeovers,
+            streams,
+            partitions,
+            groups,
+            transactions,
+            mirror,
+            heartbeats,
+        }
+    }
+}
+
+/// The steps of the phases.
+impl<H: Host> Start<'_, H> {
+    async fn waiting_for_quorum<F: Future>(&self, what: &str, step: F) -> F::Output {
+        logging_waits(what, || quorum::describe(&self.deps.source), step).await
+    }
+
+    fn registration(&self, endpoints: Vec<Endpoint>) -> RegisterBroker {
+        let BrokerDeps { config, incarnation, .. } = self.deps;
+        RegisterBroker::new(config.node, *incarnation, endpoints, config.rack.clone())
+    }
+
+    /// On a standalone node, a failed proposal is an error. In a cluster it is retried, because the other controllers may still be
+    /// starting. The incarnation makes a retry harmless.
+    async fn propose_registration(
+        &self,
+        metadata: &MetadataClient,
+        registration: RegisterBroker,
+    ) -> Result<BrokerEpoch> {
+        const WHAT: &str = "the registration of this broker";
+        let registration = self.host.registration(registration);
+        let registered = async {
+            Result::Ok(match &self.deps.port {
+                None => metadata.propose(registration).await?,
+                Some(_) => metadata.propose_until_known(registration, WHAT).await?,
+            })
+        };
+        match self.waiting_for_quorum(WHAT, registered).await? {
+            Outcome::BrokerRegistered { epoch } => Ok(epoch),
+            other => Err(format!("unexpected response to the registration of this broker: {other:?}").into()),
+        }
+    }
+
+    async fn open_wal(
+        &self,
+        joined: &Joined,
+        disk: Arc<dyn Disk>,
+        disk_id: DiskId,
+        disposable: bool,
+    ) -> Result<aquifer_wal::Opened> {
+        let needed = aquifer_stream::not_offloaded(&joined.metadata.image());
+        let config = WalConfig { disposable, needed, ..self.deps.config.wal.clone() };
+        let identity = identity(joined.cluster, disk_id, self.deps.config.node);
+        Ok(aquifer_wal::open(config, disk, identity).await?)
+    }
+
+    /// Opens the spool's directory, and serves it to other brokers. A broker whose disk may be lost accepts no new objects, and has
+    /// a spool only if an earlier process created one, in another mode.
+    async fn open_spool(&self, cluster: ClusterId) -> Result<Option<SpoolFiles>> {
+        let Some(settings) = &self.deps.config.spool else { return Ok(None) };
+        let mut config = settings.files.clone();
+        if self.deps.config.mode == WalMode::Object {
+            if !self.host.exists(Directory::Spool) {
+                return Ok(None);
+            }
+            config.size_bytes = Some(0);
+        }
+        let files = SpoolFiles::open(&config, self.host.open_disk(Directory::Spool).await?, cluster).await?;
+        if let Some(port) = &self.deps.port {
+            aquifer_spool::serve(&files, &port.listener);
+        }
+        Ok(Some(files))
+    }
+
+    async fn start_spool(
+        &self,
+        files: Option<SpoolFiles>,
+        metadata: &MetadataClient,
+        broker_epoch: BrokerEpoch,
+    ) -> Result<Option<Spool>> {
+        let BrokerDeps { config, port, tasks, .. } = self.deps;
+        let Some(settings) = &config.spool else { return Ok(None) };
+        let parts = SpoolParts {
+            files,
+            peers: port.as_ref().map(|port| port.peers.clone()),
+            metadata: metadata.clone(),
+            node: config.node,
+            broker_epoch,
+            min_copies: if config.mode == WalMode::Local { 1 } else { settings.min_copies },
+            accept_missing: config.streams.accept_blank_wal,
+            tasks: tasks.storing.clone(),
+        };
+        Ok(Some(Spool::start(parts).await?))
+    }
+
+    /// Lets other brokers choose this broker's disk for their segments, unless the disk may be lost.
+    async fn offer_mirror(&self, joined: &Joined, broker_epoch: BrokerEpoch) -> Result<()> {
+        let config = &self.deps.config;
+        if let Some(mirror) = &joined.mirror
+            && config.mode != WalMode::Object
+        {
+            let offer = OfferMirror { node: config.node, broker_epoch, disk: mirror.disk };
+            joined
+                .metadata
+                .propose_until_known(offer, "the registration of this broker as a WAL mirror")
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// How this broker's own segments are mirrored.
+    fn mirroring(&self) -> Option<Mirroring> {
+        let BrokerDeps { config, port, tasks, .. } = self.deps;
+        let (copies, needed) = config.mode.copies_and_needed()?;
+        let links = Links::new(port.as_ref()?.peers.clone(), tasks.storing.clone());
+        let connect = Arc::new(move |segment, member, acks| links.connect(segment, member, acks));
+        Some(Mirroring { copies, min_copies: config.min_copies, needed, connect })
+    }
+}
+
+/// Stops `parent` when `heartbeats` fail: a broker that is fenced must not continue.
+fn propagate_failure(heartbeats: &TaskGroup, parent: &TaskGroup) {
+    let (heartbeats, stopping) = (heartbeats.clone(), parent.stopping().clone());
+    parent.spawn("heartbeats watch", OnEnd::StopGroup, async move {
+        tokio::select! {
+            biased;
+            () = stopping.cancelled() => Ok(()),
+            () = heartbeats.stopping().cancelled() => heartbeats.failure().map_or(Ok(()), |failure| Err(failure.reason)),
+        }
+    });
+}
+
+/// Waits until every partition is open, or until waiting longer would only keep the healthy partitions from their clients.
+async fn until_open(partitions: &Partitions) {
+    let mut changes = partitions.changes();
+    let all_open = async { while !partitions.all_open() && changes.changed().await.is_ok() {} };
+    if timeout(OPENING_LIMIT, all_open).await.is_err() {
+        warn!(
+            "starting to serve although some partitions are not open yet; their clients receive retriable errors"
+        );
+    }
+}

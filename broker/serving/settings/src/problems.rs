@@ -1,0 +1,111 @@
+use std::error::Error;
+use std::fmt;
+
+use aquifer_properties::ProviderError;
+
+use super::foreign;
+use super::known;
+use super::raw::Origin;
+
+/// What is wrong with one option, or with where options stand, and what to do.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the message of each variant documents it")]
+pub enum OptionError {
+    #[error("cannot read the configuration file {path}: {reason}")]
+    File { path: String, reason: String },
+    #[error("{path}, line {line}: {reason}")]
+    Syntax { path: String, line: usize, reason: String },
+    #[error("--set takes name=value, not '{0}'")]
+    Set(String),
+    #[error("unknown option '{name}' ({origin}){}", nearest(name))]
+    Unknown { name: String, origin: Origin },
+    #[error(
+        "{origin} has lines that look like a part of a key and are not shown. A value of several lines needs a \\ at the end of each but \
+         the last"
+    )]
+    StrayKey { origin: Origin },
+    #[error("option '{name}' has the value '{value}' ({origin}), expected {expected}")]
+    Invalid { name: String, value: String, origin: String, expected: String },
+    #[error("option '{name}' ({origin}) cannot be honoured: {reason}")]
+    NotBuilt { name: String, origin: Origin, reason: &'static str },
+    #[error("option '{name}' ({origin}) would have no effect: {reason}")]
+    NoEffect { name: String, origin: Origin, reason: String },
+    #[error("option '{name}' ({origin}): {error}")]
+    Unresolved { name: String, origin: Origin, error: ProviderError },
+    #[error("option '{name}' is required: {remedy}")]
+    Missing { name: &'static str, remedy: &'static str },
+}
+
+/// Names of options without a dot are shorter; lines of a key in PEM are longer.
+const LONGEST_WORD: usize = 20;
+
+impl OptionError {
+    /// Of a name that is no option's. A key that was pasted without `\` at the line ends makes one of each line.
+    pub(super) fn unknown(name: &str, origin: Origin) -> Self {
+        let is_base64 = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '+' | '/');
+        if name.len() > LONGEST_WORD && name.chars().all(is_base64) {
+            return Self::StrayKey { origin };
+        }
+        Self::Unknown { name: name.to_owned(), origin }
+    }
+}
+
+fn nearest(name: &str) -> String {
+    // The prefix of a listener, and perhaps of a mechanism, is kept; the rest is compared.
+    let segments: &[usize] = if name.starts_with("listener.name.") { &[2, 3] } else { &[] };
+    let ends = segments.iter().filter_map(|&segment| Some(name.match_indices('.').nth(segment)?.0 + 1));
+    let splits = ends.chain([0]).map(|end| name.split_at(end));
+    let known = known::all().map(|spec| spec.name).chain(foreign::IGNORED.iter().map(|(name, _)| *name));
+    splits
+        .flat_map(|(prefix, rest)| {
+            known.clone().map(move |candidate| (strsim::damerau_levenshtein(rest, candidate), candidate, prefix))
+        })
+        .min()
+        .filter(|(distance, candidate, _)| *distance > 0 && *distance * 2 <= candidate.len())
+        .map_or_else(
+            || "; remove it if it belongs to a plug-in, or look up the name: `aquifer options` lists all of them".to_owned(),
+            |(_, candidate, prefix)| format!("; did you mean '{prefix}{candidate}'?"),
+        )
+}
+
+/// All that is wrong with the options: whoever corrects one learns of the others in the same run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Problems(Vec<OptionError>);
+
+impl Problems {
+    /// Adds one, unless it is known.
+    pub(super) fn add(&mut self, problem: OptionError) {
+        if !self.0.contains(&problem) {
+            self.0.push(problem);
+        }
+    }
+
+    /// The value, or one problem more.
+    pub(super) fn keep<T>(&mut self, checked: Result<T, OptionError>) -> Option<T> {
+        checked.map_err(|problem| self.add(problem)).ok()
+    }
+
+    /// Whether no problem was found.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl From<OptionError> for Problems {
+    fn from(problem: OptionError) -> Self {
+        Self(vec![problem])
+    }
+}
+
+impl fmt::Display for Problems {
+    /// A single one as it is; several with one line each.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let [problem] = &self.0[..] {
+            return problem.fmt(f);
+        }
+        write!(f, "{} things are wrong with the options:", self.0.len())?;
+        self.0.iter().try_for_each(|problem| write!(f, "\n  - {problem}"))
+    }
+}
+
+impl Error for Problems {}

@@ -1,0 +1,166 @@
+use std::fmt::Write;
+
+use aquifer_options::{Effect, Owner, Spec};
+use aquifer_partition::config::broker_defaults;
+use clap_mangen::roff::{Roff, bold, roman};
+
+use super::foreign;
+use super::known::{SECTIONS, all};
+
+/// How `aquifer options` prints the options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Format {
+    /// The reference page, `docs/configuration.md`.
+    Markdown,
+    /// A sample file with every option at its default.
+    Properties,
+    /// The manual page aquifer.properties(5).
+    Man,
+}
+
+impl Format {
+    /// All options in this format.
+    pub fn render(self) -> String {
+        let mut text = String::new();
+        match self {
+            Format::Markdown => markdown(&mut text),
+            Format::Properties => properties(&mut text),
+            Format::Man => return manual(),
+        }
+        .expect("writing to a string does not fail");
+        text
+    }
+}
+
+/// Title and options of each section, without options that do nothing.
+fn sections() -> impl Iterator<Item = (&'static str, Vec<Spec>)> {
+    let defaults = ("Defaults of topics", effective(broker_defaults()));
+    SECTIONS.iter().map(|section| (section.title, effective(section.options()))).chain([defaults])
+}
+
+fn effective(options: impl Iterator<Item = Spec>) -> Vec<Spec> {
+    sorted(options.filter(|spec| spec.effect == Effect::Full))
+}
+
+fn sorted(options: impl Iterator<Item = Spec>) -> Vec<Spec> {
+    let mut options: Vec<_> = options.collect();
+    options.sort_by_key(|spec| spec.name);
+    options
+}
+
+fn default(spec: &Spec) -> String {
+    match spec.default {
+        None => "none".to_owned(),
+        Some("") => "empty".to_owned(),
+        Some(default) => format!("`{default}`"),
+    }
+}
+
+fn markdown(text: &mut String) -> std::fmt::Result {
+    text.push_str(
+        "# Configuration reference\n\n\
+         Written by `aquifer options --format markdown` from the one definition of the options.\n\n\
+         Options stand in a Java properties file (`aquifer serve --config FILE`). Each can also be given as\n\
+         `--set name=value`, or in the environment as `AQUIFER_CONFIG_` and the name in upper case, with `_` for\n\
+         `.`, `__` for `_` and `___` for `-`: `AQUIFER_CONFIG_NUM_PARTITIONS=3`,\n\
+         `AQUIFER_CONFIG_LISTENER_NAME_SASL__SSL_SSL_KEYSTORE_PASSWORD=…`. The command line goes before the environment, the\n\
+         environment before the file. Bytes may carry a unit: `KiB`, `MiB`, `GiB`, `TiB`. An unknown name is an error.\n\
+         Options marked K are Kafka's own, with Kafka's meaning.\n\n\
+         As in Kafka, the file is read as ISO 8859-1: write other characters as `\\uXXXX`. A file that begins with a byte order mark is\n\
+         read as UTF-8 or UTF-16. Values can come from [other files or the environment](security.md#secrets-in-other-files).\n",
+    );
+    for (title, options) in sections() {
+        write!(text, "\n## {title}\n\n| option | | type | default | meaning |\n|---|---|---|---|---|\n")?;
+        for spec in options {
+            let mark = if spec.owner == Owner::Kafka { "K" } else { "" };
+            let (name, kind, meaning) = (spec.name, spec.kind, spec.documentation());
+            writeln!(text, "| `{name}` | {mark} | {kind} | {} | {meaning} |", default(&spec))?;
+        }
+    }
+    text.push_str(
+        "\n## Kafka's options that have no effect here\n\n\
+         A start accepts them with one line that says why, unless they are refused. DescribeConfigs shows them.\n\n\
+         | option | default | why |\n|---|---|---|\n",
+    );
+    for spec in sorted(all().filter(|spec| spec.effect != Effect::Full)) {
+        let why = match spec.effect {
+            Effect::Full => unreachable!("those have a section"),
+            Effect::Nothing(reason) => reason.to_owned(),
+            Effect::Instead(name) => format!("`{name}` says it"),
+            Effect::Refused(reason) if spec.harmless.is_empty() => format!("refused: {reason}"),
+            Effect::Refused(reason) => format!("refused unless `{}`: {reason}", spec.harmless.join("` or `")),
+        };
+        writeln!(text, "| `{}` | {} | {why} |", spec.name, default(&spec))?;
+    }
+    text.push_str(
+        "\nNames of earlier releases of Kafka and of its plugins are accepted too. One that ends in `.` stands for all that begin so.\n\n\
+         | option | why |\n|---|---|\n",
+    );
+    for (name, reason) in foreign::IGNORED {
+        writeln!(text, "| `{name}` | {reason} |")?;
+    }
+    text.push_str(
+        "\nThese names are refused, unless the table above has them.\n\n| option | why |\n|---|---|\n",
+    );
+    for (name, reason) in foreign::REFUSED {
+        writeln!(text, "| `{name}` | {reason} |")?;
+    }
+    Ok(())
+}
+
+fn properties(text: &mut String) -> std::fmt::Result {
+    text.push_str("# Every option at its default. Written by `aquifer options --format properties`.\n");
+    for (title, options) in sections() {
+        write!(text, "\n### {title}\n")?;
+        for spec in options {
+            let default = spec.default.unwrap_or_default();
+            write!(text, "\n# {}\n# {}\n#{}={default}\n", spec.documentation(), spec.kind, spec.name)?;
+        }
+    }
+    Ok(())
+}
+
+fn manual() -> String {
+    let mut page = Roff::new();
+    page.control(
+        "TH",
+        ["aquifer.properties", "5", "", &format!("aquifer {}", env!("CARGO_PKG_VERSION")), ""],
+    );
+    page.control("SH", ["NAME"]);
+    page.text([roman("aquifer.properties - the options of an Aquifer node")]);
+    page.control("SH", ["DESCRIPTION"]);
+    page.text([roman(
+        "A Java properties file, which `aquifer serve --config FILE` reads; the unit reads /etc/aquifer/aquifer.properties. Options that are \
+         Kafka's own are marked with K. Bytes may carry a unit: KiB, MiB, GiB, TiB. An unknown name is an error.",
+    )]);
+    for (title, options) in sections() {
+        page.control("SH", [title.to_uppercase().as_str()]);
+        for spec in options {
+            let kafkas = if spec.owner == Owner::Kafka { " (K)" } else { "" };
+            page.control("TP", []);
+            page.text([
+                bold(spec.name),
+                roman(format!("{kafkas}: {}, default: {}", spec.kind, default(&spec))),
+            ]);
+            page.text([roman(spec.documentation())]);
+        }
+    }
+    page.control("SH", ["SEE ALSO"]);
+    page.text([bold("aquifer"), roman("(1)")]);
+    page.to_roff()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_page_is_what_the_definition_says() {
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/configuration.md");
+        let stands = std::fs::read_to_string(page).expect("docs/configuration.md exists");
+        assert!(
+            stands == Format::Markdown.render(),
+            "docs/configuration.md is stale: aquifer options --format markdown > docs/configuration.md"
+        );
+    }
+}

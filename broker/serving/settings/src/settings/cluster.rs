@@ -1,0 +1,160 @@
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use aquifer_peer::{Security, TlsFiles};
+
+use super::listeners::{ListenerOptions, addresses, find, is_loopback};
+use super::node::{NodeOptions, Roles};
+use super::read;
+use crate::problems::{OptionError, Problems};
+use crate::raw::RawConfig;
+
+/// The node among others.
+#[derive(Clone, Debug)]
+pub struct ClusterSettings {
+    /// The node names no other: it is a cluster of its own, at least at first.
+    pub alone: bool,
+    /// The internal addresses of the controllers, as configured.
+    pub servers: Vec<String>,
+    /// Absent for a node that is a cluster of its own.
+    pub internal: Option<InternalPort>,
+    /// `broker.heartbeat.interval.ms`
+    pub heartbeat: Duration,
+    /// `broker.session.timeout.ms`
+    pub session: Duration,
+    /// `auto.leader.rebalance.enable`
+    pub rebalance: bool,
+}
+
+/// The internal port.
+#[derive(Clone, Debug)]
+pub struct InternalPort {
+    /// Its listener name.
+    pub name: String,
+    /// `host:port` to listen on.
+    pub listen: String,
+    /// Where the others reach it; `None`: where it listens.
+    pub advertised: Option<(String, u16)>,
+    /// How connections are protected.
+    pub security: Security,
+}
+
+pub(super) fn check(
+    given: &RawConfig,
+    options: &NodeOptions,
+    roles: Roles,
+    problems: &mut Problems,
+) -> Option<ClusterSettings> {
+    let servers = problems.keep(servers(given, options))?;
+    let alone = servers.len() <= 1 && roles.broker && roles.controller;
+    if !roles.controller && servers.is_empty() {
+        problems.add(OptionError::Missing {
+            name: "controller.quorum.bootstrap.servers",
+            remedy: "a broker must know where the controllers are, such as controller.quorum.bootstrap.servers=192.0.2.10:9093",
+        });
+    }
+    let (heartbeat, session) = (options.heartbeat, options.session);
+    if session < heartbeat * 4 {
+        let expected =
+            format!("at least four times 'broker.heartbeat.interval.ms', {}", 4 * heartbeat.as_millis());
+        problems.add(given.invalid("broker.session.timeout.ms", expected));
+    }
+    let internal = internal(given, options, alone, problems)?;
+    Some(ClusterSettings { alone, servers, internal, heartbeat, session, rebalance: options.rebalance })
+}
+
+fn servers(given: &RawConfig, options: &NodeOptions) -> Result<Vec<String>, OptionError> {
+    let mut found = Vec::new();
+    for (name, entries) in [
+        ("controller.quorum.bootstrap.servers", &options.bootstrap_servers),
+        ("controller.quorum.voters", &options.voters),
+    ] {
+        for entry in entries {
+            let address = entry.split_once('@').map_or(entry.as_str(), |(_, address)| address);
+            let valid = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+            if !valid {
+                return Err(given.invalid(name, "host:port or id@host:port in each entry".to_owned()));
+            }
+            if !found.iter().any(|known| known == address) {
+                found.push(address.to_owned());
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The internal port. A node that is alone opens it only where that is safe as configured: a stock Kafka file has a
+/// plain one on all interfaces, which nobody needs then. `None` if something is wrong with it.
+fn internal(
+    given: &RawConfig,
+    options: &NodeOptions,
+    alone: bool,
+    problems: &mut Problems,
+) -> Option<Option<InternalPort>> {
+    let listeners: ListenerOptions = read(given, problems)?;
+    let name = options.internal_listeners.first().cloned().unwrap_or_default();
+    let address_of = |option: &'static str, entries: &[String]| -> Result<_, OptionError> {
+        Ok(find(&addresses(given, option, entries)?, &name).map(|(_, host, port)| (host.clone(), *port)))
+    };
+    let Some((host, port)) = problems.keep(address_of("listeners", &listeners.listeners))? else {
+        if alone {
+            return Some(None);
+        }
+        problems.add(OptionError::Missing {
+            name: "listeners",
+            remedy: "a node of a cluster needs an internal port, named in 'controller.listener.names', such as listeners=PLAINTEXT://192.0.2.10:9092,CONTROLLER://192.0.2.10:9093",
+        });
+        return None;
+    };
+    let advertised = problems.keep(address_of("advertised.listeners", &listeners.advertised));
+    let security = match listeners.protocol(&name).as_str() {
+        "PLAINTEXT" => Some(Security::Plain),
+        "SSL" => tls(options, problems).map(Security::Tls),
+        _ => {
+            let expected = format!("SSL for '{name}', or PLAINTEXT on a loopback address");
+            problems.add(given.invalid("listener.security.protocol.map", expected));
+            None
+        }
+    };
+    let (advertised, security) = (advertised?, security?);
+    let address = host.parse::<IpAddr>().ok();
+    if security == Security::Plain && !is_loopback(&host) {
+        if alone {
+            return Some(None);
+        }
+        // A host name is checked when the port is opened.
+        if host.is_empty() || address.is_some() {
+            let expected = format!(
+                "SSL for '{name}', which other machines can reach; `aquifer certs` makes the certificates"
+            );
+            problems.add(given.invalid("listener.security.protocol.map", expected));
+        }
+    }
+    let everywhere = host.is_empty() || address.is_some_and(|address| address.is_unspecified());
+    if everywhere && advertised.as_ref().is_none_or(|(host, _)| host.is_empty()) {
+        problems.add(OptionError::Missing {
+            name: "advertised.listeners",
+            remedy: "an internal port on all interfaces must say where the other nodes reach it, such as advertised.listeners=CONTROLLER://192.0.2.10:9093",
+        });
+        return None;
+    }
+    let listen = match host.as_str() {
+        "" => format!("[::]:{port}"),
+        host if host.contains(':') => format!("[{host}]:{port}"),
+        host => format!("{host}:{port}"),
+    };
+    Some(Some(InternalPort { name, listen, advertised, security }))
+}
+
+fn tls(options: &NodeOptions, problems: &mut Problems) -> Option<TlsFiles> {
+    let mut file = |name: &'static str, path: &Option<PathBuf>| {
+        let remedy =
+            "the internal port speaks mutual TLS; `aquifer certs` makes the files and says what to set";
+        problems.keep(path.clone().ok_or(OptionError::Missing { name, remedy }))
+    };
+    let keystore = file("listener.name.controller.ssl.keystore.location", &options.internal_keystore);
+    let ca = file("listener.name.controller.ssl.truststore.location", &options.internal_truststore);
+    let (keystore, ca) = (keystore?, ca?);
+    Some(TlsFiles { certificate: keystore.clone(), key: keystore, ca })
+}

@@ -1,0 +1,223 @@
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use aquifer_image::SecurityProtocol;
+use aquifer_options::{Kind, entries, kafka, options};
+use aquifer_tls::TlsOptions;
+
+use super::node::NodeOptions;
+use super::sasl::{self, SaslSettings};
+use super::{read, security};
+use crate::problems::{OptionError, Problems};
+use crate::raw::RawConfig;
+
+options! {
+    /// Where clients and other nodes connect.
+    pub struct ListenerOptions {
+        /// Addresses to listen on, `NAME://host:port`. An empty host means all interfaces. Port 0 takes a free one.
+        pub(super) listeners: Vec<String> =
+            kafka("listeners", Kind::List).default("PLAINTEXT://127.0.0.1:9092"),
+        /// Addresses that clients are told, by listener name. Default: those of `listeners`. Prefer an address to
+        /// `localhost`, which some clients try over IPv6 first.
+        pub(super) advertised: Vec<String> = kafka("advertised.listeners", Kind::List),
+        /// The security protocol of each listener name; case does not matter. Clients are served over `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` and `SASL_SSL`; the internal
+        /// port speaks `SSL` (mutual TLS), or `PLAINTEXT` on a loopback address.
+        pub(super) protocols: String = kafka("listener.security.protocol.map", Kind::Text)
+            .default("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+    }
+}
+
+const MAP: &str = "listener.security.protocol.map";
+
+impl ListenerOptions {
+    /// The security protocol of a listener in upper case: as mapped, else its name. As in Kafka, case does not matter.
+    pub(super) fn protocol(&self, listener: &str) -> String {
+        let mapped = self.mapped().find(|(name, _)| name.eq_ignore_ascii_case(listener));
+        mapped.map_or(listener, |(_, protocol)| protocol).to_ascii_uppercase()
+    }
+
+    fn mapped(&self) -> impl Iterator<Item = (&str, &str)> {
+        let pairs = entries(&self.protocols).filter_map(|entry| entry.split_once(':'));
+        pairs.map(|(name, protocol)| (name.trim(), protocol.trim()))
+    }
+
+    /// An entry that is dropped would leave its listener with the protocol of its name, which may need no login.
+    fn check_map(
+        &self,
+        given: &RawConfig,
+        node: &NodeOptions,
+        listed: &[Address],
+    ) -> Result<(), OptionError> {
+        let invalid = |expected: String| Err(given.invalid(MAP, expected));
+        if let Some(entry) = entries(&self.protocols).find(|entry| entry.matches(':').count() != 1) {
+            return invalid(format!("NAME:PROTOCOL in each entry, not '{entry}'"));
+        }
+        let is_overruled =
+            |(name, protocol): &(&str, &str)| !self.protocol(name).eq_ignore_ascii_case(protocol);
+        if let Some((name, _)) = self.mapped().find(is_overruled) {
+            return invalid(format!("one protocol for '{name}'"));
+        }
+        let is_listed = |name: &str| node.is_internal(name) || find(listed, name).is_some();
+        let is_stock = |name: &str, protocol: &str| {
+            [protocol, "CONTROLLER"].iter().any(|stock| stock.eq_ignore_ascii_case(name))
+        };
+        let stray = self.mapped().find(|(name, protocol)| !is_listed(name) && !is_stock(name, protocol));
+        let is_mapped = |name: &str| self.mapped().any(|(mapped, _)| mapped.eq_ignore_ascii_case(name));
+        match (listed.iter().find(|(name, ..)| !is_mapped(name)), stray) {
+            (Some((listener, ..)), Some((stray, _))) => {
+                invalid(format!("an entry for the listener '{listener}'; no listener is called '{stray}'"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A Kafka listener: where it listens and what clients are told.
+#[derive(Clone, Debug)]
+pub struct Listener {
+    /// Its name, `PLAINTEXT` unless the operator chose another.
+    pub name: String,
+    /// Host or address to bind; empty for all interfaces.
+    pub host: String,
+    /// Port to bind; 0 takes a free one.
+    pub port: u16,
+    /// Host and port that clients are told; `None`: those that are bound.
+    pub advertised: Option<(String, u16)>,
+    /// What clients speak there.
+    pub protocol: SecurityProtocol,
+    /// The certificate that they are shown, and those that they may show.
+    pub tls: Option<TlsOptions>,
+    /// How they log in, if they must.
+    pub sasl: Option<SaslSettings>,
+}
+
+/// An entry of `listeners` or `advertised.listeners`: listener name, host and port.
+pub(super) type Address = (String, String, u16);
+
+pub(super) fn addresses(
+    given: &RawConfig,
+    name: &'static str,
+    listed: &[String],
+) -> Result<Vec<Address>, OptionError> {
+    let parse = |entry: &String| {
+        let (listener, address) = entry.split_once("://")?;
+        let (host, port) = address.rsplit_once(':')?;
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        Some((listener.to_owned(), host.to_owned(), port.parse().ok()?))
+    };
+    let parse = |entry| parse(entry).ok_or_else(|| given.invalid(name, "NAME://host:port".to_owned()));
+    listed.iter().map(parse).collect()
+}
+
+/// The address of the listener `name`, in whatever case it is spelled.
+pub(super) fn find<'a>(addresses: &'a [Address], name: &str) -> Option<&'a Address> {
+    addresses.iter().find(|(listener, ..)| listener.eq_ignore_ascii_case(name))
+}
+
+/// Whether only this machine reaches a listener on `host`.
+pub(super) fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// The listeners for clients, which only a broker has.
+pub(super) fn check(
+    given: &RawConfig,
+    is_broker: bool,
+    node: &NodeOptions,
+    problems: &mut Problems,
+) -> Option<Vec<Listener>> {
+    let options: ListenerOptions = read(given, problems)?;
+    let listed = problems.keep(addresses(given, "listeners", &options.listeners));
+    let advertised = problems.keep(addresses(given, "advertised.listeners", &options.advertised));
+    let (listed, advertised) = (listed?, advertised?);
+    for checked in [unique(given, &listed), reachable(given, &advertised), http(given, node, &listed)] {
+        problems.keep(checked);
+    }
+    problems.keep(options.check_map(given, node, &listed));
+    if !is_broker {
+        return Some(Vec::new());
+    }
+    for (name, ..) in &advertised {
+        if find(&listed, name).is_none() {
+            let expected = format!("names that 'listeners' has; '{name}' is none of them");
+            problems.add(given.invalid("advertised.listeners", expected));
+        }
+    }
+    let clients: Vec<_> = listed.into_iter().filter(|(name, ..)| !node.is_internal(name)).collect();
+    if clients.is_empty() {
+        problems.add(given.invalid("listeners", "at least one listener for clients".to_owned()));
+    }
+    // Of each what is wrong with it, not only of the first.
+    let checked: Vec<_> = clients
+        .into_iter()
+        .map(|address| problems.keep(for_clients(given, &options, address, &advertised)))
+        .collect();
+    checked.into_iter().collect()
+}
+
+fn for_clients(
+    given: &RawConfig,
+    options: &ListenerOptions,
+    (name, host, port): Address,
+    advertised: &[Address],
+) -> Result<Listener, OptionError> {
+    let protocol = match options.protocol(&name).as_str() {
+        "PLAINTEXT" => SecurityProtocol::Plaintext,
+        "SASL_PLAINTEXT" => SecurityProtocol::SaslPlaintext,
+        "SSL" => SecurityProtocol::Ssl,
+        "SASL_SSL" => SecurityProtocol::SaslSsl,
+        _ => {
+            let expected = format!("PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL for '{name}'");
+            return Err(given.invalid(MAP, expected));
+        }
+    };
+    let told = find(advertised, &name).map(|(_, host, port)| (host.clone(), *port));
+    let wildcard = host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
+    if wildcard && told.is_none() {
+        return Err(OptionError::Missing {
+            name: "advertised.listeners",
+            remedy: "a listener on all interfaces must say which address clients should use, such as advertised.listeners=PLAINTEXT://192.0.2.10:9092",
+        });
+    }
+    if told.as_ref().is_some_and(|(host, _)| host.is_empty()) {
+        return Err(given.invalid("advertised.listeners", "a host in each address".to_owned()));
+    }
+    let tls = security::tls(given, &name, protocol)?;
+    let sasl = sasl::sasl(given, &name, protocol)?;
+    Ok(Listener { name, host, port, advertised: told, protocol, tls, sasl })
+}
+
+fn unique(given: &RawConfig, listed: &[Address]) -> Result<(), OptionError> {
+    let mut names = BTreeSet::new();
+    match listed.iter().find(|(name, ..)| !names.insert(name.to_ascii_uppercase())) {
+        Some((name, ..)) => {
+            Err(given.invalid("listeners", format!("another name for each; '{name}' comes twice")))
+        }
+        None => Ok(()),
+    }
+}
+
+fn reachable(given: &RawConfig, advertised: &[Address]) -> Result<(), OptionError> {
+    let is_nowhere = |host: &str| host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
+    match advertised.iter().find(|(_, host, _)| is_nowhere(host)) {
+        Some((_, host, _)) => {
+            let expected = format!("addresses that clients can connect to, which {host} is not");
+            Err(given.invalid("advertised.listeners", expected))
+        }
+        None => Ok(()),
+    }
+}
+
+fn http(given: &RawConfig, node: &NodeOptions, listed: &[Address]) -> Result<(), OptionError> {
+    let Some(http) = &node.http_listen else { return Ok(()) };
+    let taken = listed.iter().find(|(_, host, port)| {
+        let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        *port != 0 && address == *http
+    });
+    match taken {
+        Some((name, ..)) => {
+            Err(given.invalid("http.listen", format!("another port than that of the listener '{name}'")))
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,151 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_access::{LoginModule, PlainUsers, parse_jaas};
+use aquifer_image::SecurityProtocol;
+use aquifer_kerberos::{KerberosOptions, ServiceKey};
+use aquifer_oauth::OAuthOptions;
+use aquifer_options::{Kind, Options, Scoped, Secret, kafka, options};
+use aquifer_server::LoginLimits;
+use aquifer_tls::TlsOptions;
+
+use super::jaas;
+use crate::problems::OptionError;
+use crate::raw::RawConfig;
+
+/// The mechanisms that a client may be given to choose from.
+pub(super) const MECHANISMS: [&str; 5] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", GSSAPI, OAUTHBEARER];
+
+/// The name of the login with a token of an identity provider.
+pub const OAUTHBEARER: &str = "OAUTHBEARER";
+/// The name of the login with a Kerberos ticket.
+pub const GSSAPI: &str = "GSSAPI";
+
+/// The option that limits how long a login lasts.
+pub(super) const REAUTH: &str = "connections.max.reauth.ms";
+const JAAS: &str = "sasl.jaas.config";
+
+options! {
+    /// How users log in.
+    pub struct SaslOptions {
+        /// Mechanisms that clients of `SASL_PLAINTEXT` and `SASL_SSL` listeners may log in with: `SCRAM-SHA-256`, `SCRAM-SHA-512`,
+        /// `PLAIN`, `GSSAPI` (Kerberos), `OAUTHBEARER`.
+        mechanisms: Vec<String> =
+            kafka("sasl.enabled.mechanisms", Kind::List).default("GSSAPI").per_listener(),
+        /// What a mechanism needs, in Kafka's form. Users of PLAIN with their passwords: `…PlainLoginModule required
+        /// user_alice="secret";`. The key of GSSAPI: `…Krb5LoginModule required useKeyTab=true storeKey=true
+        /// keyTab="/etc/aquifer/kafka.keytab" principal="kafka/host@REALM";`. SCRAM needs none, its users are in the cluster's
+        /// metadata (`kafka-configs.sh --entity-type users`).
+        jaas: Option<Secret> = kafka(JAAS, Kind::Secret).per_mechanism(),
+        /// After how long a connection must log in again, which clients do by themselves. 0: never. A listener, or one of its
+        /// mechanisms, may have its own limit: `listener.name.LISTENER.MECHANISM.connections.max.reauth.ms`.
+        max_session: Duration = kafka(REAUTH, Kind::Int { min: 0, max: i64::MAX }).default("0").per_mechanism(),
+    }
+}
+
+/// How the clients of a listener log in.
+#[derive(Clone, Debug)]
+pub struct SaslSettings {
+    /// Names of the mechanisms that they may choose.
+    pub mechanisms: Vec<String>,
+    /// Users of PLAIN.
+    pub plain: Arc<PlainUsers>,
+    /// After how long they must log in again, for each mechanism that has a limit.
+    pub max_sessions: BTreeMap<String, Duration>,
+    /// Limits on attempts to log in.
+    pub limits: LoginLimits,
+    /// How Kerberos names are read, and the broker's key, if GSSAPI is among the mechanisms.
+    pub kerberos: Option<(KerberosOptions, ServiceKey)>,
+    /// Whose tokens are taken, if OAUTHBEARER is among the mechanisms, and whom the keys are read from.
+    pub oauth: Option<(OAuthOptions, TlsOptions)>,
+}
+
+/// How the clients of a listener log in, by its security protocol.
+pub(super) fn sasl(
+    given: &RawConfig,
+    listener: &str,
+    protocol: SecurityProtocol,
+) -> Result<Option<SaslSettings>, OptionError> {
+    if !matches!(protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) {
+        return Ok(None);
+    }
+    let reader = Reader { given, scope: Scoped::listener(given, listener) };
+    let options: SaslOptions = reader.read()?;
+    let mechanisms = options.mechanisms;
+    if mechanisms.is_empty() || mechanisms.iter().any(|name| !MECHANISMS.contains(&name.as_str())) {
+        let expected = format!("some of {}, for the listener '{listener}'", MECHANISMS.join(", "));
+        return Err(reader.invalid("sasl.enabled.mechanisms", expected));
+    }
+    let mut max_sessions = BTreeMap::new();
+    let (mut plain, mut kerberos, mut oauth) = (PlainUsers::default(), None, None);
+    for mechanism in &mechanisms {
+        let reader = Reader { given, scope: reader.scope.mechanism(mechanism) };
+        let options: SaslOptions = reader.read()?;
+        if !options.max_session.is_zero() {
+            max_sessions.insert(mechanism.clone(), options.max_session);
+        }
+        let modules = reader.modules(mechanism, options.jaas.as_ref())?;
+        match mechanism.as_str() {
+            "PLAIN" => plain = reader.plain(listener, &modules)?,
+            GSSAPI => kerberos = Some(reader.kerberos(&modules)?),
+            OAUTHBEARER => oauth = Some(reader.oauth(modules)?),
+            _ => {}
+        }
+    }
+    let limits = reader.read()?;
+    Ok(Some(SaslSettings { mechanisms, plain: Arc::new(plain), max_sessions, limits, kerberos, oauth }))
+}
+
+/// Reads the options of one listener, or of one of its mechanisms.
+struct Reader<'a> {
+    given: &'a RawConfig,
+    scope: Scoped<'a>,
+}
+
+impl Reader<'_> {
+    /// Names the option as it was given, with its prefix.
+    fn invalid(&self, name: &str, expected: String) -> OptionError {
+        self.given.invalid(&self.scope.source(name), expected)
+    }
+
+    fn read<T: Options>(&self) -> Result<T, OptionError> {
+        T::read(&self.scope).map_err(|invalid| self.invalid(invalid.name, invalid.expected))
+    }
+
+    fn modules(&self, mechanism: &str, text: Option<&Secret>) -> Result<Vec<LoginModule>, OptionError> {
+        let Some(text) = text else { return Ok(Vec::new()) };
+        let modules = parse_jaas(text.reveal())
+            .map_err(|error| self.invalid(JAAS, format!("a login module for {mechanism}: {error}")))?;
+        modules.iter().try_for_each(jaas::check).map_err(|expected| self.invalid(JAAS, expected))?;
+        Ok(modules)
+    }
+
+    fn plain(&self, listener: &str, modules: &[LoginModule]) -> Result<PlainUsers, OptionError> {
+        let plain = PlainUsers::of(modules);
+        if plain.is_empty() {
+            let expected = format!(
+                "at least one user of PLAIN, as user_NAME=\"password\". JAAS files are not read: copy the login module of \
+                 the KafkaServer section to 'listener.name.{}.plain.{JAAS}'",
+                listener.to_lowercase()
+            );
+            return Err(self.invalid(JAAS, expected));
+        }
+        Ok(plain)
+    }
+
+    fn kerberos(&self, modules: &[LoginModule]) -> Result<(KerberosOptions, ServiceKey), OptionError> {
+        let key = ServiceKey::of(modules).map_err(|error| self.invalid(JAAS, error.to_string()))?;
+        Ok((self.read()?, key))
+    }
+
+    fn oauth(&self, modules: Vec<LoginModule>) -> Result<(OAuthOptions, TlsOptions), OptionError> {
+        let options: OAuthOptions = self.read()?;
+        options.check().map_err(|wrong| self.invalid(wrong.name, wrong.expected))?;
+        // Kafka takes the truststore for the provider's certificate from the options of the login module.
+        let module = modules.into_iter().find(|module| module.class.ends_with("OAuthBearerLoginModule"));
+        let trust = TlsOptions::read(&module.map(|module| module.options).unwrap_or_default())
+            .map_err(|invalid| self.invalid(JAAS, format!("a valid login module: {invalid}")))?;
+        Ok((options, trust))
+    }
+}

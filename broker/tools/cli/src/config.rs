@@ -1,0 +1,145 @@
+//! `aquifer config …`
+
+use std::error::Error;
+
+use aquifer_kafka_client::{Client, ClientError, ConfigEntry, Resource, ResourceKind};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+
+use crate::assignment::Assignment;
+use crate::connect::{Change, Connect};
+use crate::table::{Table, cell};
+
+/// The arguments of `aquifer config`.
+#[derive(Debug, Args)]
+pub struct ConfigArguments {
+    #[command(subcommand)]
+    command: ConfigCommand,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    /// The options that were set for it; --all for all that are in force.
+    Describe {
+        #[command(flatten)]
+        target: Target,
+        /// Also those that have their default, or come from a broker's file.
+        #[arg(long)]
+        all: bool,
+    },
+    /// Set options while brokers run, or give them their default back.
+    Alter {
+        #[command(flatten)]
+        target: Target,
+        /// Give an option a value; may be repeated.
+        #[arg(long = "set", value_name = "NAME=VALUE", required_unless_present = "deletions")]
+        values: Vec<Assignment>,
+        /// Give an option its default back; may be repeated.
+        #[arg(long = "delete", value_name = "NAME")]
+        deletions: Vec<String>,
+        /// Only look whether it would work.
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Target {
+    /// `topic`, `broker`, `group` or `client-metrics`.
+    kind: ResourceKind,
+    /// Its name or id.
+    #[arg(required_unless_present_any = ["all_brokers"])]
+    name: Option<String>,
+    /// What holds for each broker that has no value of its own.
+    #[arg(long, conflicts_with = "name")]
+    all_brokers: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Entry {
+    name: String,
+    value: Option<String>,
+    source: Option<String>,
+    read_only: bool,
+}
+
+/// Runs a subcommand of `aquifer config`.
+pub async fn run(arguments: &ConfigArguments) -> Result<(), Box<dyn Error>> {
+    let connect = &arguments.connect;
+    let client = connect.client()?;
+    match &arguments.command {
+        ConfigCommand::Describe { target, all } => {
+            let resource = target.resource()?;
+            let entries = client.configs(&resource).await?.into_iter();
+            let entries = entries.filter(|entry| *all || resource.sets(entry)).map(Entry::from);
+            let entries: Vec<_> = entries.collect();
+            connect.say(&entries, described(&entries));
+        }
+        ConfigCommand::Alter { target, values, deletions, dry_run } => {
+            let values = values.iter().map(|set| (set.name.clone(), Some(set.value.clone())));
+            let deletions = deletions.iter().map(|name| (name.clone(), None));
+            let wanted: Vec<_> = values.chain(deletions).collect();
+            let changes = alter(&client, &target.resource()?, &wanted, *dry_run).await?;
+            connect.say_changes(changes.into_iter().map(Ok))?;
+        }
+    }
+    Ok(())
+}
+
+async fn alter(
+    client: &Client,
+    resource: &Resource,
+    wanted: &[(String, Option<String>)],
+    dry_run: bool,
+) -> Result<Vec<Change>, ClientError> {
+    let present = client.configs(resource).await?;
+    client.alter_configs(resource, wanted, dry_run).await?;
+    let changes = wanted.iter().map(|(name, value)| {
+        let own = present.iter().find(|entry| entry.name == *name && resource.sets(entry));
+        let same = match (own, value) {
+            (None, None) => true,
+            // A secret has no value to compare.
+            (Some(entry), Some(value)) => entry.value.as_ref() == Some(value),
+            _ => false,
+        };
+        let message = match (value, same) {
+            (Some(value), true) => format!("{name} is {value} already"),
+            (None, true) => format!("{name} has its default already"),
+            (_, false) if dry_run => format!("{name} could be changed"),
+            (Some(_), false) => format!("{name} is set"),
+            (None, false) => format!("{name} has its default again"),
+        };
+        Change::new(name, !same && !dry_run, message)
+    });
+    Ok(changes.collect())
+}
+
+impl Target {
+    fn resource(&self) -> Result<Resource, String> {
+        if self.all_brokers && self.kind != ResourceKind::Broker {
+            return Err("--all-brokers goes with `broker`".to_owned());
+        }
+        Ok(Resource { kind: self.kind, name: self.name.clone().unwrap_or_default() })
+    }
+}
+
+impl From<ConfigEntry> for Entry {
+    fn from(entry: ConfigEntry) -> Self {
+        let ConfigEntry { name, value, source, read_only } = entry;
+        Self { name, value, source: source.map(|source| source.to_string()), read_only }
+    }
+}
+
+fn described(entries: &[Entry]) -> String {
+    let mut table = Table::new(["OPTION", "VALUE", "SET FOR"]);
+    for entry in entries {
+        table.row([entry.name.clone(), cell(entry.value.as_ref()), cell(entry.source.as_ref())]);
+    }
+    if table.is_empty() {
+        "no option was set; --all shows what is in force".to_owned()
+    } else {
+        table.to_string()
+    }
+}

@@ -1,0 +1,234 @@
+//! `aquifer consume`
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::io::{IsTerminal as _, Write as _};
+
+use aquifer_kafka_client::{At, Client, ClientError, ConsumedRecord, Consumer, TopicPartition};
+use aquifer_kafka_client::{When, time_text};
+use bytes::Bytes;
+use clap::{Args, ValueEnum};
+
+use crate::OutputFormat;
+use crate::connect::Connect;
+use crate::progress::Progress;
+use crate::reading::Reading;
+use crate::record::JsonRecord;
+use crate::table::NONE;
+
+/// The arguments of `aquifer consume`.
+#[derive(Debug, Args)]
+pub struct Consume {
+    /// What to read.
+    topic: String,
+    /// Only these partitions.
+    #[arg(long = "partition", short, value_name = "NUMBER,…", value_delimiter = ',')]
+    partitions: Vec<i32>,
+    /// Go on where this group is, and keep how far it has come. The group must have no members. Where it has read nothing yet, the
+    /// options below say where to begin.
+    #[arg(long, short = 'g', value_name = "GROUP")]
+    group: Option<String>,
+    #[command(flatten)]
+    start: Start,
+    /// End after so many records.
+    #[arg(long, short = 'n', value_name = "NUMBER")]
+    max_messages: Option<u64>,
+    /// End behind the records that are there now. Without it, new ones are waited for.
+    #[arg(long)]
+    until_end: bool,
+    /// Whether records of transactions that are open or were aborted are read too. Default: isolation.level of the
+    /// --command-config file, or read_uncommitted.
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    isolation_level: Option<Isolation>,
+    /// What to print before each value, separated by tabs.
+    #[arg(long, value_enum, value_name = "PART,…", value_delimiter = ',')]
+    show: Vec<Part>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+struct Start {
+    /// Begin with the oldest records. Default: with new ones.
+    #[arg(long)]
+    from_beginning: bool,
+    /// Begin at this offset; -5 means the last five records of each partition.
+    #[arg(long, short, value_name = "NUMBER", allow_hyphen_values = true)]
+    offset: Option<i64>,
+    /// Begin with the first record since then: 2026-01-31T18:30:00Z, 2h (ago), or milliseconds since 1970.
+    #[arg(long, value_name = "TIME")]
+    from_time: Option<When>,
+}
+
+/// As Kafka's console consumer has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+enum Isolation {
+    /// All records.
+    ReadUncommitted,
+    /// Those of committed transactions, and those without one.
+    ReadCommitted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Time,
+    Partition,
+    Offset,
+    Headers,
+    Key,
+}
+
+/// Runs `aquifer consume`.
+pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
+    let client = consume.connect.client()?;
+    let places = consume.places(&client).await?;
+    let committed_only =
+        consume.isolation_level.map_or(client.reads_committed(), |level| level == Isolation::ReadCommitted);
+    let end = if committed_only { At::Stable } else { At::End };
+    let ends = client.offsets(&places, end).await?;
+    let mut starts = consume.starts(&client, &places, &ends).await?;
+    let group = consume.group.as_deref();
+    if let Some(group) = group {
+        let mut committed = client.committed(group).await?;
+        committed.retain(|place, _| starts.contains_key(place));
+        starts.extend(committed.into_iter().map(|(place, at)| (place, at.offset)));
+    }
+    let mut reading = Reading::begin(&client, group, &starts).await?;
+    let there = starts.iter().map(|(place, start)| (ends[place] - start).max(0).unsigned_abs()).sum();
+    let most = consume.max_messages.unwrap_or(u64::MAX);
+    let total = if consume.until_end { most.min(there) } else { most };
+    // Records that scroll by show the progress themselves.
+    let progress = match std::io::stdout().is_terminal() {
+        true => Progress::none(),
+        false => Progress::records("reading", Some(total).filter(|total| *total < u64::MAX)),
+    };
+    let mut consumer = Consumer::new(&client, starts);
+    if committed_only {
+        consumer = consumer.committed_only();
+    }
+    let mut left = most;
+    while left > 0 {
+        if consume.until_end {
+            leave_finished(&mut consumer, &ends);
+        }
+        if consumer.positions().is_empty() {
+            break;
+        }
+        let mut records = consumer.poll().await?;
+        if consume.until_end {
+            let is_new = |record: &ConsumedRecord| {
+                record.offset >= ends[&TopicPartition::new(&consume.topic, record.partition)]
+            };
+            records.retain(|record| !is_new(record));
+        }
+        let is_cut = records.len() as u64 > left;
+        records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
+        left -= records.len() as u64;
+        if consume.print(&records).is_err() {
+            // A reader that has gone, as `head` does, wants no more.
+            break;
+        }
+        progress.advance(records.len() as u64);
+        let positions = consumer.positions().iter().filter(|_| !is_cut);
+        let positions = positions.map(|(place, next)| match consume.until_end {
+            true => (place, (*next).min(ends[place])),
+            false => (place, *next),
+        });
+        reading.advance(&consume.topic, &records, positions);
+        reading.keep_if_due().await?;
+    }
+    reading.keep().await?;
+    progress.end();
+    Ok(())
+}
+
+/// Stops reading partitions whose end, as it was at the beginning, is reached.
+fn leave_finished(consumer: &mut Consumer<'_>, ends: &BTreeMap<TopicPartition, i64>) {
+    let finished = consumer.positions().iter().filter(|(place, next)| **next >= ends[*place]);
+    let finished: Vec<_> = finished.map(|(place, _)| place.clone()).collect();
+    finished.iter().for_each(|place| consumer.leave(place));
+}
+
+impl Consume {
+    async fn places(&self, client: &Client) -> Result<Vec<TopicPartition>, ClientError> {
+        if !self.partitions.is_empty() {
+            return Ok(self
+                .partitions
+                .iter()
+                .map(|index| TopicPartition::new(&self.topic, *index))
+                .collect());
+        }
+        let topics = client.metadata(Some(&[&self.topic])).await?.topics;
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        Ok(partitions.map(|partition| TopicPartition::new(&self.topic, partition.index)).collect())
+    }
+
+    async fn starts(
+        &self,
+        client: &Client,
+        places: &[TopicPartition],
+        ends: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        match self.start {
+            Start { from_beginning: true, .. } => client.offsets(places, At::Begin).await,
+            Start { from_time: Some(When(ms)), .. } => client.offsets(places, At::Time(ms)).await,
+            Start { offset: Some(offset), .. } if offset >= 0 => {
+                Ok(places.iter().map(|place| (place.clone(), offset)).collect())
+            }
+            Start { offset: Some(last), .. } => {
+                let begins = client.offsets(places, At::Begin).await?;
+                let start = |(place, begin): (TopicPartition, i64)| {
+                    let start = ends[&place].saturating_add(last).max(begin);
+                    (place, start)
+                };
+                Ok(begins.into_iter().map(start).collect())
+            }
+            Start { .. } => Ok(ends.clone()),
+        }
+    }
+
+    fn print(&self, records: &[ConsumedRecord]) -> std::io::Result<()> {
+        let mut out = Vec::new();
+        for record in records {
+            match self.connect.format {
+                OutputFormat::Json => serde_json::to_writer(&mut out, &JsonRecord::new(&self.topic, record))?,
+                OutputFormat::Text => {
+                    for part in &self.show {
+                        out.write_all(&part.of(record))?;
+                        out.write_all(b"\t")?;
+                    }
+                    out.write_all(record.value.as_deref().unwrap_or_default())?;
+                }
+            }
+            out.write_all(b"\n")?;
+        }
+        // A file or a pipe gets the records byte for byte.
+        let mut stdout = std::io::stdout().lock();
+        if stdout.is_terminal() {
+            out = aquifer_types::printable(&String::from_utf8_lossy(&out)).into_bytes();
+        }
+        stdout.write_all(&out)?;
+        stdout.flush()
+    }
+}
+
+impl Part {
+    fn of(self, record: &ConsumedRecord) -> Bytes {
+        match self {
+            Self::Time => time_text(record.timestamp_ms).into(),
+            Self::Partition => record.partition.to_string().into(),
+            Self::Offset => record.offset.to_string().into(),
+            Self::Key => record.key.clone().unwrap_or_else(|| NONE.into()),
+            Self::Headers => {
+                let headers = record.headers.iter().map(|header| {
+                    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+                    format!("{}={}", text(&header.key), header.value.as_ref().map_or(String::new(), text))
+                });
+                let headers: Vec<_> = headers.collect();
+                if headers.is_empty() { NONE.into() } else { headers.join(",").into() }
+            }
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! The commands that manage a cluster through the Kafka protocol, and the output helpers of all commands.
+//!
+//! Each public module is one subcommand, with its arguments and a `run` function. The commands work against Apache Kafka too.
+
+pub mod acl;
+mod assignment;
+pub mod cluster;
+pub mod config;
+mod connect;
+pub mod consume;
+pub mod group;
+mod node_page;
+mod output;
+pub mod produce;
+mod progress;
+pub mod quota;
+mod reading;
+mod record;
+mod table;
+mod text_input;
+pub mod topic;
+pub mod user;
+
+pub use output::{Outcome, OutputFormat, report, show};
+pub use text_input::without_bom;
+
+/// The address that commands connect to, and that a quickstart listens on, by default.
+pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";

@@ -1,0 +1,129 @@
+//! `aquifer quota …`
+
+use std::collections::BTreeMap;
+use std::error::Error;
+
+use aquifer_kafka_client::{Client, ClientError, Quota, QuotaEntity};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+
+use crate::assignment::Assignment;
+use crate::connect::{Change, Connect};
+use crate::table::Table;
+
+/// The arguments of `aquifer quota`.
+#[derive(Debug, Args)]
+pub struct QuotaArguments {
+    #[command(subcommand)]
+    command: QuotaCommand,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, Subcommand)]
+enum QuotaCommand {
+    /// All quotas.
+    #[command(alias = "ls")]
+    List,
+    /// Limit users, clients or addresses, or stop limiting them.
+    Alter {
+        #[command(flatten)]
+        who: Who,
+        /// A limit: producer_byte_rate, consumer_byte_rate, request_percentage, …; may be repeated.
+        #[arg(long = "set", value_name = "NAME=NUMBER", required_unless_present = "deletions")]
+        values: Vec<Assignment>,
+        /// Take a limit away; may be repeated.
+        #[arg(long = "delete", value_name = "NAME")]
+        deletions: Vec<String>,
+    },
+}
+
+/// `*` is everybody without a quota of their own.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+struct Who {
+    /// A user; `*` for all without a limit of their own.
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// A `client.id`; with --user, of that user.
+    #[arg(long, value_name = "ID")]
+    client_id: Option<String>,
+    /// An address that connects.
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["user", "client_id"])]
+    ip: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Listed<'a> {
+    entity: &'a QuotaEntity,
+    quotas: &'a BTreeMap<String, f64>,
+}
+
+/// Runs a subcommand of `aquifer quota`.
+pub async fn run(arguments: &QuotaArguments) -> Result<(), Box<dyn Error>> {
+    let connect = &arguments.connect;
+    let client = connect.client()?;
+    match &arguments.command {
+        QuotaCommand::List => {
+            let quotas = client.quotas().await?;
+            let answer: Vec<_> =
+                quotas.iter().map(|quota| Listed { entity: &quota.entity, quotas: &quota.values }).collect();
+            connect.say(&answer, listed(&quotas));
+        }
+        QuotaCommand::Alter { who, values, deletions } => {
+            let mut changes = BTreeMap::new();
+            for Assignment { name, value } in values {
+                let number: f64 = value.parse().map_err(|_| format!("{name}: '{value}' is no number"))?;
+                changes.insert(name.clone(), Some(number));
+            }
+            changes.extend(deletions.iter().map(|name| (name.clone(), None)));
+            let changes = alter(&client, &who.entity(), &changes).await?;
+            connect.say_changes(changes.into_iter().map(Ok))?;
+        }
+    }
+    Ok(())
+}
+
+async fn alter(
+    client: &Client,
+    entity: &QuotaEntity,
+    wanted: &BTreeMap<String, Option<f64>>,
+) -> Result<Vec<Change>, ClientError> {
+    let present = client.quotas().await?.into_iter().find(|quota| quota.entity == *entity);
+    let present = present.map(|quota| quota.values).unwrap_or_default();
+    client.alter_quotas(entity, wanted).await?;
+    let changes = wanted.iter().map(|(name, value)| {
+        let same = present.get(name) == value.as_ref();
+        let message = match (value, same) {
+            (Some(value), true) => format!("{name} of {} is {value} already", shown(entity)),
+            (Some(value), false) => format!("{name} of {} is {value} now", shown(entity)),
+            (None, true) => format!("{} has no {name}", shown(entity)),
+            (None, false) => format!("{} has no {name} any more", shown(entity)),
+        };
+        Change::new(name, !same, message)
+    });
+    Ok(changes.collect())
+}
+
+impl Who {
+    fn entity(&self) -> QuotaEntity {
+        let parts = [("user", &self.user), ("client-id", &self.client_id), ("ip", &self.ip)];
+        let given = parts.into_iter().filter_map(|(kind, name)| Some((kind.to_owned(), name.clone()?)));
+        given.map(|(kind, name)| (kind, Some(name).filter(|name| name != "*"))).collect()
+    }
+}
+
+fn shown(entity: &QuotaEntity) -> String {
+    let parts = entity.iter().map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("*")));
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+fn listed(quotas: &[Quota]) -> String {
+    let mut table = Table::new(["WHO", "QUOTA", "VALUE"]);
+    for quota in quotas {
+        for (name, value) in &quota.values {
+            table.row([shown(&quota.entity), name.clone(), value.to_string()]);
+        }
+    }
+    if table.is_empty() { "there are no quotas".to_owned() } else { table.to_string() }
+}

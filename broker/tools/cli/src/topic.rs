@@ -1,0 +1,257 @@
+//! `aquifer topic …`
+
+use std::error::Error;
+use std::time::Duration;
+
+use aquifer_kafka_client::{Client, ClientError, NewTopic, Topic};
+use clap::{Args, Subcommand};
+use kafka_protocol::error::ResponseError;
+use serde::Serialize;
+use tokio::time::sleep;
+
+use crate::assignment::Assignment;
+use crate::connect::{Change, Connect};
+use crate::table::{Table, cell};
+
+/// How often, and after which pause, brokers are asked again for what all of them will know soon.
+const LOOKS: usize = 10;
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+/// The arguments of `aquifer topic`.
+#[derive(Debug, Args)]
+pub struct TopicArguments {
+    #[command(subcommand)]
+    command: TopicCommand,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, Subcommand)]
+enum TopicCommand {
+    /// All topics.
+    #[command(alias = "ls")]
+    List {
+        /// Also those in which brokers keep something of their own.
+        #[arg(long)]
+        internal: bool,
+    },
+    /// The partitions of topics: who leads them, and who has copies.
+    Describe {
+        /// Their names.
+        #[arg(required = true, value_name = "TOPIC")]
+        names: Vec<String>,
+    },
+    /// Make topics.
+    Create {
+        /// Their names.
+        #[arg(required = true, value_name = "TOPIC")]
+        names: Vec<String>,
+        /// How many partitions; default: the cluster's `num.partitions`.
+        #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
+        partitions: Option<i32>,
+        /// How many copies of each; default: the cluster's `default.replication.factor`.
+        #[arg(long, short, value_parser = clap::value_parser!(i16).range(1..))]
+        replication_factor: Option<i16>,
+        /// An option of the topic; may be repeated.
+        #[arg(long = "config", short, value_name = "NAME=VALUE")]
+        configs: Vec<Assignment>,
+        /// Leave a topic of that name as it is.
+        #[arg(long)]
+        if_not_exists: bool,
+        /// Only look whether it would work.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Give a topic more partitions.
+    Alter {
+        /// Its name.
+        #[arg(value_name = "TOPIC")]
+        name: String,
+        /// How many it has afterwards; they cannot become fewer.
+        #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
+        partitions: i32,
+    },
+    /// Delete topics with all their records.
+    Delete {
+        /// Their names.
+        #[arg(required = true, value_name = "TOPIC")]
+        names: Vec<String>,
+        /// Names without a topic are no error.
+        #[arg(long)]
+        if_exists: bool,
+    },
+}
+
+#[derive(Debug, Serialize)]
+struct DescribedTopic {
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    internal: bool,
+    partitions: Vec<DescribedPartition>,
+}
+
+#[derive(Debug, Serialize)]
+struct DescribedPartition {
+    partition: i32,
+    leader: Option<i32>,
+    replicas: Vec<i32>,
+    in_sync: Vec<i32>,
+}
+
+/// Runs a subcommand of `aquifer topic`.
+pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
+    let connect = &arguments.connect;
+    let client = connect.client()?;
+    match &arguments.command {
+        TopicCommand::List { internal } => {
+            let mut topics = client.metadata(None).await?.topics;
+            topics.retain(|topic| *internal || !topic.is_internal);
+            let topics: Vec<_> = topics.into_iter().map(DescribedTopic::from).collect();
+            connect.say(&topics, listed(&topics));
+        }
+        TopicCommand::Describe { names } => {
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            let topics = client.metadata(Some(&names)).await?.topics;
+            let topics: Vec<_> = topics.into_iter().map(DescribedTopic::from).collect();
+            connect.say(&topics, described(&topics));
+        }
+        TopicCommand::Create { names, partitions, replication_factor, configs, if_not_exists, dry_run } => {
+            let mut changes = Vec::new();
+            for name in names {
+                let topic = NewTopic {
+                    name: name.clone(),
+                    partitions: *partitions,
+                    replication_factor: *replication_factor,
+                    configs: configs.iter().cloned().map(Assignment::into_pair).collect(),
+                };
+                let created = client.create_topic(&topic, *dry_run).await;
+                changes.push(create_change(name, created, *if_not_exists, *dry_run));
+            }
+            connect.say_changes(changes)?;
+        }
+        TopicCommand::Alter { name, partitions } => {
+            connect.say_changes([grow(&client, name, *partitions).await])?;
+        }
+        TopicCommand::Delete { names, if_exists } => {
+            let mut changes = Vec::new();
+            for name in names {
+                let change = match client.delete_topic(name).await {
+                    Err(error) if *if_exists && is(&error, ResponseError::UnknownTopicOrPartition) => {
+                        Ok(Change::new(name, false, format!("there is no topic '{name}'")))
+                    }
+                    deleted => deleted.map(|()| Change::new(name, true, format!("deleted topic '{name}'"))),
+                };
+                changes.push(change);
+            }
+            connect.say_changes(changes)?;
+        }
+    }
+    Ok(())
+}
+
+fn create_change(
+    name: &str,
+    created: Result<(), ClientError>,
+    if_not_exists: bool,
+    dry_run: bool,
+) -> Result<Change, ClientError> {
+    match created {
+        Err(error) if if_not_exists && is(&error, ResponseError::TopicAlreadyExists) => {
+            Ok(Change::new(name, false, format!("topic '{name}' is there already")))
+        }
+        Err(error) => Err(error),
+        Ok(()) if dry_run => Ok(Change::new(name, false, format!("topic '{name}' could be created"))),
+        Ok(()) => Ok(Change::new(name, true, format!("created topic '{name}'"))),
+    }
+}
+
+async fn grow(client: &Client, name: &str, partitions: i32) -> Result<Change, ClientError> {
+    let topics = client.metadata(Some(&[name])).await?.topics;
+    let present = topics.first().map_or(0, |topic| topic.partitions.len());
+    if i32::try_from(present) == Ok(partitions) {
+        return Ok(Change::new(name, false, format!("topic '{name}' has {present} partitions already")));
+    }
+    match client.grow_topic(name, partitions).await {
+        // Who told of the partitions may have been behind.
+        Err(error)
+            if is(&error, ResponseError::InvalidPartitions) && has(client, name, partitions).await? =>
+        {
+            return Ok(Change::new(
+                name,
+                false,
+                format!("topic '{name}' has {partitions} partitions already"),
+            ));
+        }
+        grown => grown?,
+    }
+    Ok(Change::new(name, true, format!("topic '{name}' has {partitions} partitions now, before {present}")))
+}
+
+/// Whether the topic turns out to have so many partitions.
+async fn has(client: &Client, name: &str, partitions: i32) -> Result<bool, ClientError> {
+    for _ in 0..LOOKS {
+        let topics = client.metadata(Some(&[name])).await?.topics;
+        if topics.first().is_some_and(|topic| i32::try_from(topic.partitions.len()) == Ok(partitions)) {
+            return Ok(true);
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+    Ok(false)
+}
+
+fn is(error: &ClientError, code: ResponseError) -> bool {
+    error.code() == Some(code)
+}
+
+impl From<Topic> for DescribedTopic {
+    fn from(topic: Topic) -> Self {
+        let partitions = topic.partitions.into_iter().map(|partition| DescribedPartition {
+            partition: partition.index,
+            leader: partition.leader,
+            replicas: partition.replicas,
+            in_sync: partition.in_sync,
+        });
+        Self {
+            name: topic.name,
+            id: topic.id.map(|id| id.to_string()),
+            internal: topic.is_internal,
+            partitions: partitions.collect(),
+        }
+    }
+}
+
+fn listed(topics: &[DescribedTopic]) -> String {
+    let mut table = Table::new(["TOPIC", "PARTITIONS", "COPIES", "WITHOUT LEADER"]);
+    for topic in topics {
+        let copies = topic.partitions.iter().map(|partition| partition.replicas.len()).max();
+        let leaderless = topic.partitions.iter().filter(|partition| partition.leader.is_none()).count();
+        table.row([
+            topic.name.clone(),
+            topic.partitions.len().to_string(),
+            cell(copies),
+            leaderless.to_string(),
+        ]);
+    }
+    if table.is_empty() { "there are no topics".to_owned() } else { table.to_string() }
+}
+
+fn described(topics: &[DescribedTopic]) -> String {
+    let mut table = Table::new(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"]);
+    let nodes = |nodes: &[i32]| {
+        let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+        nodes.join(",")
+    };
+    for topic in topics {
+        for partition in &topic.partitions {
+            table.row([
+                topic.name.clone(),
+                partition.partition.to_string(),
+                cell(partition.leader),
+                nodes(&partition.replicas),
+                nodes(&partition.in_sync),
+            ]);
+        }
+    }
+    table.to_string()
+}

@@ -1,0 +1,170 @@
+//! A simulated machine as the host of the real start-up, and the configuration of its broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_disk::Disk;
+use aquifer_groups::GroupConfig;
+use aquifer_image::{Endpoint, RegisterBroker, SecurityProtocol};
+use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSettings, WalMode};
+use aquifer_objects::Store;
+use aquifer_partition::PartitionsConfig;
+use aquifer_runtime::Random;
+use aquifer_spool::SpoolConfig;
+use aquifer_stream::{Durability, StreamsConfig};
+use aquifer_transactions::TransactionConfig;
+use aquifer_types::DiskId;
+use aquifer_wal::{MirrorStoreConfig, OpenError, WalConfig};
+
+use crate::idle_compaction::FORGET_ABORTED_AFTER;
+use crate::machine::Machine;
+use crate::planted::Planted;
+
+/// `broker.heartbeat.interval.ms`
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+/// `store.start.wait.ms`
+const STORE_WAIT: Duration = Duration::from_secs(20);
+
+/// The host of one process.
+pub(crate) struct SimulatedHost<'a> {
+    pub(crate) machine: &'a Machine,
+    pub(crate) store: &'a Store,
+    pub(crate) random: &'a Random,
+    /// Whether the process imitates the first release, which had neither a spool nor feature levels.
+    pub(crate) first_release: bool,
+}
+
+impl Host for SimulatedHost<'_> {
+    async fn open_store(&self) -> Result<Store> {
+        Ok(self.store.clone())
+    }
+
+    /// A machine keeps its `wal.mode`, and object mode creates neither a mirror nor a spool.
+    fn exists(&self, directory: Directory) -> bool {
+        directory == Directory::Wal || self.machine.wal_mode != WalMode::Object
+    }
+
+    async fn open_disk(&self, directory: Directory) -> Result<Arc<dyn Disk>> {
+        let disk = match directory {
+            Directory::Wal => self.machine.wal_disk().0,
+            Directory::Mirror => self.machine.mirror_disk().0,
+            Directory::Spool => self.machine.spool().disk.clone(),
+        };
+        Ok(disk.attach()?)
+    }
+
+    fn disk_id(&self, directory: Directory) -> Result<DiskId> {
+        match directory {
+            Directory::Wal => Ok(self.machine.wal_disk().1),
+            Directory::Mirror => Ok(self.machine.mirror_disk().1),
+            Directory::Spool => Err("the spool holds no WAL files".into()),
+        }
+    }
+
+    fn discard_mirror(&self, _: &OpenError) -> Result<()> {
+        self.machine.replace_mirror_disk(self.random);
+        Ok(())
+    }
+
+    fn opened(&self, layer: Opened<'_>) {
+        if let Opened::Metadata(metadata) = layer {
+            self.machine.follows(metadata.changes());
+        }
+    }
+
+    /// The first release registers all its endpoints immediately, and no feature levels.
+    fn registration(&self, registration: RegisterBroker) -> RegisterBroker {
+        let machine = self.machine;
+        match self.first_release && machine.planted != Some(Planted::BoastfulRelease) {
+            true => RegisterBroker {
+                endpoints: vec![client_endpoint(machine), machine.endpoint()],
+                ..registration
+            },
+            false => registration,
+        }
+    }
+}
+
+impl SimulatedHost<'_> {
+    /// Small sizes and short intervals, so that every mechanism runs often in a short simulation.
+    pub(crate) fn config(&self) -> BrokerConfig {
+        let machine = self.machine;
+        let has_spool = !self.first_release && machine.planted != Some(Planted::NoSpool);
+        let spool = SpoolSettings {
+            files: SpoolConfig { size_bytes: Some(machine.spool_bytes), ..SpoolConfig::default() },
+            min_copies: if machine.planted == Some(Planted::SingleCopy) { 1 } else { machine.min_copies },
+        };
+        BrokerConfig {
+            node: machine.node,
+            rack: machine.rack.clone(),
+            endpoints: vec![client_endpoint(machine)],
+            heartbeat_interval: HEARTBEAT_INTERVAL,
+            mode: machine.wal_mode,
+            min_copies: machine.min_copies,
+            wal: WalConfig { capacity_bytes: machine.wal_bytes, ..WalConfig::default() },
+            mirror: mirror_config(machine),
+            spool: has_spool.then_some(spool),
+            streams: streams_config(machine),
+            partitions: PartitionsConfig {
+                retention_interval: Duration::from_secs(5),
+                forget_aborted_after: FORGET_ABORTED_AFTER,
+                options: [("log.cleaner.backoff.ms".to_owned(), "1500".to_owned())].into(),
+                ..PartitionsConfig::new(machine.node)
+            },
+            groups: GroupConfig {
+                initial_rebalance_delay_ms: 300,
+                min_session_timeout_ms: 500,
+                ..GroupConfig::default()
+            },
+            transactions: TransactionConfig {
+                abort_interval_ms: 500,
+                first_epoch: machine.first_epoch,
+                ..TransactionConfig::default()
+            },
+        }
+    }
+}
+
+fn client_endpoint(machine: &Machine) -> Endpoint {
+    Endpoint {
+        listener: "PLAINTEXT".to_owned(),
+        host: machine.host(),
+        port: 9092,
+        security: SecurityProtocol::Plaintext,
+    }
+}
+
+fn mirror_config(machine: &Machine) -> MirrorStoreConfig {
+    // As many files as a real mirror has.
+    let capacity_bytes = machine.mirror_bytes;
+    let wal = WalConfig { capacity_bytes, file_bytes: Some(capacity_bytes / 16), ..WalConfig::default() };
+    let mut config = MirrorStoreConfig { wal, ..MirrorStoreConfig::default() };
+    if machine.planted == Some(Planted::FullMirrors) {
+        config.segments = 1;
+    }
+    config
+}
+
+fn streams_config(machine: &Machine) -> StreamsConfig {
+    let (durability, upload_age_ms) = match machine.wal_mode {
+        WalMode::Local | WalMode::Mirror | WalMode::MirrorFast => (Durability::Wal, 1_500),
+        WalMode::Object => (Durability::Store, 250),
+    };
+    let idle_sweeper = machine.planted == Some(Planted::IdleSweeper);
+    StreamsConfig {
+        durability,
+        unoffloaded_max_bytes: 2 << 20,
+        upload_bytes: 64 << 10,
+        upload_age: Duration::from_millis(upload_age_ms),
+        prepared_limit: Duration::from_secs(12),
+        retain_after_offload: Duration::from_millis(500),
+        tail_cache_bytes: 64 << 10,
+        block_cache_bytes: 256 << 10,
+        store_wait: STORE_WAIT,
+        removal_delay_ms: 2_000,
+        merge_from: 3,
+        sweep_interval: if idle_sweeper { Duration::from_secs(3_600) } else { Duration::from_secs(1) },
+        leftover_interval: Duration::from_secs(if idle_sweeper { 3_600 } else { 5 }),
+        ..StreamsConfig::default()
+    }
+}
