@@ -1,21 +1,20 @@
-//! The frame guard: no request reaches a decoder before its every length and count was held against
-//! the bytes that really arrived.
+//! The frame guard: every length and count of a request is checked against the bytes that arrived before a decoder sees it.
 //!
-//! The decoder of `kafka-protocol` allocates what a count on the wire asks for and panics on short
-//! headers. The guard walks the frame along a table of the API's layout first; it is a pure function
-//! of (layout, version, bytes), allocates nothing and cannot panic. What it lets through decodes into
-//! at most [`Passed::decoded_bytes`] bytes beside the frame itself.
+//! The decoder of `kafka-protocol` allocates whatever a count on the wire demands, and panics on short headers. The guard first
+//! walks the frame along the layout of its API. It is a pure function of the layout, the version and the bytes, it allocates
+//! nothing, and it cannot panic. A frame that passes decodes into at most [`Passed::decoded_bytes`] bytes in addition to the frame.
 //!
 //! ```text
 //!   frame ── parse_header ──> header, body ── check(layout, version) ──> a decoder
 //!                                                                  └──> produce::parse, which copies no records
 //! ```
 //!
-//! It does not know: connections, budgets, handlers, what a request means. `tests/fuzz` holds it against the decoders.
+//! `generate_shapes.py` generates the layouts in [`shapes`] from Kafka's schemas. `tests/fuzz` compares the guard with the decoders.
 
 mod header;
 pub mod produce;
 mod shape;
+#[rustfmt::skip]
 pub mod shapes;
 mod walk;
 
@@ -82,7 +81,7 @@ pub struct GuardError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
     /// A length or count claims more than arrived.
-    #[error("{wanted} bytes wanted, {left} left")]
+    #[error("{wanted} bytes expected, {left} remaining")]
     Beyond {
         /// Bytes that the claim needs at least.
         wanted: usize,
@@ -96,7 +95,7 @@ pub enum Problem {
     #[error("a variable-length number of more than 32 bits")]
     LongVarint,
     /// More elements than [`MAX_ELEMENTS`] in a request, or [`MAX_RESPONSE_ELEMENTS`] in a response.
-    #[error("{elements} elements, more than the {most} that it may hold")]
+    #[error("{elements} elements, which exceeds the limit of {most}")]
     TooManyElements {
         /// So many were claimed.
         elements: usize,
@@ -104,13 +103,13 @@ pub enum Problem {
         most: usize,
     },
     /// More tags than [`MAX_TAGGED_FIELDS`].
-    #[error("{0} tagged fields, more than the {MAX_TAGGED_FIELDS} that a struct may hold")]
+    #[error("{0} tagged fields, which exceeds the limit of {MAX_TAGGED_FIELDS} per struct")]
     TooManyTaggedFields(u32),
     /// Tags must ascend.
     #[error("tag {0} is out of order")]
     TagOrder(u32),
     /// A known tag whose value does not fill its declared size.
-    #[error("tag {0} has a size that is not its value's")]
+    #[error("the declared size of tag {0} does not match its value")]
     TagSize(u32),
 }
 

@@ -1,4 +1,4 @@
-//! How a request is laid out on the wire: a table that the guard walks.
+//! The wire layout of a message, as a table that the guard walks.
 
 /// The last version of a field that is still in use.
 pub(crate) const LAST: i16 = i16::MAX;
@@ -6,7 +6,7 @@ pub(crate) const LAST: i16 = i16::MAX;
 /// First flexible version of an API that has none.
 pub(crate) const NEVER: i16 = i16::MAX;
 
-/// The layout of one API's request over all its versions.
+/// The layout of one message in all its versions.
 #[derive(Debug)]
 pub struct Shape {
     /// Kafka's name of the API, for messages.
@@ -30,6 +30,13 @@ pub struct Field {
     pub tag: Option<u32>,
     /// Its type.
     pub kind: Kind,
+}
+
+impl Field {
+    /// Whether this version of the message has the field.
+    pub fn is_in(&self, version: i16) -> bool {
+        (self.from..=self.to).contains(&version)
+    }
 }
 
 /// The wire types, as far as lengths are concerned.

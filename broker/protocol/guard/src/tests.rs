@@ -7,7 +7,7 @@ fn a_count_of_two_billion_topics_is_refused() {
     let error = check(&shapes::METADATA, 1, &i32::MAX.to_be_bytes()).expect_err("claims too much");
     assert_eq!(
         error.to_string(),
-        "malformed Metadata request version 1: 4294967294 bytes wanted, 0 left in field topics at byte 4 of \
+        "malformed Metadata request version 1: 4294967294 bytes expected, 0 remaining in field topics at byte 4 of \
          its body"
     );
     let compact = [0xff, 0xff, 0xff, 0xff, 0x0f, 1, 1];

@@ -38,16 +38,12 @@ struct Walker<'a> {
 impl Walker<'_> {
     fn fields(&mut self, fields: &'static [Field]) -> Result<(), Problem> {
         for field in fields {
-            if field.tag.is_none() && self.carries(field) {
+            if field.tag.is_none() && field.is_in(self.version) {
                 self.field = field.name;
                 self.value(&field.kind)?;
             }
         }
         if self.flexible { self.tagged(fields) } else { Ok(()) }
-    }
-
-    fn carries(&self, field: &Field) -> bool {
-        field.from <= self.version && self.version <= field.to
     }
 
     fn value(&mut self, kind: &'static Kind) -> Result<(), Problem> {
@@ -109,7 +105,7 @@ impl Walker<'_> {
             if size > self.rest.len() {
                 return Err(Problem::Beyond { wanted: size, left: self.rest.len() });
             }
-            let known = fields.iter().find(|field| field.tag == Some(tag) && self.carries(field));
+            let known = fields.iter().find(|field| field.tag == Some(tag) && field.is_in(self.version));
             match known {
                 None => self.skip(size)?,
                 Some(field) => {
@@ -150,7 +146,7 @@ impl Walker<'_> {
         let length = if self.flexible { 1 } else { 4 };
         let body: usize = fields
             .iter()
-            .filter(|field| field.tag.is_none() && self.carries(field))
+            .filter(|field| field.tag.is_none() && field.is_in(self.version))
             .map(|field| match &field.kind {
                 Kind::Fixed(size) => *size,
                 Kind::Text => text,

@@ -1,34 +1,39 @@
-//! Where responses tell their client to pause.
+//! The position of `throttle_time_ms` in a response, so that it can be set after encoding.
 
-/// Where the field `throttle_time_ms` of a response is.
+use aquifer_guard::{Field, Kind, shapes};
+
+/// The position of the field `throttle_time_ms` in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ThrottleTime {
-    /// So many bytes behind the response's header.
+    /// This many bytes after the response header.
     At(usize),
-    /// At the end, before the tagged fields if there is room for some.
+    /// At the end, before the empty tagged fields of a flexible version.
     Last,
-    /// The version has none, or the API's handler writes it.
+    /// The version has no such field, or the field has no fixed position and the API's handler writes it.
     Absent,
 }
 
 impl ThrottleTime {
-    /// By Kafka's key of the API. Most have it as their first field.
+    /// Finds the field in the schema of the API with this key.
     pub(crate) fn of(key: i16, version: i16) -> Self {
-        let since = match key {
-            // Produce, ApiVersions: not at a fixed place, so their handlers write it.
-            0 | 18 => return Self::Absent,
-            // SaslHandshake, WriteTxnMarkers, SaslAuthenticate, DescribeQuorum, and what brokers ask each other for share groups.
-            17 | 27 | 36 | 52..=55 | 58 | 59 | 62 | 83..=87 => return Self::Absent,
-            // The delegation tokens.
-            38..=41 => return Self::Last,
-            // OffsetDelete has its error before it.
-            47 => return Self::At(2),
-            3 | 8 | 9 => 3,
-            2 | 11 | 23 => 2,
-            10 | 12..=16 => 1,
-            _ => 0,
-        };
-        if version >= since { Self::At(0) } else { Self::Absent }
+        let Some(shape) = shapes::responses::of(key) else { return Self::Absent };
+        let mut fields = shape.fields.iter().filter(|field| field.tag.is_none() && field.is_in(version));
+        let mut offset = Some(0);
+        while let Some(Field { name, kind, .. }) = fields.next() {
+            if *name == "throttle_time_ms" {
+                let may_have_tags = || shape.fields.iter().any(|field| field.tag.is_some());
+                return match offset {
+                    Some(offset) => Self::At(offset),
+                    None if fields.next().is_none() && !may_have_tags() => Self::Last,
+                    None => Self::Absent,
+                };
+            }
+            offset = match kind {
+                Kind::Fixed(size) => offset.map(|offset| offset + size),
+                _ => None,
+            };
+        }
+        Self::Absent
     }
 }
 
@@ -63,6 +68,13 @@ mod tests {
         ($($key:literal $response:ident)*) => {
             $(compare($key, &$response::default().with_throttle_time_ms(MARK));)*
         };
+    }
+
+    #[test]
+    fn produce_and_api_versions_leave_the_field_to_their_handlers() {
+        for (key, version) in [(0, 3), (0, 13), (18, 0), (18, 2), (18, 4)] {
+            assert_eq!(ThrottleTime::of(key, version), ThrottleTime::Absent, "key {key} version {version}");
+        }
     }
 
     #[test]
