@@ -43,17 +43,16 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Measure
+    /// Run scenarios
     Run(RunArgs),
     /// Serve as the model broker, system 'model'
     #[command(hide = true)]
     Model(ModelArgs),
-    /// Write the page from results that `run --json` kept; of two results for one scenario the later counts
+    /// Write the performance page from the results that `run --json` saved
     Report {
-        /// Results of earlier runs, the oldest first
-        #[arg(required = true)]
-        json: Vec<PathBuf>,
-        /// The page; its plots go beside it
+        /// The results of one run
+        json: PathBuf,
+        /// The page; its plots are written into the same directory
         #[arg(long, default_value = "docs/performance.md")]
         report: PathBuf,
     },
@@ -103,10 +102,10 @@ struct RunArgs {
     /// One repeat, two seconds, hardly a warm-up: to see that it works
     #[arg(long)]
     quick: bool,
-    /// Keep the results
+    /// Save the results as JSON
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Write them into this page; its plots go beside it
+    /// Write the results into this page, and its plots into the same directory
     #[arg(long)]
     report: Option<PathBuf>,
 }
@@ -149,19 +148,16 @@ fn run_command(args: &RunArgs) -> Result<ExitCode, BenchError> {
         fs::write(path, json).map_err(BenchError::io(format!("write {}", path.display())))?;
     }
     if let Some(path) = &args.report {
-        report::write_page(std::slice::from_ref(&outcome), path)?;
+        report::write_page(&outcome, path)?;
     }
     Ok(if outcome.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn report_command(json: &[PathBuf], page: &Path) -> Result<(), BenchError> {
-    let mut outcomes = Vec::new();
-    for path in json {
-        let text = fs::read_to_string(path).map_err(BenchError::io(format!("read {}", path.display())))?;
-        let outcome: Result<Outcome, _> = serde_json::from_str(&text);
-        outcomes.push(outcome.map_err(|error| BenchError::Wrong(format!("{}: {error}", path.display())))?);
-    }
-    report::write_page(&outcomes, page)
+fn report_command(json: &Path, page: &Path) -> Result<(), BenchError> {
+    let text = fs::read_to_string(json).map_err(BenchError::io(format!("read {}", json.display())))?;
+    let outcome: Outcome = serde_json::from_str(&text)
+        .map_err(|error| BenchError::Wrong(format!("{}: {error}", json.display())))?;
+    report::write_page(&outcome, page)
 }
 
 /// The same disk that the build is on; a temporary directory may be in memory.

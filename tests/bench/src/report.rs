@@ -99,28 +99,30 @@ fn table(outcome: &Outcome, group: &str) -> Option<Vec<Vec<String>>> {
     }
     let mut head = vec!["scenario".to_owned(), "system".to_owned()];
     head.extend(metrics.iter().map(|metric| metric.heading().to_owned()));
-    head.push("aquifer is".to_owned());
+    head.push("throughput ratio".to_owned());
     let mut rows = vec![head];
     for (scenario, system, figures) in &measured {
         let mut row = vec![scenario.name.to_owned(), system.name().to_owned()];
         let cell =
             |metric: &Metric| figures.get(*metric).map_or("–".to_owned(), |value| metric.show(value));
         row.extend(metrics.iter().map(cell));
-        row.push(advantage(outcome, scenario, *system).unwrap_or_default());
+        row.push(throughput_ratio(outcome, scenario, *system).unwrap_or_default());
         rows.push(row);
+    }
+    if rows[1..].iter().all(|row| row.last().is_some_and(String::is_empty)) {
+        rows.iter_mut().for_each(|row| _ = row.pop());
     }
     Some(rows)
 }
 
-/// How many times better Aquifer is at what the scenario is about.
-fn advantage(outcome: &Outcome, scenario: &Scenario, system: System) -> Option<String> {
+/// Aquifer's throughput divided by that of `system`. Times get no ratio: that of an overloaded system grows with the length of the run.
+fn throughput_ratio(outcome: &Outcome, scenario: &Scenario, system: System) -> Option<String> {
     let ours = scenario.layout.ours();
     if system == ours {
         return None;
     }
-    let metric = scenario.about();
+    let metric = Some(scenario.about()).filter(|metric| metric.more_is_better())?;
     let ours = outcome.medians(scenario.name, ours)?.get(metric)?;
     let theirs = outcome.medians(scenario.name, system)?.get(metric)?;
-    let times = if metric.more_is_better() { ours / theirs } else { theirs / ours };
-    Some(format!("{times:.2} ×"))
+    Some(format!("{:.2}", ours / theirs))
 }

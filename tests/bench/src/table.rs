@@ -27,14 +27,14 @@ const PLAIN: Scenario = Scenario {
 };
 
 const FIRST: &str = "Produce and fetch";
-const LATENCY: &str = "Latency over rate";
-const SCALE: &str = "Shapes of load";
-const MIXED: &str = "Reading beside writing";
+const LATENCY: &str = "Latency by record rate";
+const SCALE: &str = "Partitions, record sizes and producers";
+const MIXED: &str = "Concurrent reads and writes";
 const FEATURES: &str = "TLS, transactions, compaction";
-const LIFE: &str = "Start, stop, memory";
-const TOOLS: &str = "Kafka's own tool";
+const LIFE: &str = "Startup, shutdown and memory";
+const TOOLS: &str = "Java producer";
 const CLUSTER: &str = "Three nodes";
-const INTERRUPTIONS: &str = "How long producers wait";
+const INTERRUPTIONS: &str = "Failover and partition moves";
 
 /// Name on the command line, and title.
 pub const GROUPS: &[(&str, &str)] = &[
@@ -65,7 +65,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "produce-1",
         group: FIRST,
-        what: "produce 1 KiB, acks=all, 1 partition, flat out",
+        what: "1 KiB records with acks=all to 1 partition, at the maximum rate",
         goals: &[
             Against(Throughput, 2.0, KafkaFsync),
             Against(Throughput, 1.0, Kafka),
@@ -79,7 +79,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "produce-16",
         group: FIRST,
-        what: "the same over 16 partitions",
+        what: "the same load on 16 partitions",
         work: Work::Produce(Produce { partitions: 16, ..FLAT }),
         goals: &[
             Against(Throughput, 1.0, KafkaFsync),
@@ -92,7 +92,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "latency-1000",
         group: FIRST,
-        what: "ack latency at 1 000 records/s, 1 KiB, linger 0",
+        what: "acknowledgement latency at 1 000 records/s of 1 KiB, linger.ms=0",
         work: at_rate(1_000),
         goals: &[
             AtMost(LatencyP50, 1.5),
@@ -106,7 +106,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "fetch-tail",
         group: FIRST,
-        what: "one consumer reads the newest 48 MiB, again and again",
+        what: "one consumer reads the newest 48 MiB repeatedly",
         work: Work::FetchTail,
         goals: &[Against(Throughput, 1.0, Kafka), AtMost(BrokerCpu, 0.35)],
         ..PLAIN
@@ -114,7 +114,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "fetch-cold",
         group: FIRST,
-        what: "one consumer reads a partition after a restart, caches empty",
+        what: "one consumer reads a partition after a restart, with empty caches",
         work: Work::FetchCold { consumers: 1 },
         goals: &[Against(Throughput, 1.0, Kafka), AtMost(BrokerCpu, 0.6)],
         ..PLAIN
@@ -122,7 +122,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "produce-100",
         group: SCALE,
-        what: "produce over 100 partitions",
+        what: "maximum rate on 100 partitions",
         work: Work::Produce(Produce { partitions: 100, ..FLAT }),
         goals: &[Against(Throughput, 1.0, Kafka)],
         point: Some((ThroughputOverPartitions, 100.0)),
@@ -131,7 +131,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "produce-1000",
         group: SCALE,
-        what: "produce over 1 000 partitions",
+        what: "maximum rate on 1 000 partitions",
         work: Work::Produce(Produce { partitions: 1_000, ..FLAT }),
         goals: &[Against(Throughput, 1.0, Kafka), Against(Throughput, 0.9, Model)],
         point: Some((ThroughputOverPartitions, 1_000.0)),
@@ -140,7 +140,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "produce-10000",
         group: SCALE,
-        what: "produce over 10 000 partitions",
+        what: "maximum rate on 10 000 partitions",
         work: Work::Produce(Produce { partitions: 10_000, ..FLAT }),
         goals: &[Against(Throughput, 1.0, Kafka), Against(Throughput, 0.9, Model)],
         point: Some((ThroughputOverPartitions, 10_000.0)),
@@ -149,7 +149,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "produce-idempotent",
         group: SCALE,
-        what: "an idempotent producer, 1 partition",
+        what: "maximum rate of an idempotent librdkafka producer on 1 partition",
         work: Work::Produce(Produce { idempotent: true, ..FLAT }),
         goals: &[AgainstScenario(Throughput, 0.95, "produce-1")],
         ..PLAIN
@@ -171,19 +171,25 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "produce-gzip",
         group: SCALE,
-        what: "batches compressed with gzip (MB/s of what is inside)",
+        what: "gzip compression; MB/s counts uncompressed bytes",
         work: compressed("gzip"),
         ..PLAIN
     },
     Scenario {
         name: "produce-snappy",
         group: SCALE,
-        what: "with snappy",
+        what: "snappy compression",
         work: compressed("snappy"),
         ..PLAIN
     },
-    Scenario { name: "produce-lz4", group: SCALE, what: "with lz4", work: compressed("lz4"), ..PLAIN },
-    Scenario { name: "produce-zstd", group: SCALE, what: "with zstd", work: compressed("zstd"), ..PLAIN },
+    Scenario { name: "produce-lz4", group: SCALE, what: "lz4 compression", work: compressed("lz4"), ..PLAIN },
+    Scenario {
+        name: "produce-zstd",
+        group: SCALE,
+        what: "zstd compression",
+        work: compressed("zstd"),
+        ..PLAIN
+    },
     Scenario {
         name: "produce-100-connections",
         group: SCALE,
@@ -194,7 +200,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "latency-100",
         group: LATENCY,
-        what: "ack latency at 100 records/s",
+        what: "acknowledgement latency at 100 records/s",
         work: at_rate(100),
         point: Some((LatencyOverRate, 100.0)),
         ..PLAIN
@@ -202,7 +208,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "latency-5000",
         group: LATENCY,
-        what: "at 5 000 records/s",
+        what: "acknowledgement latency at 5 000 records/s",
         work: at_rate(5_000),
         point: Some((LatencyOverRate, 5_000.0)),
         ..PLAIN
@@ -210,7 +216,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "latency-20000",
         group: LATENCY,
-        what: "at 20 000 records/s",
+        what: "acknowledgement latency at 20 000 records/s",
         work: at_rate(20_000),
         point: Some((LatencyOverRate, 20_000.0)),
         ..PLAIN
@@ -218,7 +224,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "latency-50000",
         group: LATENCY,
-        what: "at 50 000 records/s",
+        what: "acknowledgement latency at 50 000 records/s",
         work: at_rate(50_000),
         point: Some((LatencyOverRate, 50_000.0)),
         ..PLAIN
@@ -226,7 +232,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "fetch-produced",
         group: MIXED,
-        what: "one consumer reads all that was just written",
+        what: "one consumer reads the records that were just written",
         work: Work::FetchProduced,
         goals: &[Against(Throughput, 1.0, Kafka)],
         ..PLAIN
@@ -234,7 +240,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "fetch-cold-4",
         group: MIXED,
-        what: "4 consumers read a partition after a restart, caches empty",
+        what: "4 consumers read a partition after a restart, with empty caches",
         work: Work::FetchCold { consumers: 4 },
         goals: &[Against(Throughput, 1.0, Kafka), AtMost(BrokerCpu, 0.6)],
         ..PLAIN
@@ -242,7 +248,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "follow",
         group: MIXED,
-        what: "full produce with a consumer at the tail",
+        what: "maximum rate while a consumer reads the newest records",
         work: Work::Follow(FLAT),
         goals: &[AgainstScenario(Throughput, 0.8, "produce-1"), Against(FetchThroughput, 1.0, Kafka)],
         ..PLAIN
@@ -250,7 +256,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "replay-4",
         group: MIXED,
-        what: "ack latency at 1 000 records/s while 4 consumers replay from the beginning",
+        what: "acknowledgement latency at 1 000 records/s while 4 consumers read from the beginning",
         work: Work::Replay { produce: Produce { rate: Some(1_000), ..FLAT }, consumers: 4 },
         goals: &[AgainstScenario(LatencyP99, 1.5, "latency-1000")],
         ..PLAIN
@@ -258,7 +264,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "tls-produce",
         group: FEATURES,
-        what: "produce 1 KiB, acks=all, 1 partition, flat out, over TLS",
+        what: "1 KiB records with acks=all to 1 partition over TLS, at the maximum rate",
         tls: true,
         goals: TWICE_PER_CPU,
         ..PLAIN
@@ -266,7 +272,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "tls-fetch",
         group: FEATURES,
-        what: "one consumer reads over TLS all that was just written",
+        what: "one consumer reads the records that were just written, over TLS",
         work: Work::FetchProduced,
         tls: true,
         goals: TWICE_PER_CPU,
@@ -275,7 +281,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "transactions",
         group: FEATURES,
-        what: "produce 1 KiB over 16 partitions, flat out, in transactions that are committed each 100 ms",
+        what: "maximum rate on 16 partitions, in transactions that are committed every 100 ms",
         work: Work::Produce(Produce {
             partitions: 16,
             commit_every: Some(Duration::from_millis(100)),
@@ -287,7 +293,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "compaction",
         group: FEATURES,
-        what: "ack latency at 1 000 records/s while a topic is compacted, with 400 MB for each second of the measurement",
+        what: "acknowledgement latency at 1 000 records/s during the compaction of a topic that holds 400 MB per second of measurement",
         work: Work::Compaction(Produce { rate: Some(1_000), ..FLAT }),
         goals: &[AgainstScenario(LatencyP99, 1.5, "latency-1000")],
         ..PLAIN
@@ -295,7 +301,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "perf-test",
         group: TOOLS,
-        what: "producer-perf-test, 1 KiB, acks=all, its default options",
+        what: "kafka-producer-perf-test with 1 KiB records, acks=all and otherwise default options",
         work: Work::PerfTest { tuned: false },
         goals: &[Against(Throughput, 2.0, KafkaFsync), Against(Throughput, 2.0, Kafka)],
         ..PLAIN
@@ -303,7 +309,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "perf-test-tuned",
         group: TOOLS,
-        what: "the same with linger.ms=5 batch.size=1000000",
+        what: "the same tool with linger.ms=5 and batch.size=1000000",
         work: Work::PerfTest { tuned: true },
         goals: &[Against(Throughput, 2.0, KafkaFsync), Against(Throughput, 2.0, Kafka)],
         ..PLAIN
@@ -311,7 +317,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "at-rest",
         group: LIFE,
-        what: "memory of a fresh broker that nobody uses",
+        what: "memory of a new, idle broker",
         work: Work::AtRest,
         goals: &[AtMost(Memory, 60.0)],
         ..PLAIN
@@ -319,7 +325,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "start-empty",
         group: LIFE,
-        what: "start to the first answer, empty directories",
+        what: "time from a start with empty directories to the first response",
         work: Work::StartEmpty,
         goals: &[AtMost(Took, 0.3)],
         ..PLAIN
@@ -327,7 +333,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "stop",
         group: LIFE,
-        what: "graceful stop right after a full load",
+        what: "duration of a graceful shutdown immediately after full load",
         work: Work::Stop,
         goals: &[AtMost(Took, 2.0)],
         ..PLAIN
@@ -335,7 +341,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "partitions-10000",
         group: LIFE,
-        what: "create 10 000 partitions on a fresh broker, leave them idle, restart it",
+        what: "creation of 10 000 partitions on a new broker, their idle cost, and a restart",
         work: Work::Partitions { count: 10_000 },
         goals: &[AtMost(Took, 5.0), AtMost(IdleCpu, 2.0), AtMost(Restart, 2.0), AtMost(PartitionMemory, 8.0)],
         ..PLAIN
@@ -343,7 +349,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "restart-after-kill",
         group: LIFE,
-        what: "kill -9 under a full load, start to the first answer about the records",
+        what: "time from a restart after kill -9 under full load to the first response about the records",
         work: Work::RestartAfterKill,
         goals: &[AtMost(Took, 3.0)],
         ..PLAIN

@@ -100,11 +100,11 @@ pub(crate) fn shown() -> Vec<(String, String)> {
     };
     vec![
         (
-            "producer, flat out".to_owned(),
+            "producer at the maximum rate".to_owned(),
             format!("{} queue.buffering.max.kbytes={QUEUE_KIB}", list(FLAT_OUT)),
         ),
-        ("producer, at a rate".to_owned(), list(AT_RATE)),
-        ("producer, of interruptions".to_owned(), list(STEADY)),
+        ("producer at a fixed rate".to_owned(), list(AT_RATE)),
+        ("producer in failover and move scenarios".to_owned(), list(STEADY)),
         ("consumer".to_owned(), list(CONSUMER)),
     ]
 }

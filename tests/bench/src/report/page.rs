@@ -1,4 +1,3 @@
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
@@ -15,14 +14,12 @@ use crate::table::SCENARIOS;
 const BEGIN: &str = "<!-- measured: begin (written by tests/bench/run, not by hand) -->";
 const END: &str = "<!-- measured: end -->";
 
-/// Writes the results into the page at `path`, which keeps what stands outside of the measured part, and the
-/// plots beside it. Of two outcomes with the same scenario the later counts.
-pub(crate) fn write_page(outcomes: &[Outcome], path: &Path) -> Result<(), BenchError> {
+/// Replaces the measured part of the page at `path`, and writes the plots into the same directory. A page shows one run, because
+/// figures of different runs cannot be compared.
+pub(crate) fn write_page(outcome: &Outcome, path: &Path) -> Result<(), BenchError> {
     let old = fs::read_to_string(path).unwrap_or_else(|_| "# Performance\n".to_owned());
-    let merged = merge(outcomes);
-    let directory = path.parent().unwrap_or(Path::new("."));
-    let plots = draw(&merged, directory)?;
-    let measured = measured(outcomes, &merged, &plots);
+    let plots = draw(outcome, path.parent().unwrap_or(Path::new(".")))?;
+    let measured = measured(outcome, &plots);
     let page = match (old.split_once(BEGIN), old.split_once(END)) {
         (Some((before, _)), Some((_, after))) => format!("{before}{BEGIN}\n{measured}{END}{after}"),
         _ => format!("{old}\n{BEGIN}\n{measured}{END}\n"),
@@ -30,31 +27,12 @@ pub(crate) fn write_page(outcomes: &[Outcome], path: &Path) -> Result<(), BenchE
     fs::write(path, page).map_err(BenchError::io(format!("write {}", path.display())))
 }
 
-/// All scenarios, each from the last run that measured it: its figures are of one run.
-fn merge(outcomes: &[Outcome]) -> Outcome {
-    let last = outcomes.last().expect("a page has at least one result");
-    let mut runs: BTreeMap<&str, &Outcome> = BTreeMap::new();
-    for outcome in outcomes {
-        for row in &outcome.rows {
-            runs.insert(&row.scenario, outcome);
-        }
-    }
-    let rows = runs
-        .into_iter()
-        .flat_map(|(scenario, outcome)| outcome.rows.iter().filter(move |row| row.scenario == scenario));
-    Outcome {
-        conditions: last.conditions.clone(),
-        rows: rows.cloned().collect(),
-        failures: outcomes.iter().flat_map(|outcome| outcome.failures.clone()).collect(),
-    }
-}
-
-fn measured(outcomes: &[Outcome], merged: &Outcome, plots: &[Curve]) -> String {
+fn measured(outcome: &Outcome, plots: &[Curve]) -> String {
     let mut text = String::new();
-    for (group, rows) in tables(merged) {
+    for (group, rows) in tables(outcome) {
         let _ = writeln!(text, "\n## {group}\n");
         for scenario in SCENARIOS.iter().filter(|scenario| scenario.group == group) {
-            if merged.rows.iter().any(|row| row.scenario == scenario.name) {
+            if outcome.rows.iter().any(|row| row.scenario == scenario.name) {
                 let _ = writeln!(text, "- `{}`: {}", scenario.name, scenario.what);
             }
         }
@@ -72,11 +50,11 @@ fn measured(outcomes: &[Outcome], merged: &Outcome, plots: &[Curve]) -> String {
             let _ = writeln!(text, "\n![{}]({})", curve.titles()[0], curve.file());
         }
     }
-    goals(&mut text, merged);
-    for failure in &merged.failures {
+    goals(&mut text, outcome);
+    for failure in &outcome.failures {
         let _ = writeln!(text, "\nFailed: {failure}.");
     }
-    conditions(&mut text, outcomes);
+    conditions(&mut text, &outcome.conditions);
     text
 }
 
@@ -93,17 +71,16 @@ fn goals(text: &mut String, outcome: &Outcome) {
             }
         }
     }
-    let _ = writeln!(text, "\n## Goals\n\n{met} goals are met.");
+    let _ =
+        writeln!(text, "\n## Goals\n\nThis run met {met} of the goals that `tests/bench/run --list` shows.");
     if !missed.is_empty() {
-        let _ = write!(text, "\n| scenario | goal that is not met |\n|---|---|\n{missed}");
+        let _ = write!(text, "\n| scenario | missed goal |\n|---|---|\n{missed}");
     }
 }
 
-/// How to take the figures again. The machine and the versions are those of the last run; the configurations of the systems are
-/// in the JSON.
-fn conditions(text: &mut String, outcomes: &[Outcome]) {
-    let last = &outcomes.last().expect("a page has at least one result").conditions;
-    let machine = &last.machine;
+/// The method and the environment of the run. The JSON results also hold the configuration of each system.
+fn conditions(text: &mut String, run: &Conditions) {
+    let machine = &run.machine;
     let _ = writeln!(
         text,
         "\n## Conditions\n\n| | |\n|---|---|\n| machine | {} × {}, {:.1} GB, Linux {} |\n| disk | {} |",
@@ -113,18 +90,17 @@ fn conditions(text: &mut String, outcomes: &[Outcome]) {
         machine.kernel,
         machine.disk,
     );
-    for (name, value) in last.versions.iter().chain(&last.client) {
+    for (name, value) in run.versions.iter().chain(&run.client) {
         let _ = writeln!(text, "| {name} | {value} |");
     }
-    let _ = writeln!(text, "\nMedians. All systems run on the one machine and take turns.\n");
-    let _ = writeln!(text, "| command | repeats | seconds each | after seconds of load | measured |");
-    let _ = writeln!(text, "|---|---:|---:|---:|---|");
-    for Conditions { command, repeats, seconds, warm_up_seconds, date, .. } in
-        outcomes.iter().map(|outcome| &outcome.conditions)
-    {
-        let _ = writeln!(text, "| `{command}` | {repeats} | {seconds} | {warm_up_seconds} | {date} |");
-    }
-    let notes: BTreeSet<_> = outcomes.iter().flat_map(|outcome| &outcome.conditions.notes).collect();
+    let Conditions { command, repeats, seconds, warm_up_seconds, date, notes, .. } = run;
+    let _ =
+        writeln!(text, "| date | {date} |\n| warm-up of each system | {warm_up_seconds} s of full load |");
+    let _ = writeln!(
+        text,
+        "| measurements per figure | {repeats}, of {seconds} s each; tables show the median |"
+    );
+    let _ = writeln!(text, "\n```sh\n{command}\n```");
     for note in notes {
         let _ = writeln!(text, "\nNote: {note}.");
     }

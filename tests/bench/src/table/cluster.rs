@@ -16,7 +16,7 @@ const fn over(partitions: i32) -> Produce {
 
 pub(super) const PRODUCE_1: Scenario = Scenario {
     name: "cluster-produce-1",
-    what: "produce 1 KiB, acks=all, 1 partition, flat out; CPU and memory are those of all three nodes",
+    what: "maximum rate on 1 partition; CPU and memory are the sum of the three nodes",
     work: Work::Produce(over(1)),
     goals: TWICE_FOR_HALF,
     ..THREE
@@ -24,7 +24,7 @@ pub(super) const PRODUCE_1: Scenario = Scenario {
 
 pub(super) const PRODUCE_16: Scenario = Scenario {
     name: "cluster-produce-16",
-    what: "the same over 16 partitions, which all three nodes lead",
+    what: "maximum rate on 16 partitions, spread over the three nodes",
     work: Work::Produce(over(16)),
     goals: TWICE_FOR_HALF,
     ..THREE
@@ -32,7 +32,7 @@ pub(super) const PRODUCE_16: Scenario = Scenario {
 
 pub(super) const PRODUCE_100: Scenario = Scenario {
     name: "cluster-produce-100",
-    what: "over 100 partitions",
+    what: "maximum rate on 100 partitions",
     work: Work::Produce(over(100)),
     goals: TWICE_FOR_HALF,
     ..THREE
@@ -40,7 +40,7 @@ pub(super) const PRODUCE_100: Scenario = Scenario {
 
 pub(super) const LATENCY_1000: Scenario = Scenario {
     name: "cluster-latency-1000",
-    what: "ack latency at 1 000 records/s over 16 partitions, linger 0",
+    what: "acknowledgement latency at 1 000 records/s on 16 partitions, linger.ms=0",
     work: Work::Produce(Produce { rate: Some(1_000), ..over(16) }),
     goals: &[Against(LatencyP99, 1.0, KafkaRf3)],
     ..THREE
@@ -48,7 +48,7 @@ pub(super) const LATENCY_1000: Scenario = Scenario {
 
 pub(super) const FOLLOW: Scenario = Scenario {
     name: "cluster-follow",
-    what: "full produce over 16 partitions with a consumer at the tail",
+    what: "maximum rate on 16 partitions while a consumer reads the newest records",
     work: Work::Follow(over(16)),
     goals: &[Against(Throughput, 2.0, KafkaRf3), Against(FetchThroughput, 2.0, KafkaRf3)],
     ..THREE

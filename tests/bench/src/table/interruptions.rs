@@ -16,7 +16,7 @@ const fn death(leaders: usize, quorum: bool, silent: bool) -> Work {
 
 pub(super) const KILL_LEADER: Scenario = Scenario {
     name: "kill-leader",
-    what: "five nodes; kill -9 of one that leads partitions: the longest wait for an acknowledgement",
+    what: "one of five nodes is killed with kill -9 while it leads partitions",
     work: death(1, false, false),
     goals: &[AtMost(GapP99, 2_000.0)],
     ..FIVE
@@ -24,7 +24,7 @@ pub(super) const KILL_LEADER: Scenario = Scenario {
 
 pub(super) const KILL_TWO: Scenario = Scenario {
     name: "kill-two",
-    what: "of two of them at once; they come back after 30 s if producers cannot go on before",
+    what: "two of five nodes are killed concurrently; they restart after 30 s unless producers resume earlier",
     work: death(2, false, false),
     goals: &[AgainstScenario(GapP50, 1.5, "kill-leader"), AgainstScenario(GapP99, 1.5, "kill-leader")],
     ..FIVE
@@ -32,7 +32,7 @@ pub(super) const KILL_TWO: Scenario = Scenario {
 
 pub(super) const KILL_BOTH: Scenario = Scenario {
     name: "kill-both",
-    what: "of one that leads partitions and the metadata quorum",
+    what: "the node that leads partitions and the metadata quorum is killed",
     work: death(1, true, false),
     goals: &[AtMost(GapP99, 2_000.0)],
     ..FIVE
@@ -40,7 +40,7 @@ pub(super) const KILL_BOTH: Scenario = Scenario {
 
 pub(super) const HANG_LEADER: Scenario = Scenario {
     name: "hang-leader",
-    what: "one that leads partitions falls silent (SIGSTOP), as when its host dies",
+    what: "a node that leads partitions stops responding (SIGSTOP), as after a host failure",
     work: death(1, false, true),
     goals: &[AtMost(GapP99, 5_000.0)],
     ..FIVE
@@ -56,7 +56,7 @@ pub(super) const MOVE_1: Scenario = Scenario {
 
 pub(super) const MOVE_1024: Scenario = Scenario {
     name: "move-1024",
-    what: "the same with 1 GiB in it",
+    what: "a partition of 1 GiB is reassigned to a broker that has no copy of it",
     work: Work::Interruption(Event::Move { bytes: 1_024 * MIB }),
     goals: &[AtMost(GapP99, 500.0), AgainstScenario(GapP50, 1.2, "move-1")],
     ..FIVE
@@ -64,7 +64,7 @@ pub(super) const MOVE_1024: Scenario = Scenario {
 
 pub(super) const UNDISTURBED: Scenario = Scenario {
     name: "undisturbed",
-    what: "three controllers and three brokers; nothing happens",
+    what: "three controllers and three brokers without a failure, as a control",
     work: Work::Interruption(Event::NOTHING),
     ..APART
 };
