@@ -1,7 +1,10 @@
 //! Whole frames: header, guard, decoder.
 
+use std::sync::LazyLock;
+
+use aquifer_group_apis::GROUP_APIS;
 use aquifer_guard::{DECODED_ELEMENT_BYTES, Passed, check, parse_header, parse_prefix, produce};
-use aquifer_server::{APIS, Api};
+use aquifer_server::{ApiSpec, CORE_APIS};
 use bytes::{BufMut, Bytes, BytesMut};
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -18,9 +21,17 @@ const ERROR_BYTES: usize = 16 * 1024;
 /// Most bytes of an input without structure.
 const RAW_BYTES: usize = 300;
 
+/// Every API that a node serves, ordered by key.
+pub static APIS: LazyLock<Vec<&'static ApiSpec>> = LazyLock::new(|| {
+    let (core, groups) = (CORE_APIS.iter().map(|api| &api.spec), GROUP_APIS.iter().map(|api| &api.spec));
+    let mut apis: Vec<_> = core.chain(groups).collect();
+    apis.sort_by_key(|api| api.key);
+    apis
+});
+
 /// A frame as a client might send it, or might not.
 pub fn frame(random: &mut SmallRng) -> Vec<u8> {
-    let request = &APIS[random.random_range(0..APIS.len())];
+    let request = APIS[random.random_range(0..APIS.len())];
     let version = random.random_range(request.served());
     let mut frame = valid(request, version, random);
     match random.random_range(0..8) {
@@ -36,12 +47,12 @@ pub fn frame(random: &mut SmallRng) -> Vec<u8> {
     frame
 }
 
-fn header_bytes(request: &Api, version: i16, frame: &[u8]) -> usize {
+fn header_bytes(request: &ApiSpec, version: i16, frame: &[u8]) -> usize {
     parse_header(frame, version >= request.shape.flexible_from).expect("it was written so").body
 }
 
 /// A valid frame: written along the layout, or encoded by the crate whose decoder it will meet.
-pub fn valid(request: &Api, version: i16, random: &mut SmallRng) -> Vec<u8> {
+pub fn valid(request: &ApiSpec, version: i16, random: &mut SmallRng) -> Vec<u8> {
     let mut frame = Vec::new();
     frame.put_i16(request.key);
     frame.put_i16(version);
@@ -96,9 +107,9 @@ pub fn take(frame: &[u8], tally: &mut Tally) {
 }
 
 /// The request that a header names, if it is served.
-fn header(frame: &[u8]) -> Option<(&'static Api, i16, &[u8])> {
+fn header(frame: &[u8]) -> Option<(&'static ApiSpec, i16, &[u8])> {
     let (key, version, _) = parse_prefix(frame).ok()?;
-    let request = APIS.iter().find(|request| request.key == key)?;
+    let request = *APIS.iter().find(|request| request.key == key)?;
     if !request.served().contains(&version) || !is_decoded(key, version) {
         return None;
     }

@@ -17,6 +17,7 @@
 
 mod codec;
 mod coordinator;
+mod offsets_log;
 mod owner;
 mod refusal;
 mod shard;
@@ -24,6 +25,7 @@ mod supervisor;
 
 pub use codec::{Reader, SchemaError, Writer};
 pub use coordinator::{Coordinator, Parts, partition_for};
+pub use offsets_log::{MarkerWrite, OFFSETS_TOPIC, OffsetsLog};
 pub use refusal::Refusal;
 pub use shard::{
     Effect, Effects, Event, LogRecord, Now, Replayed, ReplyId, Shard, Slice, TransactionalProducer,

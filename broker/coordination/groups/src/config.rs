@@ -3,9 +3,6 @@
 use aquifer_options::{Kind, MILLIS, NATURAL, POSITIVE, kafka, options};
 use aquifer_record::Compression;
 
-/// Name of the topic that holds groups and committed offsets.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
 /// A new member that waits in its first rebalance is given up after this long, whatever its session timeout (Kafka's
 /// `NewMemberJoinTimeoutMs`): clients may be slow to come back while they wait for the others.
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use aquifer_coordinator::{Coordinator, Parts, Refusal};
+use aquifer_coordinator::{Coordinator, MarkerWrite, OffsetsLog, Parts};
 use aquifer_image::Level;
 use aquifer_peer::{Listener, Peers};
 use aquifer_record::EndMarker;
@@ -109,26 +109,7 @@ impl Groups {
         }
     }
 
-    /// The end of a transaction, for one partition of `__consumer_offsets`. Answers once it is durable.
-    pub async fn end_transaction(
-        &self,
-        index: i32,
-        marker: EndMarker,
-        transaction_version: i16,
-    ) -> Result<(), Refusal> {
-        let request = Request::EndTransaction { marker, transaction_version };
-        match self.coordinator.ask_partition(index, request).await? {
-            Response::EndTransaction(ended) => ended,
-            other => unreachable!("an owner answers in kind, got {other:?}"),
-        }
-    }
-
-    /// The partition of `__consumer_offsets` that keeps a group; `None` while there is no such topic.
-    pub fn partition_of(&self, group_id: &str) -> Option<i32> {
-        self.coordinator.partition_of(group_id)
-    }
-
-    /// Who leads that partition, as far as this node has heard.
+    /// The leader of the group's partition, according to this node's metadata.
     pub(crate) fn leader_of(&self, group_id: &str) -> Option<NodeId> {
         self.coordinator.leader_of(group_id)
     }
@@ -234,6 +215,22 @@ impl Groups {
             return Err(GroupError::InvalidRequest);
         }
         self.coordinator.ask(group_id, request).await.map_err(GroupError::from)
+    }
+}
+
+impl OffsetsLog for Groups {
+    fn partition_of(&self, group_id: &str) -> Option<i32> {
+        self.coordinator.partition_of(group_id)
+    }
+
+    fn end_transaction(&self, index: i32, marker: EndMarker, transaction_version: i16) -> MarkerWrite<'_> {
+        Box::pin(async move {
+            let request = Request::EndTransaction { marker, transaction_version };
+            match self.coordinator.ask_partition(index, request).await? {
+                Response::EndTransaction(ended) => ended,
+                other => unreachable!("an owner answers in kind, got {other:?}"),
+            }
+        })
     }
 }
 

@@ -20,7 +20,8 @@ mod request;
 mod schema;
 mod shard;
 
-pub use config::{GroupConfig, OFFSETS_TOPIC};
+pub use aquifer_coordinator::OFFSETS_TOPIC;
+pub use config::GroupConfig;
 pub use error::GroupError;
 pub use groups::Groups;
 pub use leaving::CHANNELS;

@@ -1,7 +1,8 @@
 //! The end of a transaction, written to partitions that this node leads.
 
-use aquifer_coordinator::Refusal;
-use aquifer_groups::{Groups, OFFSETS_TOPIC};
+use std::sync::Arc;
+
+use aquifer_coordinator::{OFFSETS_TOPIC, OffsetsLog, Refusal};
 use aquifer_partition::{AppendError, EndError, LookupError};
 use aquifer_record::EndMarker;
 use futures::{StreamExt, stream};
@@ -49,8 +50,8 @@ enum Outcome {
 #[derive(Debug, Clone)]
 pub(crate) struct Leader {
     pub(crate) partitions: aquifer_partition::Partitions,
-    /// Writes to `__consumer_offsets`, which has one writer.
-    pub(crate) groups: Groups,
+    /// The only writer of `__consumer_offsets`.
+    pub(crate) offsets: Arc<dyn OffsetsLog>,
 }
 
 impl Leader {
@@ -80,7 +81,7 @@ impl Leader {
     async fn end_one(&self, topic: &str, index: i32, marker: EndMarker, protocol: Protocol) -> Outcome {
         let version = protocol.level();
         if topic == OFFSETS_TOPIC {
-            return match self.groups.end_transaction(index, marker, version).await {
+            return match self.offsets.end_transaction(index, marker, version).await {
                 Ok(()) => Outcome::Known,
                 Err(Refusal::CoordinatorFenced) => Outcome::Fenced,
                 Err(Refusal::ProducerFenced) => went_on(topic, index),

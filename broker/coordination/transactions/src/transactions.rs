@@ -3,8 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use aquifer_client::MetadataClient;
-use aquifer_coordinator::{Coordinator, Parts, partition_for};
-use aquifer_groups::{Groups, OFFSETS_TOPIC};
+use aquifer_coordinator::{Coordinator, OFFSETS_TOPIC, OffsetsLog, Parts, partition_for};
 use aquifer_image::features::TRANSACTION_VERSION;
 use aquifer_partition::{Moment, ProducerView};
 use aquifer_peer::{Listener, Peers};
@@ -46,7 +45,7 @@ impl Transactions {
     pub fn start(
         config: TransactionConfig,
         parts: Parts,
-        groups: Groups,
+        offsets: impl OffsetsLog + 'static,
         port: Option<(&Peers, &Listener)>,
         tasks: &TaskGroup,
     ) -> Self {
@@ -58,7 +57,7 @@ impl Transactions {
         let calls = Calls {
             node,
             peers: port.map(|(peers, _)| peers.clone()),
-            leader: Leader { partitions: partitions.clone(), groups },
+            leader: Leader { partitions: partitions.clone(), offsets: Arc::new(offsets) },
             owners: Owners(coordinator),
         };
         if let Some((_, listener)) = port {
@@ -218,7 +217,7 @@ impl Transactions {
 
     fn partition_of_group(&self, group_id: &str) -> Result<Partitions, TransactionError> {
         let index =
-            self.0.calls.leader.groups.partition_of(group_id).ok_or(TransactionError::NotAvailable)?;
+            self.0.calls.leader.offsets.partition_of(group_id).ok_or(TransactionError::NotAvailable)?;
         Ok(Partitions::from([(OFFSETS_TOPIC.to_owned(), [index].into())]))
     }
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use aquifer_access::{AclAuthorizer, AllowAll, Authorizer};
 use aquifer_audit::Audit;
 use aquifer_client::{MetadataClient, Source};
+use aquifer_group_apis::GROUP_APIS;
 use aquifer_heartbeat::Port;
 use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits, open_broker, quorum};
 use aquifer_runtime::{Clock, Pool, Random};
-use aquifer_server::{Server, Services};
+use aquifer_server::{ApiTable, Server, Services};
 use aquifer_settings::Settings;
 use tokio::sync::watch;
 use tracing::info;
@@ -168,7 +169,6 @@ async fn start_broker(
         random: deps.random.clone(),
         metadata: broker.metadata.clone(),
         partitions: broker.partitions.clone(),
-        groups: broker.groups.clone(),
         transactions: broker.transactions.clone(),
         loggers: Arc::new(server.log_levels),
         decommissioner: Arc::new(server.operators),
@@ -177,7 +177,8 @@ async fn start_broker(
         readers: server.readers,
         health: Some(Arc::new(server.check)),
     };
-    Ok((broker, Server::start(settings.server.clone(), listeners, services, serving)))
+    let apis = ApiTable::core().with(GROUP_APIS, broker.groups.clone());
+    Ok((broker, Server::start(settings.server.clone(), apis, listeners, services, serving)))
 }
 
 /// Authorizes by the cluster's ACLs if an authorizer is configured, and allows everything otherwise.
@@ -204,7 +205,6 @@ fn measured_layers(broker: &Broker, server: Server) -> BrokerLayers {
 fn lag_watch(broker: &Broker, port: Option<Port>) -> lag::Watch {
     lag::Watch {
         node: broker.node,
-        groups: broker.groups.clone(),
         partitions: broker.partitions.clone(),
         metadata: broker.metadata.clone(),
         port,

@@ -33,7 +33,7 @@ impl Call {
     }
 
     /// Whether the caller may do this.
-    pub(crate) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+    pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.at_every_address(|asker| self.context.services.authorizer.allows(asker, operation, resource))
     }
 
@@ -43,7 +43,7 @@ impl Call {
     }
 
     /// Goes on only if the caller may do this.
-    pub(crate) fn allow(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Failure> {
+    pub fn allow(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Failure> {
         if self.may(operation, resource) {
             return Ok(());
         }
@@ -66,7 +66,7 @@ impl Call {
     }
 
     /// The topic of that name, for `operation`.
-    pub(crate) fn topic<'a>(
+    pub fn topic<'a>(
         &self,
         image: &'a Image,
         name: &str,
@@ -77,7 +77,7 @@ impl Call {
     }
 
     /// The topic with that id, for `operation`.
-    pub(crate) fn topic_by_id<'a>(
+    pub fn topic_by_id<'a>(
         &self,
         image: &'a Image,
         id: TopicId,
@@ -131,7 +131,7 @@ impl Call {
     }
 
     /// What the caller may do with a resource, as the bits that clients are told if they asked.
-    pub(crate) fn operations(&self, asked: bool, resource: Resource<'_>) -> i32 {
+    pub fn operations(&self, asked: bool, resource: Resource<'_>) -> i32 {
         if !asked {
             return NO_OPERATIONS;
         }

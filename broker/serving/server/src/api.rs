@@ -1,61 +1,190 @@
-//! What the table of APIs says of each.
+//! The table of APIs: which keys and versions the broker serves, and the handler of each.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use aquifer_access::Operation;
 use aquifer_guard::Shape;
 
 use crate::dispatch::{Answer, Call};
 use crate::errors::Failure;
+use crate::handlers::CORE_APIS;
 
-/// One API of the broker: a row of [`APIS`](crate::APIS).
+/// Everything about an API except its handler.
 #[derive(Debug)]
-pub struct Api {
+pub struct ApiSpec {
     /// Kafka's API key.
     pub key: i16,
-    /// What ApiVersions says.
+    /// The versions that ApiVersions lists.
     pub(crate) advertised: RangeInclusive<i16>,
-    /// First version that is really answered; below it the connection is closed.
-    pub(crate) served_from: i16,
+    /// The first version that is served. A request with a lower version closes its connection.
+    served_from: i16,
     /// Layout of the request, for the guard.
     pub shape: &'static Shape,
-    /// What its caller must be allowed to do with the cluster; APIs without it ask for each topic or group that they name.
-    pub(crate) needs: Option<Need>,
-    /// Starts the answer. Effects that need request order happen before it returns.
-    pub(crate) handle: fn(Call) -> Answer,
+    /// The cluster permission that the API requires. Handlers of other APIs authorize each resource that the request names.
+    pub(crate) needs: Option<ClusterPermission>,
 }
 
-/// An operation on the cluster, and how the API answers who may not do it.
+impl ApiSpec {
+    /// The versions that are served.
+    pub fn served(&self) -> RangeInclusive<i16> {
+        self.served_from..=*self.advertised.end()
+    }
+}
+
+/// An operation on the cluster, and the function that responds to a client without permission for it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Need {
+pub(crate) struct ClusterPermission {
     pub(crate) operation: Operation,
     pub(crate) refuse: fn(Call, Failure) -> Answer,
 }
 
-impl Api {
-    /// An API whose advertised versions are all served.
-    pub(crate) const fn new(
+/// One row of an [`ApiTable`]. `S` is the state that its handler receives with each request, such as a coordinator.
+#[derive(Debug)]
+pub struct Api<S = ()> {
+    /// Key, versions and request layout.
+    pub spec: ApiSpec,
+    handle: HandlerFn<S>,
+}
+
+#[derive(Debug)]
+enum HandlerFn<S> {
+    Stateless(fn(Call) -> Answer),
+    Stateful(fn(Call, S) -> Answer),
+}
+
+impl<S> Api<S> {
+    /// An API whose handler needs only the [`Call`]. Effects that must follow request order happen before `handle` returns.
+    pub const fn new(
         key: i16,
         versions: RangeInclusive<i16>,
         shape: &'static Shape,
         handle: fn(Call) -> Answer,
     ) -> Self {
-        let served_from = *versions.start();
-        Self { key, advertised: versions, served_from, shape, needs: None, handle }
+        Self::row(key, versions, shape, HandlerFn::Stateless(handle))
     }
 
-    /// Closes the connection for versions below this one, although they are advertised.
-    pub(crate) const fn served_from(self, version: i16) -> Self {
-        Self { served_from: version, ..self }
+    /// An API whose handler also receives a clone of the state that was passed to [`ApiTable::with`].
+    pub const fn with_state(
+        key: i16,
+        versions: RangeInclusive<i16>,
+        shape: &'static Shape,
+        handle: fn(Call, S) -> Answer,
+    ) -> Self {
+        Self::row(key, versions, shape, HandlerFn::Stateful(handle))
     }
 
-    /// Serves only those who may do `operation` with the cluster.
-    pub(crate) const fn needs(self, operation: Operation, refuse: fn(Call, Failure) -> Answer) -> Self {
-        Self { needs: Some(Need { operation, refuse }), ..self }
+    const fn row(
+        key: i16,
+        advertised: RangeInclusive<i16>,
+        shape: &'static Shape,
+        handle: HandlerFn<S>,
+    ) -> Self {
+        let served_from = *advertised.start();
+        Self { spec: ApiSpec { key, advertised, served_from, shape, needs: None }, handle }
     }
 
-    /// The versions that are answered.
-    pub fn served(&self) -> RangeInclusive<i16> {
-        self.served_from..=*self.advertised.end()
+    /// Closes the connection for versions below `version`, although they are advertised.
+    pub(crate) const fn served_from(mut self, version: i16) -> Self {
+        self.spec.served_from = version;
+        self
+    }
+
+    /// Requires permission for `operation` on the cluster. `refuse` responds to a client without that permission.
+    pub const fn needs(mut self, operation: Operation, refuse: fn(Call, Failure) -> Answer) -> Self {
+        self.spec.needs = Some(ClusterPermission { operation, refuse });
+        self
+    }
+}
+
+/// A handler together with its state.
+#[derive(Clone)]
+pub(crate) enum Handler {
+    /// A plain function, so that Produce and Fetch touch no shared reference count.
+    Stateless(fn(Call) -> Answer),
+    Stateful(Arc<dyn Fn(Call) -> Answer + Send + Sync>),
+}
+
+impl Handler {
+    pub(crate) fn run(self, call: Call) -> Answer {
+        match self {
+            Self::Stateless(handle) => handle(call),
+            Self::Stateful(handle) => handle(call),
+        }
+    }
+}
+
+/// All APIs that a server serves, ordered by key. Both dispatch and ApiVersions read it, so they cannot disagree.
+pub struct ApiTable(Vec<(&'static ApiSpec, Handler)>);
+
+impl ApiTable {
+    /// A table of the APIs that this crate implements.
+    pub fn core() -> Self {
+        Self(Vec::new()).with(CORE_APIS, ())
+    }
+
+    /// Adds `apis`. Their handlers receive a clone of `state` with each request, so it must be cheap to clone.
+    ///
+    /// # Panics
+    /// If an API key is in the table already.
+    #[must_use]
+    pub fn with<S: Clone + Send + Sync>(mut self, apis: &'static [Api<S>], state: S) -> Self {
+        for Api { spec, handle } in apis {
+            let handler = match *handle {
+                HandlerFn::Stateless(handle) => Handler::Stateless(handle),
+                HandlerFn::Stateful(handle) => {
+                    let state = state.clone();
+                    Handler::Stateful(Arc::new(move |call| handle(call, state.clone())))
+                }
+            };
+            match self.position(spec.key) {
+                Ok(_) => panic!("API key {} has two handlers", spec.key),
+                Err(position) => self.0.insert(position, (spec, handler)),
+            }
+        }
+        self
+    }
+
+    pub(crate) fn get(&self, key: i16) -> Option<(&'static ApiSpec, &Handler)> {
+        let (spec, handler) = &self.0[self.position(key).ok()?];
+        Some((spec, handler))
+    }
+
+    pub(crate) fn specs(&self) -> impl Iterator<Item = &'static ApiSpec> {
+        self.0.iter().map(|(spec, _)| *spec)
+    }
+
+    fn position(&self, key: i16) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&key, |(spec, _)| spec.key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_guard::shapes;
+
+    use super::*;
+
+    fn unused(_: Call, _: u8) -> Answer {
+        unreachable!("no request is dispatched")
+    }
+
+    #[test]
+    fn added_apis_are_ordered_by_key() {
+        const ADDED: &[Api<u8>] = &[
+            Api::with_state(16, 0..=5, &shapes::LIST_GROUPS, unused),
+            Api::with_state(12, 0..=4, &shapes::HEARTBEAT, unused),
+        ];
+        assert!(ApiTable::core().get(12).is_none());
+        let table = ApiTable::core().with(ADDED, 0);
+        assert!(table.specs().map(|spec| spec.key).is_sorted());
+        assert_eq!(table.specs().count(), CORE_APIS.len() + 2);
+        assert_eq!(table.get(12).map(|(spec, _)| spec.served()), Some(0..=4));
+    }
+
+    #[test]
+    #[should_panic(expected = "API key 0 has two handlers")]
+    fn a_key_cannot_have_two_handlers() {
+        let _ = ApiTable::core().with(CORE_APIS, ());
     }
 }

@@ -80,7 +80,7 @@ pub fn audited_acl(acl: &Acl) -> (String, String) {
 
 impl Call {
     /// Tells what became of a change that the caller asked for: the code that it is answered, the resource, and what it was to become.
-    pub(crate) fn audit(&self, code: i16, change: impl FnOnce() -> (String, String)) {
+    pub fn audit(&self, code: i16, change: impl FnOnce() -> (String, String)) {
         let event = || {
             let (resource, details) = change();
             let error = (code != NONE).then(|| match Code::try_from_code(code) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aquifer_client::ProposeError;
 use aquifer_controller::place;
-use aquifer_groups::OFFSETS_TOPIC;
+use aquifer_coordinator::OFFSETS_TOPIC;
 use aquifer_image::{
     Broker, Command, CreateTopic, Image, MAX_MOVES_PER_COMMAND, MovePartition, MovePartitions,
     check_topic_name,

@@ -1,5 +1,6 @@
-//! From a frame to its handler, through the one table of APIs.
+//! Routes a frame to its handler through the table of APIs.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,101 +10,111 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use crate::api::Api;
+use crate::api::{ApiSpec, Handler};
 use crate::errors::Failure;
 use crate::handlers;
 use crate::login::Peer;
 use crate::quotas::Client;
 use crate::reply::{self, Reply, ReplyBuilder, ReplyHeader};
-use crate::server::Context;
+use crate::server::{Context, Services};
 use crate::throttle::ThrottleTime;
 use aquifer_access::{Quota, Resource};
 use aquifer_coordinator::{Reader, SchemaError};
 use aquifer_guard::{self as guard, GuardError, HeaderError, Passed};
+use aquifer_image::Image;
 
-/// What a handler says about its reply.
-pub(crate) enum Answer {
-    /// Here it is.
+/// A handler's result: the response, and when the connection may start its next request.
+pub enum Answer {
+    /// The response is ready.
     Ready(Result<Reply, Refusal>),
-    /// It cannot be taken up yet; the next request of the connection waits until it was.
+    /// The request cannot start yet. The connection's next request waits until it has started.
     Held(BoxFuture<'static, Answer>),
-    /// The next request of the connection waits for this one.
+    /// The connection's next request waits for this response.
     Later(BoxFuture<'static, Result<Reply, Refusal>>),
-    /// As `Later`, and the answer keeps nothing of the request: its memory is free while others are waited for.
+    /// Like `Later`, but the future holds no part of the request, so the request's memory is released while it waits.
     Detached(BoxFuture<'static, Result<Reply, Refusal>>),
-    /// The effects of this request are ordered already; the next one may begin after `pause`.
-    Pipelined { reply: BoxFuture<'static, Result<Reply, Refusal>>, pause: Duration },
-    /// This request has no reply (Produce with acks=0); the next one may begin after `pause`.
-    Nothing { pause: Duration },
+    /// The effects of the request are already ordered, so the next request need not wait for the response.
+    Pipelined {
+        /// The response.
+        reply: BoxFuture<'static, Result<Reply, Refusal>>,
+        /// Delay before the next request is read.
+        pause: Duration,
+    },
+    /// The request has no response (Produce with acks=0).
+    Nothing {
+        /// Delay before the next request is read.
+        pause: Duration,
+    },
 }
 
-/// Why a request closes its connection instead of being answered.
+/// An error that closes the connection, because the protocol has no response for it.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     /// The header is malformed.
     #[error(transparent)]
     Header(#[from] HeaderError),
     /// The body is malformed.
     #[error(transparent)]
     Guard(#[from] GuardError),
-    /// The decoder found what the guard does not look at (a string that is not UTF-8, say).
+    /// The decoder found an error that the guard does not check for, such as invalid UTF-8.
     #[error("malformed {api} request version {version}: {reason}")]
     Decode {
-        /// Kafka's name.
+        /// Name of the API.
         api: &'static str,
-        /// As sent.
+        /// Version of the request.
         version: i16,
-        /// The decoder's words.
+        /// The decoder's error.
         reason: String,
     },
-    /// Not in the table.
-    #[error("client `{client}` asks for API key {key}, which is not served here; ApiVersions lists what is")]
+    /// The API key is not in the table.
+    #[error(
+        "client `{client}` sent a request with unsupported API key {key}; ApiVersions lists the supported APIs"
+    )]
     UnknownApi {
-        /// What the client calls itself.
+        /// The client id.
         client: String,
-        /// As sent.
+        /// API key of the request.
         key: i16,
     },
-    /// Not in the API's range.
+    /// The version is outside the API's range.
     #[error(
-        "client `{client}` asks for {} version {version}, and {} to {} are served: it needs a release that speaks them, or a newer \
-         broker version in its settings",
+        "client `{client}` sent {} version {version}, but this broker supports versions {} to {}; use a client release that supports \
+         one of them, or raise the broker version in the client's configuration",
         .api.shape.api,
         .api.served().start(),
         .api.served().end()
     )]
     UnknownVersion {
-        /// What the client calls itself.
+        /// The client id.
         client: String,
-        /// Its row in the table.
-        api: &'static Api,
-        /// As sent.
+        /// The requested API.
+        api: &'static ApiSpec,
+        /// Version of the request.
         version: i16,
     },
-    /// A bug of ours: an answer that cannot be encoded.
-    #[error("a {api} response version {version} could not be encoded: {reason}")]
+    /// The response is too large, or a handler set a field that the version does not have.
+    #[error("could not encode {api} response version {version}: {reason}")]
     Encode {
-        /// Kafka's name.
+        /// Name of the API.
         api: &'static str,
-        /// As sent.
+        /// Version of the request.
         version: i16,
-        /// What the encoder says.
+        /// The encoder's error.
         reason: String,
     },
-    /// The protocol says to close (an error of a Produce with acks=0).
+    /// The protocol requires closing the connection, as after a failed Produce with acks=0.
     #[error("{0}")]
     Close(String),
 }
 
-/// One request with all that its handler needs.
-pub(crate) struct Call {
+/// One request, with everything that its handler needs.
+pub struct Call {
     pub(crate) context: Arc<Context>,
-    /// Who asks, from where, and through which listener.
+    /// The client's principal, address and listener.
     pub(crate) peer: Arc<Peer>,
-    pub(crate) api: &'static Api,
+    pub(crate) api: &'static ApiSpec,
     pub(crate) version: i16,
     pub(crate) header: ReplyHeader,
-    /// What the client calls itself.
     pub(crate) client_id: Option<StrBytes>,
     /// The body, checked by the guard.
     pub(crate) body: BytesMut,
@@ -111,7 +122,7 @@ pub(crate) struct Call {
     pub(crate) alone: bool,
     /// Bytes of the whole request.
     pub(crate) frame_bytes: usize,
-    /// For how long the client has to pause after the reply, in milliseconds.
+    /// Throttle time of the response, in milliseconds.
     pause_ms: AtomicU64,
 }
 
@@ -119,10 +130,11 @@ pub(crate) struct Call {
 pub(crate) enum Admitted {
     Call {
         call: Call,
+        handler: Handler,
         passed: Passed,
     },
-    /// ApiVersions in a version that we do not know: answered at once in version 0.
-    UnknownApiVersions(ReplyHeader),
+    /// ApiVersions in an unsupported version. The response has version 0.
+    UnknownApiVersions(ReplyHeader, &'static ApiSpec),
 }
 
 /// Checks a frame's header and body against the table.
@@ -136,13 +148,13 @@ pub(crate) fn admit(
     let (key, version, correlation_id) = guard::parse_prefix(&bytes)?;
     let frame_bytes = bytes.len();
     let client = || guard::parse_header(&bytes, false).ok()?.client_id.map(str::to_owned);
-    let Some(api) = handlers::api(key) else {
+    let Some((api, handler)) = context.apis.get(key) else {
         return Err(Refusal::UnknownApi { client: client().unwrap_or_default(), key });
     };
-    if !api.advertised.contains(&version) || version < api.served_from {
-        // A client newer than us finds the common version by this answer.
+    if !api.served().contains(&version) {
+        // A newer client learns from this response which version to use.
         if key == handlers::api_versions::KEY {
-            return Ok(Admitted::UnknownApiVersions(ReplyHeader { correlation_id, tagged: false }));
+            return Ok(Admitted::UnknownApiVersions(ReplyHeader { correlation_id, tagged: false }, api));
         }
         return Err(Refusal::UnknownVersion { client: client().unwrap_or_default(), api, version });
     }
@@ -171,7 +183,7 @@ pub(crate) fn admit(
     if context.quotas.limits(Quota::ThreadTime) && peer.is_known() {
         call.charge(Quota::ThreadTime, peer.take_work().as_secs_f64() * 100.0);
     }
-    Ok(Admitted::Call { call, passed })
+    Ok(Admitted::Call { call, handler: handler.clone(), passed })
 }
 
 /// The client id of a connection's last request: clients do not change it, so it is copied once.
@@ -192,25 +204,55 @@ impl Admitted {
     pub(crate) fn decoded_bytes(&self) -> usize {
         match self {
             Self::Call { passed, .. } => passed.decoded_bytes(),
-            Self::UnknownApiVersions(_) => 0,
+            Self::UnknownApiVersions(..) => 0,
         }
     }
 
     /// Starts the answer.
     pub(crate) fn handle(self) -> Answer {
         match self {
-            Self::Call { call, .. } => call.handle(),
-            Self::UnknownApiVersions(header) => handlers::api_versions::unsupported(header),
+            Self::Call { call, handler, .. } => call.handle(handler),
+            Self::UnknownApiVersions(header, api) => handlers::api_versions::unsupported(header, api),
         }
     }
 }
 
 impl Call {
-    /// Starts the answer, or refuses a caller who may not do with the cluster what this API does.
-    fn handle(self) -> Answer {
+    /// The version of the request, in which the response is encoded too.
+    pub fn version(&self) -> i16 {
+        self.version
+    }
+
+    /// Decodes and encodes as `version` from now on. For versions that `kafka-protocol` lacks and whose layout equals that of `version`.
+    pub fn treat_as_version(&mut self, version: i16) {
+        self.version = version;
+    }
+
+    /// The client id in the request header.
+    pub fn client_id(&self) -> Option<&str> {
+        self.client_id.as_deref()
+    }
+
+    /// The address of the client.
+    pub fn client_ip(&self) -> IpAddr {
+        self.peer.ip
+    }
+
+    /// The cluster metadata that this node has now.
+    pub fn image(&self) -> Arc<Image> {
+        self.context.image()
+    }
+
+    /// The other parts of the node.
+    pub fn services(&self) -> &Services {
+        &self.context.services
+    }
+
+    /// Runs the handler, unless the client lacks a cluster permission that the API requires.
+    fn handle(self, handler: Handler) -> Answer {
         match self.api.needs.map(|need| (need, self.allow(need.operation, Resource::Cluster))) {
             Some((need, Err(failure))) => (need.refuse)(self, failure),
-            Some((_, Ok(()))) | None => (self.api.handle)(self),
+            Some((_, Ok(()))) | None => handler.run(self),
         }
     }
 
@@ -260,8 +302,8 @@ impl Call {
         Duration::from_millis(self.pause_ms.load(Ordering::Relaxed))
     }
 
-    /// Decodes the request; call it once.
-    pub(crate) fn decode<M: Decodable>(&mut self) -> Result<M, Refusal> {
+    /// Decodes the request. Call it at most once.
+    pub fn decode<M: Decodable>(&mut self) -> Result<M, Refusal> {
         // All of it, so that the frame goes with what was decoded.
         let mut body = std::mem::take(&mut self.body).freeze();
         M::decode(&mut body, self.version).map_err(|error| Refusal::Decode {
@@ -271,8 +313,8 @@ impl Call {
         })
     }
 
-    /// Reads a request in a version that the wire crate does not know; call it once.
-    pub(crate) fn read<T>(
+    /// Decodes a request with `read`, for a version that `kafka-protocol` lacks. Call it at most once.
+    pub fn read<T>(
         &mut self,
         read: impl FnOnce(&mut Reader<'_>) -> Result<T, SchemaError>,
     ) -> Result<T, Refusal> {
@@ -308,15 +350,17 @@ impl Call {
             }
             _ => builder.share(body),
         }
-        builder.finish().ok_or_else(|| self.not_encoded("it does not fit a frame".to_owned()))
+        builder
+            .finish()
+            .ok_or_else(|| self.not_encoded("the response exceeds the maximum frame size".to_owned()))
     }
 
     fn not_encoded(&self, reason: String) -> Refusal {
         Refusal::Encode { api: self.api.shape.api, version: self.version, reason }
     }
 
-    /// Answers at once with a function of the request.
-    pub(crate) fn now<Req, Resp>(mut self, answer: impl FnOnce(&Self, Req) -> Resp) -> Answer
+    /// Decodes the request and responds immediately with the result of `answer`.
+    pub fn now<Req, Resp>(mut self, answer: impl FnOnce(&Self, Req) -> Resp) -> Answer
     where
         Req: Decodable,
         Resp: Encodable,
@@ -327,8 +371,8 @@ impl Call {
         }))
     }
 
-    /// Answers when `answer` is done; the connection's next request waits for it.
-    pub(crate) fn later<Req, Resp, F>(self, answer: impl FnOnce(Arc<Call>, Req) -> F) -> Answer
+    /// Decodes the request and responds when `answer` completes. The connection's next request waits until then.
+    pub fn later<Req, Resp, F>(self, answer: impl FnOnce(Arc<Call>, Req) -> F) -> Answer
     where
         Req: Decodable,
         Resp: Encodable + Send,
@@ -337,8 +381,8 @@ impl Call {
         self.begin(answer).map_or_else(|refusal| Answer::Ready(Err(refusal)), Answer::Later)
     }
 
-    /// The same for a request that was decoded already.
-    pub(crate) fn later_to<Req, Resp, F>(
+    /// Like [`later`](Self::later), for a request that is already decoded.
+    pub fn later_to<Req, Resp, F>(
         self,
         request: Result<Req, Refusal>,
         answer: impl FnOnce(Arc<Call>, Req) -> F,
@@ -353,8 +397,9 @@ impl Call {
         }
     }
 
-    /// The same for what may wait for others: `answer` copies what it needs of the request before it returns.
-    pub(crate) fn detached<Req, Resp, F>(self, answer: impl FnOnce(Arc<Call>, Req) -> F) -> Answer
+    /// Like [`later`](Self::later), for a response that waits for other clients. The request's memory is released during the wait, so
+    /// `answer` must copy the parts that it needs before it returns its future.
+    pub fn detached<Req, Resp, F>(self, answer: impl FnOnce(Arc<Call>, Req) -> F) -> Answer
     where
         Req: Decodable,
         Resp: Encodable + Send,

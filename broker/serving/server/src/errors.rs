@@ -1,8 +1,7 @@
-//! The one place where our typed errors become Kafka's error codes.
+//! Maps typed errors to Kafka error codes.
 
 use aquifer_client::ProposeError;
 use aquifer_controller::PlaceError;
-use aquifer_groups::GroupError;
 use aquifer_image::Rejection;
 use aquifer_partition::config::InvalidConfig;
 use aquifer_partition::{AppendError, DeleteError, EndError, EpochError, LookupError, ReadError, Unsettled};
@@ -11,25 +10,26 @@ use aquifer_transactions::TransactionError;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::StrBytes;
 
-/// No error.
-pub(crate) const NONE: i16 = 0;
+/// The error code of success.
+pub const NONE: i16 = 0;
 
-/// What a client is told about something that was not done.
+/// An error that is returned to the client in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    /// Kafka's code.
-    pub(crate) code: i16,
-    /// For people, where the response has room for it.
-    pub(crate) message: String,
+pub struct Failure {
+    /// The Kafka error code.
+    pub code: i16,
+    /// Sent if the response has a field for an error message.
+    pub message: String,
 }
 
 impl Failure {
-    pub(crate) fn new(code: Code, message: impl Into<String>) -> Self {
+    /// An error with a code and a message.
+    pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code: code.code(), message: message.into() }
     }
 
     /// The message as a response field.
-    pub(crate) fn text(self) -> Option<StrBytes> {
+    pub fn text(self) -> Option<StrBytes> {
         Some(StrBytes::from_string(self.message))
     }
 }
@@ -213,33 +213,7 @@ impl From<DeleteError> for Failure {
     }
 }
 
-/// The code of a group's refusal. Group responses have no room for messages.
-pub(crate) fn group_code(error: GroupError) -> i16 {
-    let code = match error {
-        GroupError::InvalidGroupId => Code::InvalidGroupId,
-        GroupError::InvalidRequest => Code::InvalidRequest,
-        GroupError::InvalidSessionTimeout => Code::InvalidSessionTimeout,
-        GroupError::NotCoordinator => Code::NotCoordinator,
-        GroupError::CoordinatorLoadInProgress => Code::CoordinatorLoadInProgress,
-        GroupError::CoordinatorNotAvailable => Code::CoordinatorNotAvailable,
-        GroupError::RecordTooLarge => Code::UnknownServerError,
-        GroupError::UnknownMemberId => Code::UnknownMemberId,
-        GroupError::MemberIdRequired => Code::MemberIdRequired,
-        GroupError::IllegalGeneration => Code::IllegalGeneration,
-        GroupError::RebalanceInProgress => Code::RebalanceInProgress,
-        GroupError::InconsistentGroupProtocol => Code::InconsistentGroupProtocol,
-        GroupError::FencedInstanceId => Code::FencedInstanceId,
-        GroupError::GroupMaxSizeReached => Code::GroupMaxSizeReached,
-        GroupError::GroupIdNotFound => Code::GroupIdNotFound,
-        GroupError::NonEmptyGroup => Code::NonEmptyGroup,
-        GroupError::GroupSubscribedToTopic => Code::GroupSubscribedToTopic,
-        GroupError::OffsetMetadataTooLarge => Code::OffsetMetadataTooLarge,
-        GroupError::ProducerFenced => Code::InvalidProducerEpoch,
-    };
-    code.code()
-}
-
-/// The code of a refusal by the coordinator of transactions.
+/// The Kafka error code for an error of the transaction coordinator.
 pub(crate) fn transaction_code(error: TransactionError) -> i16 {
     let code = match error {
         TransactionError::InvalidRequest => Code::InvalidRequest,
@@ -256,9 +230,4 @@ pub(crate) fn transaction_code(error: TransactionError) -> i16 {
         TransactionError::RecordTooLarge => Code::UnknownServerError,
     };
     code.code()
-}
-
-/// The code of what a group was asked to do.
-pub(crate) fn group_result(result: Result<(), GroupError>) -> i16 {
-    result.map_or_else(group_code, |()| NONE)
 }

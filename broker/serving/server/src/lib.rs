@@ -1,18 +1,18 @@
-//! The Kafka server: bytes from sockets in, answers out, in order.
+//! The Kafka protocol server: reads requests from connections and writes the responses in request order.
 //!
-//! It knows listeners, connections, requests and error codes. It does not know streams, the WAL or
-//! objects: it asks partitions, the metadata client and the group coordinator. Its way in is
-//! [`Server::start`]; a simulator hands streams of its own to [`Server::serve`].
+//! This crate knows listeners, connections, requests and error codes. It does not know streams, the WAL, objects or consumer groups:
+//! its handlers call partitions, the metadata client and the transaction coordinator. Other crates add APIs through [`ApiTable`] and
+//! [`handler`]. The entry point is [`Server::start`]; tests pass their own byte streams to [`Server::serve`].
 //!
 //! ```text
-//!  socket ─> frame ─> guard ─> dispatch ─> handlers/<api> ─> partitions, metadata, coordinator
-//!    ^     (limits, (lengths  (one table:      │  effects in request order, waits afterwards
-//!    │      budget)  checked)  ApiVersions)    v
-//!    └──────────── writer: replies in request order, many in one writev
+//!  socket ─> frame ─> guard ─> dispatch ─> handler ─> partitions, metadata, coordinators
+//!    ^     (limits, (lengths  (ApiTable)      │  effects in request order, waits afterwards
+//!    │      budget)  checked)                 v
+//!    └──────────── writer: responses in request order, many in one writev
 //! ```
 //!
-//! No byte from a socket panics, aborts or over-allocates: buffers grow with what arrived, a frame
-//! claims its size from a budget before it is read, and the guard walks it before a decoder sees it.
+//! No input from a socket can cause a panic, an abort or an unbounded allocation: buffers grow only as bytes arrive, a frame reserves
+//! its size from a memory budget before it is read, and the guard validates it before it is decoded.
 
 mod access;
 mod api;
@@ -26,6 +26,7 @@ mod dispatch;
 mod dynamic;
 mod errors;
 mod frame;
+pub mod handler;
 mod handlers;
 mod health;
 mod keystores;
@@ -46,11 +47,11 @@ mod users;
 mod view;
 mod wire;
 
-pub use api::Api;
+pub use api::{Api, ApiSpec, ApiTable};
 pub use audit::audited_acl;
 pub use config::{BrokerOption, ConnectionLimits, Limits, LoginLimits, ServerConfig, TokenOptions};
 pub use control::{Decommissioner, Loggers, ROOT_LOGGER};
-pub use handlers::APIS;
+pub use handlers::CORE_APIS;
 pub use health::HealthCheck;
 pub use listener::Listener;
 pub use login::Sasl;

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use aquifer_runtime::{Histogram, Times};
 
+use crate::api::{ApiSpec, ApiTable};
 use crate::connection::Asked;
-use crate::handlers::APIS;
 
 /// What the server counts about itself.
 #[derive(Debug, Default)]
@@ -27,17 +27,8 @@ pub struct Metrics {
     pub(crate) sent_bytes: Counter,
     pub(crate) produced_bytes: Counter,
     pub(crate) fetched_bytes: Counter,
-    answers: Answers,
-}
-
-/// How long requests took, by the place of their API in the table.
-#[derive(Debug)]
-struct Answers(Vec<Times>);
-
-impl Default for Answers {
-    fn default() -> Self {
-        Self(APIS.iter().map(|_| Times::default()).collect())
-    }
+    /// Request latencies of each API.
+    answers: Vec<(&'static ApiSpec, Times)>,
 }
 
 /// One value for a metrics page, named by Prometheus' conventions.
@@ -68,16 +59,20 @@ impl Counter {
 }
 
 impl Metrics {
+    pub(crate) fn new(apis: &ApiTable) -> Self {
+        Self { answers: apis.specs().map(|api| (api, Times::default())).collect(), ..Self::default() }
+    }
+
     /// The reply to a request is ready.
     pub(crate) fn answered(&self, asked: Asked) {
-        if let Some(place) = APIS.iter().position(|api| api.key == asked.key) {
-            self.answers.0[place].add(asked.at.elapsed());
+        if let Some((_, times)) = self.answers.iter().find(|(api, _)| api.key == asked.key) {
+            times.add(asked.at.elapsed());
         }
     }
 
     /// How long requests took from when they were read until their reply was ready, for each API that was asked for.
     pub fn answer_times(&self) -> impl Iterator<Item = (&'static str, Histogram)> {
-        let times = APIS.iter().zip(&self.answers.0).map(|(api, times)| (api.shape.api, times.histogram()));
+        let times = self.answers.iter().map(|(api, times)| (api.shape.api, times.histogram()));
         times.filter(|(_, times)| times.count() > 0)
     }
 

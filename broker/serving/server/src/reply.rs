@@ -10,7 +10,7 @@ use crate::throttle::ThrottleTime;
 
 /// Sent bytes of one response: its size, its header and its body.
 #[derive(Debug)]
-pub(crate) struct Reply {
+pub struct Reply {
     pub(crate) parts: Vec<Bytes>,
     pub(crate) bytes: usize,
     /// Memory that its parts hold.

@@ -9,7 +9,6 @@ use std::time::Duration;
 use aquifer_access::Authorizer;
 use aquifer_audit::Audit;
 use aquifer_client::MetadataClient;
-use aquifer_groups::Groups;
 use aquifer_image::Image;
 use aquifer_options::Options;
 use aquifer_partition::Partitions;
@@ -23,6 +22,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::access::warn_of_unmatchable_acls;
+use crate::api::ApiTable;
 use crate::audit::refused_login;
 use crate::budget::{FetchMemory, LoginMemory, RequestMemory};
 use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
@@ -55,8 +55,6 @@ pub struct Services {
     pub metadata: MetadataClient,
     /// What this node leads.
     pub partitions: Partitions,
-    /// Consumer groups.
-    pub groups: Groups,
     /// Transactions.
     pub transactions: Transactions,
     /// The log levels of the process.
@@ -87,6 +85,7 @@ struct Inner {
 pub(crate) struct Context {
     pub(crate) config: ServerConfig,
     pub(crate) services: Services,
+    pub(crate) apis: ApiTable,
     /// Memory of requests.
     pub(crate) requests: RequestMemory,
     /// Memory of requests before the login.
@@ -122,9 +121,10 @@ impl Context {
 }
 
 impl Server {
-    /// Serves `listeners` until `tasks` stops. More connections can be handed to [`serve`](Self::serve).
+    /// Serves `apis` on `listeners` until `tasks` stops. More connections can be handed to [`serve`](Self::serve).
     pub fn start(
         config: ServerConfig,
+        apis: ApiTable,
         listeners: Vec<Listener>,
         services: Services,
         tasks: &TaskGroup,
@@ -134,7 +134,7 @@ impl Server {
         let fetches = FetchMemory::new(config.limits.fetch_memory_bytes);
         let (slots, session_bytes) = (config.limits.max_fetch_sessions, config.limits.fetch_session_bytes);
         let sessions = FetchSessions::new(slots, session_bytes, services.random.clone());
-        let metrics = Metrics::default();
+        let metrics = Metrics::new(&apis);
         let slabs = Slabs::default();
         let trimmed = slabs.clone().keep_trimmed(tasks.stopping().child_token());
         tasks.spawn("request memory", OnEnd::Continue, trimmed);
@@ -145,6 +145,7 @@ impl Server {
         let context = Context {
             config,
             services,
+            apis,
             requests,
             login_memory: LoginMemory::default(),
             slabs,

@@ -19,17 +19,17 @@ pub(crate) fn broker_id(node: NodeId) -> BrokerId {
 }
 
 /// A topic name as the wire has it.
-pub(crate) fn topic_name(name: &str) -> TopicName {
+pub fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
 /// A string as the wire has it.
-pub(crate) fn text(text: impl Into<String>) -> StrBytes {
+pub fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
 }
 
 /// A string of the wire, where there is one.
-pub(crate) fn owned(text: Option<StrBytes>) -> Option<String> {
+pub fn owned(text: Option<StrBytes>) -> Option<String> {
     text.map(|text| text.to_string())
 }
 

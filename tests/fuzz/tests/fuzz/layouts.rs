@@ -1,8 +1,8 @@
 use aquifer_fuzz::decoders::{Decoded, decoder, is_decoded};
+use aquifer_fuzz::frames::APIS;
 use aquifer_fuzz::tally::peak_bytes;
 use aquifer_fuzz::writer::Writer;
 use aquifer_guard::{DECODED_ELEMENT_BYTES, check};
-use aquifer_server::APIS;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ proptest! {
     #[test]
     fn layouts_are_those_of_the_decoder(seed: u64) {
         let mut random = SmallRng::seed_from_u64(seed);
-        for request in APIS {
+        for request in APIS.iter() {
             for version in request.served().filter(|version| is_decoded(request.key, *version)) {
                 let body = Writer::request(request.shape, version, &mut random);
                 let passed = check(request.shape, version, &body);

@@ -1,6 +1,6 @@
 //! Offsets in transactions, on a real log: what comes late changes nothing.
 
-use aquifer_coordinator::{Refusal, TransactionalProducer};
+use aquifer_coordinator::{OffsetsLog, Refusal, TransactionalProducer};
 use aquifer_groups::{CommitRequest, GroupConfig, GroupError};
 use aquifer_partition::Moment;
 use aquifer_record::EndMarker;

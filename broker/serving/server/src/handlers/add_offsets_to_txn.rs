@@ -23,7 +23,7 @@ async fn add(call: &Call, request: &AddOffsetsToTxnRequest) -> Result<(), i16> {
     let allowed = call
         .allow(Operation::Write, Resource::TransactionalId(id))
         .and_then(|()| call.allow(Operation::Read, Resource::Group(&request.group_id)))
-        .and_then(|()| transactional::transactions(call));
+        .and_then(|()| call.transactions());
     let transactions = allowed.map_err(|failure| failure.code)?;
     let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let joined = transactions.join_group(id, producer, &request.group_id).await;

@@ -9,7 +9,7 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::{about_groups, mentions::distinct, transactional};
+use super::{duplicates::distinct, join_bounded, transactional};
 use crate::dispatch::{Answer, Call};
 use crate::errors::NONE;
 use crate::view::{self, topic_name};
@@ -43,7 +43,7 @@ pub(super) fn handle(call: Call) -> Answer {
                     .with_topic_results(topics)
             }
         });
-        response.with_results_by_transaction(about_groups(results.collect()).await)
+        response.with_results_by_transaction(join_bounded(results.collect()).await)
     })
 }
 
@@ -57,7 +57,7 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
         true => call.allow(Operation::Write, Resource::TransactionalId(id)),
         false => Ok(()),
     };
-    let transactions = match admitted.and_then(|()| transactional::transactions(call)) {
+    let transactions = match admitted.and_then(|()| call.transactions()) {
         Ok(transactions) => transactions,
         Err(failure) => return results(&partitions, |_, _| failure.code),
     };

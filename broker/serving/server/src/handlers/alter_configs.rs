@@ -17,7 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::broker_loggers;
 use super::describe_configs::{self, BROKER, BROKER_LOGGER, TOPIC};
-use super::mentions::{Mention, Mentions};
+use super::duplicates::{Occurrence, Occurrences};
 use crate::dispatch::{Answer, Call};
 use crate::dynamic;
 use crate::errors::{Failure, NONE, invalid, unknown_partition};
@@ -39,16 +39,16 @@ const MOST_TRIES: usize = 100;
 pub(super) fn handle(call: Call) -> Answer {
     call.later(|call, request: AlterConfigsRequest| async move {
         let names = request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone()));
-        let mut mentions: Mentions<_> = names.collect();
+        let mut occurrences: Occurrences<_> = names.collect();
         let mut responses = Vec::with_capacity(request.resources.len());
         for resource in request.resources {
             let key = (resource.resource_type, resource.resource_name);
-            let mention = mentions.next(&key);
-            if mention == Mention::Again {
+            let occurrence = occurrences.next(&key);
+            if occurrence == Occurrence::Again {
                 continue;
             }
             let entries = resource.configs.into_iter().map(|config| (config.name, config.value));
-            let changed = match once(mention).and_then(|()| all_set(entries)) {
+            let changed = match once(occurrence).and_then(|()| all_set(entries)) {
                 Ok(changes) => alter(&call, &key, changes, true, request.validate_only).await,
                 Err(failure) => Err(failure),
             };
@@ -68,16 +68,16 @@ pub(super) fn handle(call: Call) -> Answer {
 pub(super) fn handle_incremental(call: Call) -> Answer {
     call.later(|call, request: IncrementalAlterConfigsRequest| async move {
         let names = request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone()));
-        let mut mentions: Mentions<_> = names.collect();
+        let mut occurrences: Occurrences<_> = names.collect();
         let mut responses = Vec::with_capacity(request.resources.len());
         for resource in request.resources {
             let key = (resource.resource_type, resource.resource_name);
-            let mention = mentions.next(&key);
-            if mention == Mention::Again {
+            let occurrence = occurrences.next(&key);
+            if occurrence == Occurrence::Again {
                 continue;
             }
             let entries = resource.configs.into_iter().map(|c| (c.name, c.config_operation, c.value));
-            let changed = match once(mention).and_then(|()| operations(entries)) {
+            let changed = match once(occurrence).and_then(|()| operations(entries)) {
                 Ok(changes) => alter(&call, &key, changes, false, request.validate_only).await,
                 Err(failure) => Err(failure),
             };
@@ -101,9 +101,9 @@ fn outcome(changed: Result<(), Failure>) -> (i16, Option<StrBytes>) {
     }
 }
 
-fn once(mention: Mention) -> Result<(), Failure> {
-    match mention {
-        Mention::Only => Ok(()),
+fn once(occurrence: Occurrence) -> Result<(), Failure> {
+    match occurrence {
+        Occurrence::Only => Ok(()),
         _ => Err(invalid("Each resource must appear at most once.")),
     }
 }

@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use aquifer_guard::shapes;
 use aquifer_image::Image;
 use aquifer_image::features::FEATURES;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::{APIS, api};
-use crate::api::Api;
+use crate::api::ApiSpec;
 use crate::dispatch::{Answer, Call, Refusal};
 use crate::reply::{self, ReplyHeader, throttle_ms};
 use crate::throttle::ThrottleTime;
@@ -37,7 +35,7 @@ pub(super) fn handle(call: Call) -> Answer {
             return ApiVersionsResponse::default().with_error_code(INVALID_REQUEST);
         }
         let response = ApiVersionsResponse::default()
-            .with_api_keys(APIS.iter().map(line).collect())
+            .with_api_keys(call.context.apis.specs().map(line).collect())
             .with_throttle_time_ms(if call.version < THROTTLE_TIME_FROM {
                 0
             } else {
@@ -77,17 +75,17 @@ fn with_features(response: ApiVersionsResponse, version: i16, image: &Image) -> 
 }
 
 /// The answer to a version that we do not know, in the format that every client can read.
-pub(crate) fn unsupported(header: ReplyHeader) -> Answer {
-    let ours = api(KEY).into_iter().map(line).collect();
+pub(crate) fn unsupported(header: ReplyHeader, api: &ApiSpec) -> Answer {
+    let ours = vec![line(api)];
     let response = ApiVersionsResponse::default().with_error_code(UNSUPPORTED_VERSION).with_api_keys(ours);
     Answer::Ready(reply::encode(header, 0, &response, NO_PAUSE).map_err(|reason| Refusal::Encode {
-        api: shapes::API_VERSIONS.api,
+        api: api.shape.api,
         version: 0,
         reason,
     }))
 }
 
-fn line(api: &Api) -> ApiVersion {
+fn line(api: &ApiSpec) -> ApiVersion {
     ApiVersion::default()
         .with_api_key(api.key)
         .with_min_version(*api.advertised.start())

@@ -2,7 +2,7 @@
 
 use aquifer_access::{Operation, Resource};
 use aquifer_controller::place;
-use aquifer_groups::OFFSETS_TOPIC;
+use aquifer_coordinator::OFFSETS_TOPIC;
 use aquifer_image::CreatePartitions;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::create_partitions_request::{
@@ -11,7 +11,7 @@ use kafka_protocol::messages::create_partitions_request::{
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::mentions::{Mention, Mentions};
+use super::duplicates::{Occurrence, Occurrences};
 use crate::creation;
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, NONE, invalid, unknown_partition};
@@ -22,7 +22,7 @@ const QUOTA_FROM: i16 = 3;
 
 pub(super) fn handle(call: Call) -> Answer {
     call.later(|call, request: CreatePartitionsRequest| async move {
-        let mut mentions: Mentions<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+        let mut occurrences: Occurrences<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
         let mut results = Vec::with_capacity(request.topics.len());
         let image = call.context.image();
         let allowed =
@@ -33,11 +33,11 @@ pub(super) fn handle(call: Call) -> Answer {
         let size = creation::check_request_size(added);
         for topic in request.topics {
             let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
-            let done = match mentions.next(&topic.name) {
-                Mention::Only if size.is_err() => size.clone(),
-                Mention::Only => one(&call, &topic, request.validate_only).await,
-                Mention::First => Err(invalid("Duplicate topic name.")),
-                Mention::Again => continue,
+            let done = match occurrences.next(&topic.name) {
+                Occurrence::Only if size.is_err() => size.clone(),
+                Occurrence::Only => one(&call, &topic, request.validate_only).await,
+                Occurrence::First => Err(invalid("Duplicate topic name.")),
+                Occurrence::Again => continue,
             };
             if !request.validate_only {
                 let code = done.as_ref().map_or_else(|failure| failure.code, |()| NONE);

@@ -11,7 +11,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 
-use super::mentions::{Mention, Mentions};
+use super::duplicates::{Occurrence, Occurrences};
 use crate::creation::{NewTopic, Plan, PlannedTopic, check_request_size};
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, invalid};
@@ -31,18 +31,18 @@ const PROPOSED_AT_ONCE: usize = 32;
 
 pub(super) fn handle(call: Call) -> Answer {
     call.later(|call, request: CreateTopicsRequest| async move {
-        let mut mentions: Mentions<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+        let mut occurrences: Occurrences<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
         let mut plan = Plan::new(&call.context);
         let (mut results, mut planned) = (Vec::with_capacity(request.topics.len()), Vec::new());
         let size = check_request_size(request.topics.iter().map(|topic| partition_count(&call, topic)));
         for topic in request.topics {
             let name = topic.name.clone();
-            let decided = match mentions.next(&name) {
-                Mention::Only => {
+            let decided = match occurrences.next(&name) {
+                Occurrence::Only => {
                     size.clone().and_then(|()| decide(&call, &mut plan, topic, request.validate_only))
                 }
-                Mention::First => Err(invalid("Duplicate topic name.")),
-                Mention::Again => continue,
+                Occurrence::First => Err(invalid("Duplicate topic name.")),
+                Occurrence::Again => continue,
             };
             results.push(match decided {
                 Ok((result, topic)) => {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use tracing::info;
 use uuid::Uuid;
 
-use super::mentions::{Mention, Mentions};
+use super::duplicates::{Occurrence, Occurrences};
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, NONE, invalid, unknown_partition, unknown_topic_id};
 use crate::view;
@@ -39,14 +39,14 @@ pub(super) fn handle(call: Call) -> Answer {
         }
         let image = call.context.image();
         let found: Vec<_> = asked.into_iter().map(|asked| find(&call, &image, asked)).collect();
-        let mut mentions: Mentions<_> = found.iter().map(|(asked, _)| key(asked)).collect();
+        let mut occurrences: Occurrences<_> = found.iter().map(|(asked, _)| key(asked)).collect();
         let mut responses = Vec::with_capacity(found.len());
         for (asked, topic) in found {
-            let deleted = match (mentions.next(&key(&asked)), topic) {
-                (Mention::Only, Ok(id)) => delete(&call, id).await,
-                (Mention::Only, Err(failure)) => Err(failure),
-                (Mention::First, _) => Err(invalid("The topic is named more than once.")),
-                (Mention::Again, _) => continue,
+            let deleted = match (occurrences.next(&key(&asked)), topic) {
+                (Occurrence::Only, Ok(id)) => delete(&call, id).await,
+                (Occurrence::Only, Err(failure)) => Err(failure),
+                (Occurrence::First, _) => Err(invalid("The topic is named more than once.")),
+                (Occurrence::Again, _) => continue,
             };
             let code = deleted.as_ref().map_or_else(|failure| failure.code, |()| NONE);
             call.audit(code, || {

@@ -12,7 +12,7 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use super::mentions::distinct;
+use super::duplicates::distinct;
 use crate::config::BrokerOption;
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, invalid, unknown_partition};

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId, TransactionalId,
 };
 
-use super::{about_groups, mentions::distinct, transactional};
+use super::{duplicates::distinct, join_bounded, transactional};
 use crate::dispatch::{Answer, Call};
 use crate::view::{text, topic_name};
 
@@ -24,14 +24,13 @@ pub(super) fn handle(call: Call) -> Answer {
                 state.with_transactional_id(id)
             }
         });
-        DescribeTransactionsResponse::default().with_transaction_states(about_groups(states.collect()).await)
+        DescribeTransactionsResponse::default().with_transaction_states(join_bounded(states.collect()).await)
     })
 }
 
 async fn describe(call: &Call, id: &str) -> Result<Transaction, i16> {
-    let allowed = call
-        .allow(Operation::Describe, Resource::TransactionalId(id))
-        .and_then(|()| transactional::transactions(call));
+    let allowed =
+        call.allow(Operation::Describe, Resource::TransactionalId(id)).and_then(|()| call.transactions());
     let transactions = allowed.map_err(|failure| failure.code)?;
     transactions.describe(id).await.map_err(|error| transactional::code(error, true))
 }

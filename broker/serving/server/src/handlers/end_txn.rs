@@ -27,9 +27,8 @@ pub(super) fn handle(call: Call) -> Answer {
 
 async fn end(call: &Call, request: &EndTxnRequest) -> Result<Producer, i16> {
     let id = request.transactional_id.as_str();
-    let allowed = call
-        .allow(Operation::Write, Resource::TransactionalId(id))
-        .and_then(|()| transactional::transactions(call));
+    let allowed =
+        call.allow(Operation::Write, Resource::TransactionalId(id)).and_then(|()| call.transactions());
     let transactions = allowed.map_err(|failure| failure.code)?;
     let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let protocol = if call.version >= EPOCHS_FROM { Protocol::Two } else { Protocol::One };

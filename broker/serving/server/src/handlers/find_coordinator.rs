@@ -1,15 +1,13 @@
 //! FindCoordinator: the broker that leads a group's partition of `__consumer_offsets`, or a transactional id's of `__transaction_state`.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_coordinator::partition_for;
-use aquifer_groups::OFFSETS_TOPIC;
+use aquifer_coordinator::{OFFSETS_TOPIC, partition_for};
 use aquifer_transactions::TRANSACTIONS_TOPIC;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::transactional;
 use crate::creation;
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, NONE, invalid};
@@ -83,7 +81,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<Found, Failure> {
         }
         TRANSACTION => {
             call.allow(Operation::Describe, Resource::TransactionalId(key))?;
-            transactional::transactions(call)?;
+            call.transactions()?;
             TRANSACTIONS_TOPIC
         }
         other => return Err(invalid(format!("Coordinators of type {other} are not served here."))),

@@ -50,7 +50,7 @@ async fn init(call: &Call, request: &InitProducerIdRequest) -> Result<Producer, 
             }
         };
     };
-    let transactions = transactional::transactions(call).map_err(|failure| failure.code)?;
+    let transactions = call.transactions().map_err(|failure| failure.code)?;
     let producer = transactions.init(id, request.transaction_timeout_ms, expected).await;
     producer.map_err(|error| transactional::code(error, call.version >= FENCED_FROM))
 }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use super::mentions::{Mention, Mentions};
+use super::duplicates::{Occurrence, Occurrences};
 use crate::dispatch::{Answer, Call};
 use crate::errors::{Failure, invalid};
 
@@ -31,13 +31,13 @@ pub(super) fn handle(mut call: Call) -> Answer {
         let version = call.version;
         let (mut topics, mut looks) = (Vec::with_capacity(request.topics.len()), Vec::new());
         for topic in request.topics {
-            let mut mentions: Mentions<_> =
+            let mut occurrences: Occurrences<_> =
                 topic.partitions.iter().map(|asked| asked.partition_index).collect();
             for asked in topic.partitions {
-                let look = match mentions.next(&asked.partition_index) {
-                    Mention::Only => Look::new(&call, &topic.name, &asked, asked_version),
-                    Mention::First => Err(invalid("The partition is named more than once.")),
-                    Mention::Again => continue,
+                let look = match occurrences.next(&asked.partition_index) {
+                    Occurrence::Only => Look::new(&call, &topic.name, &asked, asked_version),
+                    Occurrence::First => Err(invalid("The partition is named more than once.")),
+                    Occurrence::Again => continue,
                 };
                 looks.push((topics.len(), asked.partition_index, look));
             }

@@ -26,7 +26,7 @@ pub(super) fn handle(call: Call) -> Answer {
             Ok(filter) => filter,
             Err(code) => return response.with_error_code(code.code()),
         };
-        let listed = match transactional::transactions(&call) {
+        let listed = match call.transactions() {
             Ok(transactions) => transactions.list().await,
             // There are none yet.
             Err(_) => Ok(Vec::new()),

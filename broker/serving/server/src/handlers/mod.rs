@@ -1,4 +1,4 @@
-//! The table of APIs, and one file for the answers of each.
+//! The APIs that this crate implements, with one file for each handler.
 
 use std::collections::BTreeSet;
 
@@ -26,67 +26,44 @@ mod create_partitions;
 mod create_topics;
 mod credentials;
 mod delegation_tokens;
-mod delete_groups;
 mod delete_records;
 mod delete_topics;
 mod describe_cluster;
 mod describe_configs;
-mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
 mod describe_transactions;
+pub(crate) mod duplicates;
 mod elect_leaders;
 mod end_txn;
 mod fetch;
 mod find_coordinator;
-mod heartbeat;
 mod init_producer_id;
-mod join_group;
-mod leave_group;
 mod list_config_resources;
-mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
-mod membership;
-mod mentions;
 pub(crate) mod metadata;
-mod offset_commit;
-mod offset_delete;
-mod offset_fetch;
 mod offset_for_leader_epoch;
-mod partition_codes;
 mod produce;
 mod quotas;
 pub(crate) mod sasl;
-mod sync_group;
 mod transactional;
-mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
-mod write_txn_markers;
+pub(crate) mod verification;
 
-/// Everything that this broker answers, by key. ApiVersions says exactly this.
-pub const APIS: &[Api] = &[
+/// The rows of [`ApiTable::core`](crate::ApiTable::core).
+pub const CORE_APIS: &[Api] = &[
     // Versions 0 to 2 are advertised because older librdkafka decides about compression from it (KAFKA-18659); nobody sends them.
     Api::new(0, 0..=13, &shapes::PRODUCE, produce::handle).served_from(3),
     Api::new(1, 4..=18, &shapes::FETCH, fetch::handle),
     // Version 11 (KIP-1023) has the layout of version 10 and one more special timestamp.
     Api::new(2, 1..=11, &shapes::LIST_OFFSETS, list_offsets::handle),
     Api::new(3, 0..=13, &shapes::METADATA, metadata::handle),
-    // Kafka 4 has no versions 0 and 1 of OffsetCommit any more; clients of many sites still send them.
-    Api::new(8, 0..=10, &shapes::OFFSET_COMMIT, offset_commit::handle),
-    Api::new(9, 0..=10, &shapes::OFFSET_FETCH, offset_fetch::handle),
     Api::new(10, 0..=6, &shapes::FIND_COORDINATOR, find_coordinator::handle),
-    // librdkafka before 2.11 looks at the lowest version to find out about GSSAPI (KAFKA-19444).
-    Api::new(11, 0..=9, &shapes::JOIN_GROUP, join_group::handle),
-    Api::new(12, 0..=4, &shapes::HEARTBEAT, heartbeat::handle),
-    Api::new(13, 0..=5, &shapes::LEAVE_GROUP, leave_group::handle),
-    Api::new(14, 0..=5, &shapes::SYNC_GROUP, sync_group::handle),
-    Api::new(15, 0..=6, &shapes::DESCRIBE_GROUPS, describe_groups::handle),
-    Api::new(16, 0..=5, &shapes::LIST_GROUPS, list_groups::handle),
     Api::new(sasl::HANDSHAKE, 0..=1, &shapes::SASL_HANDSHAKE, sasl::handshake),
     Api::new(api_versions::KEY, 0..=4, &shapes::API_VERSIONS, api_versions::handle),
     Api::new(19, 2..=7, &shapes::CREATE_TOPICS, create_topics::handle),
@@ -98,8 +75,6 @@ pub const APIS: &[Api] = &[
     Api::new(24, 0..=5, &shapes::ADD_PARTITIONS_TO_TXN, add_partitions_to_txn::handle),
     Api::new(25, 0..=4, &shapes::ADD_OFFSETS_TO_TXN, add_offsets_to_txn::handle),
     Api::new(26, 0..=5, &shapes::END_TXN, end_txn::handle),
-    Api::new(27, 1..=2, &shapes::WRITE_TXN_MARKERS, write_txn_markers::handle),
-    Api::new(28, 0..=5, &shapes::TXN_OFFSET_COMMIT, txn_offset_commit::handle),
     Api::new(29, 1..=3, &shapes::DESCRIBE_ACLS, acls::describe).needs(Describe, acls::refuse_description),
     Api::new(30, 1..=3, &shapes::CREATE_ACLS, acls::create).needs(Alter, acls::refuse_creation),
     Api::new(31, 1..=3, &shapes::DELETE_ACLS, acls::delete).needs(Alter, acls::refuse_deletion),
@@ -115,14 +90,12 @@ pub const APIS: &[Api] = &[
     Api::new(39, 1..=2, &shapes::RENEW_DELEGATION_TOKEN, delegation_tokens::renew),
     Api::new(40, 1..=2, &shapes::EXPIRE_DELEGATION_TOKEN, delegation_tokens::expire),
     Api::new(41, 1..=3, &shapes::DESCRIBE_DELEGATION_TOKEN, delegation_tokens::describe),
-    Api::new(42, 0..=2, &shapes::DELETE_GROUPS, delete_groups::handle),
     Api::new(43, 0..=2, &shapes::ELECT_LEADERS, elect_leaders::handle).needs(Alter, elect_leaders::refuse),
     Api::new(44, 0..=1, &shapes::INCREMENTAL_ALTER_CONFIGS, alter_configs::handle_incremental),
     Api::new(45, 0..=1, &shapes::ALTER_PARTITION_REASSIGNMENTS, alter_partition_reassignments::handle)
         .needs(Alter, alter_partition_reassignments::refuse),
     Api::new(46, 0..=0, &shapes::LIST_PARTITION_REASSIGNMENTS, list_partition_reassignments::handle)
         .needs(Describe, list_partition_reassignments::refuse),
-    Api::new(47, 0..=0, &shapes::OFFSET_DELETE, offset_delete::handle),
     Api::new(48, 0..=1, &shapes::DESCRIBE_CLIENT_QUOTAS, quotas::describe)
         .needs(DescribeConfigs, quotas::refuse),
     Api::new(49, 0..=1, &shapes::ALTER_CLIENT_QUOTAS, quotas::alter)
@@ -146,20 +119,15 @@ pub const APIS: &[Api] = &[
     Api::new(75, 0..=0, &shapes::DESCRIBE_TOPIC_PARTITIONS, describe_topic_partitions::handle),
 ];
 
-/// The row of an API.
-pub(crate) fn api(key: i16) -> Option<&'static Api> {
-    APIS.iter().find(|api| api.key == key)
-}
+/// Maximum number of coordinator calls in progress for one request. Each may wait for a different log.
+const MAX_CONCURRENT_CALLS: usize = 64;
 
-/// Answers about groups that are worked on at the same time: each may wait for a log of its own.
-const GROUPS_AT_ONCE: usize = 64;
-
-/// Waits for an answer about each of several groups, in the order in which they were asked for.
-async fn about_groups<F: Future + Send>(answers: Vec<F>) -> Vec<F::Output>
+/// Runs a bounded number of `futures` at a time, and returns their results in the original order.
+pub async fn join_bounded<F: Future + Send>(futures: Vec<F>) -> Vec<F::Output>
 where
     F::Output: Send,
 {
-    stream::iter(answers).buffered(GROUPS_AT_ONCE).collect().await
+    stream::iter(futures).buffered(MAX_CONCURRENT_CALLS).collect().await
 }
 
 /// A partition by its topic's name.
@@ -196,14 +164,4 @@ async fn move_partitions(call: &Call, moves: Vec<MovePartition>) -> Result<(), F
         call.context.services.metadata.propose(MovePartitions { moves }).await?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::APIS;
-
-    #[test]
-    fn apis_are_listed_once_and_by_key() {
-        assert!(APIS.windows(2).all(|pair| pair[0].key < pair[1].key));
-    }
 }

@@ -10,21 +10,23 @@ use kafka_protocol::messages::TopicName;
 use crate::dispatch::Call;
 use crate::errors::{self, Failure};
 
-/// The coordinator of transactions, unless some node may have a release that would take the records of aborted ones for committed.
-pub(super) fn transactions(call: &Call) -> Result<&Transactions, Failure> {
-    let level = call.context.image().level();
-    if level >= Level::TRANSACTIONS {
-        return Ok(&call.context.services.transactions);
+impl Call {
+    /// The transaction coordinator. Fails while the feature level allows nodes whose release would treat aborted records as committed.
+    pub fn transactions(&self) -> Result<&Transactions, Failure> {
+        let level = self.image().level();
+        if level >= Level::TRANSACTIONS {
+            return Ok(&self.services().transactions);
+        }
+        // The only error that stops the transactional producer of every client instead of making it retry.
+        Err(Failure::new(
+            Code::TransactionalIdAuthorizationFailed,
+            format!(
+                "Transactions need {AQUIFER_VERSION}={}, but the cluster is at level {}. Raise the level with kafka-features.sh upgrade.",
+                Level::TRANSACTIONS.0,
+                level.0
+            ),
+        ))
     }
-    // The one error that stops every client's transactional producer instead of making it retry.
-    Err(Failure::new(
-        Code::TransactionalIdAuthorizationFailed,
-        format!(
-            "Transactions need {AQUIFER_VERSION}={}, and the cluster is at {}: raise it with kafka-features.sh upgrade.",
-            Level::TRANSACTIONS.0,
-            level.0
-        ),
-    ))
 }
 
 /// The code of a refusal. Old clients know a fenced producer by another one.

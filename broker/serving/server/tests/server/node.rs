@@ -11,6 +11,7 @@ use aquifer_audit::{Audit, AuditOptions};
 use aquifer_client::{ClientConfig, MetadataClient};
 use aquifer_coordinator::Parts;
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_group_apis::GROUP_APIS;
 use aquifer_groups::{GroupConfig, Groups};
 use aquifer_image::features::newest_levels;
 use aquifer_image::{Endpoint, Outcome, RegisterBroker, SecurityProtocol};
@@ -18,7 +19,7 @@ use aquifer_objects::{Store, StoreOptions};
 use aquifer_partition::{Partitions, PartitionsConfig};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Pool, Random, TaskGroup};
-use aquifer_server::{Server, ServerConfig, Services};
+use aquifer_server::{ApiTable, Server, ServerConfig, Services};
 use aquifer_stream::{Streams, StreamsConfig, StreamsParts};
 use aquifer_transactions::{TransactionConfig, Transactions};
 use aquifer_types::{DiskId, NodeId};
@@ -133,7 +134,6 @@ impl Node {
             random,
             metadata: metadata_client,
             partitions,
-            groups,
             transactions,
             loggers: Arc::new(StoredLevels::default()),
             decommissioner: Arc::new(Drainer(metadata.clone())),
@@ -142,7 +142,8 @@ impl Node {
             health: None,
             audit,
         };
-        let server = Server::start(config, Vec::new(), services, &tasks);
+        let apis = ApiTable::core().with(GROUP_APIS, groups);
+        let server = Server::start(config, apis, Vec::new(), services, &tasks);
         Self { server, metadata, tasks, disk }
     }
 

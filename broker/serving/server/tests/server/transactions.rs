@@ -1,7 +1,10 @@
 //! Transactional producers, by the requests of the oldest clients and of the newest.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use aquifer_access::{Asker, Authorizer, Operation, Resource};
 use aquifer_record::Batches;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -304,5 +307,50 @@ async fn a_transaction_that_nobody_ends_is_found_and_aborted_by_an_operator() {
     let codes: Vec<_> = written.iter().map(|partition| partition.error_code).collect();
     assert_eq!(codes, [0, Code::UnknownTopicOrPartition.code()]);
     assert!(committed(&mut client).await.is_empty());
+    node.stop().await;
+}
+
+/// Allows everything, and counts the checks for Write permission.
+#[derive(Debug, Default)]
+struct WriteChecks {
+    topics: AtomicUsize,
+    transactional_ids: AtomicUsize,
+}
+
+impl WriteChecks {
+    fn take(&self) -> (usize, usize) {
+        (self.topics.swap(0, Ordering::Relaxed), self.transactional_ids.swap(0, Ordering::Relaxed))
+    }
+}
+
+impl Authorizer for WriteChecks {
+    fn allows(&self, _: Asker<'_>, operation: Operation, resource: Resource<'_>) -> bool {
+        let counter = match (operation, resource) {
+            (Operation::Write, Resource::Topic(_)) => &self.topics,
+            (Operation::Write, Resource::TransactionalId(_)) => &self.transactional_ids,
+            _ => return true,
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+        true
+    }
+
+    fn is_unlimited(&self, _: Asker<'_>) -> bool {
+        false
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transactional_produce_authorizes_each_resource_once() {
+    let checks = Arc::new(WriteChecks::default());
+    let node = Node::start_as(Setup { authorizer: checks.clone(), ..Setup::default() }).await;
+    let mut client = node.client();
+    client.create("t", 1).await;
+    let producer = init(&mut client).await;
+    checks.take();
+    // The first batch waits for the coordinator; the second is appended immediately.
+    for sequence in 0..2 {
+        assert_eq!(send(&mut client, NEW.produce, producer, sequence, "once").await, 0);
+        assert_eq!(checks.take(), (1, 1), "batch {sequence}");
+    }
     node.stop().await;
 }

@@ -6,7 +6,8 @@ mod transaction;
 use std::time::Duration;
 
 use aquifer_access::{Operation, Quota};
-use aquifer_guard::produce::{self, ProduceRequest, TopicKey};
+use aquifer_guard::produce::{self, ProduceRequest, TopicData, TopicKey};
+use aquifer_image::Image;
 use aquifer_partition::{Acks, AppendError, AppendRequest, Appended, CommitTicket, LookupError, Partition};
 use aquifer_record::{Origin, RecordError};
 use aquifer_types::{NodeId, TopicId};
@@ -20,7 +21,7 @@ use crate::errors::Failure;
 use crate::frame::SMALL_FRAME_BYTES;
 use crate::view;
 
-use transaction::Admission;
+use transaction::Verified;
 
 /// From here on batches may be compressed with zstd.
 const ZSTD_FROM: i16 = 7;
@@ -40,10 +41,20 @@ const LEAST_WAIT: Duration = Duration::from_secs(30);
 /// Client id of Kafka's own admin tools, which may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// What became of one partition's batch.
+/// A topic that exists and that the client may write to.
+#[derive(Clone)]
+struct WritableTopic {
+    id: TopicId,
+    name: Arc<str>,
+}
+
+/// One topic of a request, or the error of all its batches. It is decided once, when the request arrives.
+type Target = Result<WritableTopic, Failure>;
+
+/// The result for one partition's batch.
 pub(super) struct PartitionOutcome {
     index: i32,
-    result: Result<Appended, Refused>,
+    result: Result<Appended, BatchFailure>,
 }
 
 impl PartitionOutcome {
@@ -53,14 +64,14 @@ impl PartitionOutcome {
     }
 }
 
-/// Why a batch was refused, with what the response tells beside the code.
-pub(super) struct Refused {
+/// The error of one batch, with the details that the response carries.
+pub(super) struct BatchFailure {
     failure: Failure,
     records: Vec<RecordError>,
     leader: Option<(NodeId, i32)>,
 }
 
-impl From<Failure> for Refused {
+impl From<Failure> for BatchFailure {
     fn from(failure: Failure) -> Self {
         Self { failure, records: Vec::new(), leader: None }
     }
@@ -76,31 +87,49 @@ pub(super) fn handle(mut call: Call) -> Answer {
             return Answer::Ready(Err(Refusal::Decode { api, version, reason: reason.to_owned() }));
         }
     };
+    let targets = resolve(&call, &request);
     let partitions = &call.context.services.partitions;
     let (batches, bytes) = request.size();
-    let unasked = transaction::unasked(&call, &request);
-    if unasked.is_none()
+    let unverified = transaction::unverified(&call, &request, &targets);
+    if unverified.is_none()
         && !partitions.holds_any()
         && let Some(_room) = partitions.take_room(batches, bytes)
     {
-        return append(call, request, buffer_bytes, &Admission::new(None));
+        return append(call, request, targets, buffer_bytes, None);
     }
     Answer::Held(Box::pin(async move {
         let until = Instant::now() + hold_limit(time_limit(request.timeout_ms));
         let soon = until.min(Instant::now() + HOLD_LIMIT);
-        // Without room, still on the move or not open yet, the appends themselves say so.
-        let _ = timeout_at(soon, settled(&call, &request)).await;
-        let asked = match unasked {
-            Some(unasked) => Some(unasked.ask(&call).await),
+        // If one of these waits times out, the append reports the cause.
+        let _ = timeout_at(soon, settled(&call, &request, &targets)).await;
+        let verified = match unverified {
+            Some(unverified) => Some(unverified.verify(&call).await),
             None => None,
         };
         let partitions = &call.context.services.partitions;
-        let _room = match leads_any(&call, &request) {
+        let _room = match leads_any(&call, &request, &targets) {
             true => timeout_at(until, partitions.room(batches, bytes)).await.ok(),
             false => None,
         };
-        append(call, request, buffer_bytes, &Admission::new(asked))
+        append(call, request, targets, buffer_bytes, verified.as_ref())
     }))
+}
+
+/// Validates and authorizes the request, and looks up its topics. Returns one target for each topic, in request order.
+fn resolve(call: &Call, request: &ProduceRequest) -> Vec<Target> {
+    if let Err(failure) = check_request(call, request) {
+        return vec![Err(failure); request.topics.len()];
+    }
+    let image = call.context.image();
+    request.topics.iter().map(|topic| resolve_topic(call, &image, &topic.key)).collect()
+}
+
+/// The topics of the request that the client may write to.
+fn writable<'a>(
+    request: &'a ProduceRequest,
+    targets: &'a [Target],
+) -> impl Iterator<Item = (&'a TopicData, &'a WritableTopic)> {
+    request.topics.iter().zip(targets).filter_map(|(data, target)| Some((data, target.as_ref().ok()?)))
 }
 
 /// An eighth of the request's own limit, and no less than [`HOLD_LIMIT`]. Five requests that a client has sent, one behind the other, then have
@@ -109,29 +138,34 @@ fn hold_limit(limit: Duration) -> Duration {
     HOLD_LIMIT.min(limit).max(limit / 8)
 }
 
-/// Whether some of it can be taken here. What is refused anyway needs no room.
-fn leads_any(call: &Call, request: &ProduceRequest) -> bool {
+/// Whether this node leads a partition of the request. If not, every batch fails and needs no WAL space.
+fn leads_any(call: &Call, request: &ProduceRequest, targets: &[Target]) -> bool {
     let partitions = &call.context.services.partitions;
-    request.topics.iter().any(|topic| {
-        let id = find_topic(call, &topic.key);
-        id.is_ok_and(|(id, _)| topic.partitions.iter().any(|(index, _)| partitions.get(id, *index).is_ok()))
+    writable(request, targets).any(|(data, topic)| {
+        data.partitions.iter().any(|(index, _)| partitions.get(topic.id, *index).is_ok())
     })
 }
 
-/// Waits until none of the partitions is about to open or in the middle of a hand-over.
-async fn settled(call: &Call, request: &ProduceRequest) {
+/// Waits until no partition of the request is opening or being handed over.
+async fn settled(call: &Call, request: &ProduceRequest, targets: &[Target]) {
     let partitions = &call.context.services.partitions;
-    for topic in &request.topics {
-        let Ok((id, _)) = find_topic(call, &topic.key) else { continue };
-        for (index, _) in &topic.partitions {
-            partitions.appendable(id, *index).await;
+    for (data, target) in request.topics.iter().zip(targets) {
+        let Ok(topic) = target else { continue };
+        for (index, _) in &data.partitions {
+            partitions.appendable(topic.id, *index).await;
         }
     }
 }
 
-fn append(call: Call, request: ProduceRequest, buffer_bytes: usize, admission: &Admission) -> Answer {
+fn append(
+    call: Call,
+    request: ProduceRequest,
+    targets: Vec<Target>,
+    buffer_bytes: usize,
+    verified: Option<&Verified>,
+) -> Answer {
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
-    let Outcomes { topics, ticket } = append_all(&call, request, buffer_bytes, admission);
+    let Outcomes { topics, ticket } = append_all(&call, request, targets, buffer_bytes, verified);
     call.charge(Quota::Produced, call.frame_bytes as f64);
     let pause = pause(&call, &topics).max(call.pause());
     if acks == 0 {
@@ -141,7 +175,7 @@ fn append(call: Call, request: ProduceRequest, buffer_bytes: usize, admission: &
         return match failed {
             None => Answer::Nothing { pause },
             Some(refused) => {
-                let reason = format!("a Produce with acks=0 failed: {}", refused.failure.message);
+                let reason = format!("a Produce request with acks=0 failed: {}", refused.failure.message);
                 Answer::Ready(Err(Refusal::Close(reason)))
             }
         };
@@ -177,7 +211,7 @@ async fn durable(ticket: CommitTicket, limit: Duration) -> Option<Failure> {
         Ok(Err(unsettled)) => Some(unsettled.into()),
         Err(_) => Some(Failure::new(
             Code::RequestTimedOut,
-            "The records were not durable within the request's timeout; they may be later.",
+            "The records did not become durable within the request timeout. They may still be committed.",
         )),
     }
 }
@@ -188,8 +222,13 @@ struct Outcomes {
     ticket: Option<CommitTicket>,
 }
 
-fn append_all(call: &Call, request: ProduceRequest, buffer_bytes: usize, admission: &Admission) -> Outcomes {
-    let refused = refused_whole(call, &request);
+fn append_all(
+    call: &Call,
+    request: ProduceRequest,
+    targets: Vec<Target>,
+    buffer_bytes: usize,
+    verified: Option<&Verified>,
+) -> Outcomes {
     let mut append = AppendRequest {
         origin: Origin::Client,
         acks: if request.acks == -1 { Acks::All } else { Acks::Leader },
@@ -204,23 +243,24 @@ fn append_all(call: &Call, request: ProduceRequest, buffer_bytes: usize, admissi
     }
     let mut ticket: Option<CommitTicket> = None;
     let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in request.topics {
-        let found = refused.clone().map_or_else(|| find_topic(call, &topic.key), Err);
+    for (topic, target) in request.topics.into_iter().zip(targets) {
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
         for (index, records) in topic.partitions {
-            let result = match &found {
-                Ok((id, _)) => match admission.of(*id, index) {
-                    Ok(admitted) => {
-                        let append = AppendRequest { admitted, ..append };
-                        append_one(call, &topic.key, *id, index, records, &append)
-                    }
-                    Err(failure) => {
-                        if let Ok(partition) = call.context.services.partitions.get(*id, index) {
-                            partition.note_refusal(&records);
+            let result = match &target {
+                Ok(WritableTopic { id, .. }) => {
+                    match verified.and_then(|verified| verified.get(*id, index)).transpose() {
+                        Ok(admitted) => {
+                            let append = AppendRequest { admitted, ..append };
+                            append_one(call, &topic.key, *id, index, records, &append)
                         }
-                        Err(failure.into())
+                        Err(failure) => {
+                            if let Ok(partition) = call.context.services.partitions.get(*id, index) {
+                                partition.note_refusal(&records);
+                            }
+                            Err(failure.into())
+                        }
                     }
-                },
+                }
                 Err(failure) => Err(failure.clone().into()),
             };
             if let Ok(appended) = &result {
@@ -237,29 +277,25 @@ fn append_all(call: &Call, request: ProduceRequest, buffer_bytes: usize, admissi
     Outcomes { topics, ticket }
 }
 
-/// What is wrong with the request as a whole.
-fn refused_whole(call: &Call, request: &ProduceRequest) -> Option<Failure> {
+/// Checks the conditions that fail the whole request.
+fn check_request(call: &Call, request: &ProduceRequest) -> Result<(), Failure> {
     if !(-1..=1).contains(&request.acks) {
-        return Some(Failure::new(
-            Code::InvalidRequiredAcks,
-            format!("acks={} is none of -1, 0, 1", request.acks),
-        ));
+        let message = format!("Invalid acks={}: the value must be -1, 0 or 1.", request.acks);
+        return Err(Failure::new(Code::InvalidRequiredAcks, message));
     }
-    transaction::check(call, request).err()
+    transaction::check(call, request)
 }
 
-/// The topic's id and name.
-fn find_topic(call: &Call, key: &TopicKey) -> Result<(TopicId, Arc<str>), Failure> {
-    let image = call.context.image();
+fn resolve_topic(call: &Call, image: &Image, key: &TopicKey) -> Target {
     let topic = match key {
-        TopicKey::Name(name) => call.topic(&image, name, Operation::Write)?,
-        TopicKey::Id(id) => call.topic_by_id(&image, TopicId(*id), Operation::Write)?,
+        TopicKey::Name(name) => call.topic(image, name, Operation::Write)?,
+        TopicKey::Id(id) => call.topic_by_id(image, TopicId(*id), Operation::Write)?,
     };
     if view::is_internal(&topic.name) && call.client_id.as_deref() != Some(ADMIN_CLIENT) {
         let message = format!("Cannot append to internal topic {}", topic.name);
         return Err(Failure::new(Code::InvalidTopicException, message));
     }
-    Ok((topic.id, topic.name.clone()))
+    Ok(WritableTopic { id: topic.id, name: topic.name.clone() })
 }
 
 fn append_one(
@@ -269,10 +305,10 @@ fn append_one(
     index: i32,
     records: BytesMut,
     append: &AppendRequest,
-) -> Result<Appended, Refused> {
+) -> Result<Appended, BatchFailure> {
     let partition = find_partition(call, key, id, index)?;
     let bytes = records.len();
-    let appended = partition.append(records, append).map_err(|error| Refused {
+    let appended = partition.append(records, append).map_err(|error| BatchFailure {
         failure: (&error).into(),
         records: match &error {
             AppendError::Batch(error) => error.record_errors().to_vec(),
@@ -284,7 +320,12 @@ fn append_one(
     Ok(appended)
 }
 
-fn find_partition(call: &Call, key: &TopicKey, id: TopicId, index: i32) -> Result<Arc<Partition>, Refused> {
+fn find_partition(
+    call: &Call,
+    key: &TopicKey,
+    id: TopicId,
+    index: i32,
+) -> Result<Arc<Partition>, BatchFailure> {
     call.context.services.partitions.get_for_append(id, index).map_err(|error| {
         let leader = match &error {
             LookupError::NotLeader { leader: Some(leader), leader_epoch } => Some((*leader, leader_epoch.0)),
@@ -295,6 +336,6 @@ fn find_partition(call: &Call, key: &TopicKey, id: TopicId, index: i32) -> Resul
             (LookupError::UnknownTopicId, TopicKey::Name(_)) => LookupError::UnknownTopic,
             (error, _) => error,
         };
-        Refused { failure: error.into(), records: Vec::new(), leader }
+        BatchFailure { failure: error.into(), records: Vec::new(), leader }
     })
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
 
-use super::{PartitionOutcome, Refused};
+use super::{BatchFailure, PartitionOutcome};
 use crate::dispatch::{Call, Refusal};
 use crate::errors::Failure;
 use crate::reply::{Reply, throttle_ms};
@@ -79,7 +79,7 @@ fn partition(
 fn failed(
     call: &Call,
     response: PartitionProduceResponse,
-    Refused { failure, records, leader }: Refused,
+    BatchFailure { failure, records, leader }: BatchFailure,
     leaders: &mut BTreeSet<NodeId>,
 ) -> PartitionProduceResponse {
     let mut response = response.with_error_code(failure.code).with_base_offset(-1);

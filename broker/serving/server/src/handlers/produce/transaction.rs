@@ -10,51 +10,44 @@ use aquifer_transactions::{Partitions, Producer};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 
+use super::{Target, writable};
 use crate::dispatch::Call;
 use crate::errors::Failure;
-use crate::handlers::membership::{self, Batches};
+use crate::handlers::verification::VerifyOptions;
 
 /// From here on producers know TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;
 /// From here on partitions join the transaction with their first batch (KIP-890).
 const JOINS_FROM: i16 = 12;
 
-/// Partitions where the producer has no transaction open, and the coordinator is to be asked about.
-pub(super) struct Unasked {
+/// Partitions where the producer has no open transaction, and which the coordinator must therefore verify.
+pub(super) struct Unverified {
     transactional_id: String,
     producer: Producer,
     partitions: Partitions,
     keys: BTreeSet<(TopicId, i32)>,
 }
 
-/// Whether the batches of a request belong to an open transaction.
-pub(super) struct Admission(Option<Asked>);
-
-/// What the coordinator said.
-pub(super) struct Asked {
+/// The coordinator's result for the partitions that were [`Unverified`].
+pub(super) struct Verified {
     keys: BTreeSet<(TopicId, i32)>,
-    answer: Result<Admitted, Failure>,
+    result: Result<Admitted, Failure>,
 }
 
-impl Admission {
-    pub(super) fn new(asked: Option<Asked>) -> Self {
-        Self(asked)
-    }
-
-    /// When the coordinator let the batch of this partition in, or why it is refused. `None` if it was not asked: the batch may go on with
-    /// a transaction that is open there, and begins none, whatever rights were given meanwhile.
-    pub(super) fn of(&self, topic: TopicId, index: i32) -> Result<Option<Admitted>, Failure> {
-        let asked = self.0.as_ref().filter(|asked| asked.keys.contains(&(topic, index)));
-        asked.map(|asked| asked.answer.clone()).transpose()
+impl Verified {
+    /// The result for one partition. `None` if the coordinator was not queried about it: the batch may then continue a transaction that
+    /// is open in the partition, but cannot begin one.
+    pub(super) fn get(&self, topic: TopicId, index: i32) -> Option<Result<Admitted, Failure>> {
+        self.keys.contains(&(topic, index)).then(|| self.result.clone())
     }
 }
 
-/// Refuses a request with transactional batches whose sender may not use the transactional id.
+/// Checks that the client may use the transactional id, and that all transactional batches are from one producer.
 pub(super) fn check(call: &Call, request: &ProduceRequest) -> Result<(), Failure> {
     let mut headers = headers(request).filter(BatchHeader::is_transactional);
     let Some(first) = headers.next() else { return Ok(()) };
     let Some(transactional_id) = &request.transactional_id else {
-        let message = "Transactional records without a transactional id.";
+        let message = "The request contains transactional records but no transactional ID.";
         return Err(Failure::new(Code::TransactionalIdAuthorizationFailed, message));
     };
     call.allow(Operation::Write, Resource::TransactionalId(transactional_id))?;
@@ -67,48 +60,46 @@ pub(super) fn check(call: &Call, request: &ProduceRequest) -> Result<(), Failure
     Ok(())
 }
 
-/// What the coordinator is to be asked about; `None` for most requests, and for those that are refused: to ask may have partitions join
-/// the transaction.
-pub(super) fn unasked(call: &Call, request: &ProduceRequest) -> Option<Unasked> {
+/// The partitions that the coordinator must verify; `None` for most requests. Topics that failed are left out, because verification
+/// can add partitions to the transaction.
+pub(super) fn unverified(call: &Call, request: &ProduceRequest, targets: &[Target]) -> Option<Unverified> {
     let transactional_id = request.transactional_id.as_deref()?;
-    check(call, request).ok()?;
-    let mut unasked: Option<Unasked> = None;
-    for topic in &request.topics {
-        let Ok((id, name)) = super::find_topic(call, &topic.key) else { continue };
-        for (index, records) in &topic.partitions {
+    let mut unverified: Option<Unverified> = None;
+    for (data, topic) in writable(request, targets) {
+        for (index, records) in &data.partitions {
             let header = BatchHeader::parse(records).ok().filter(BatchHeader::is_transactional);
             let Some(BatchHeader { producer_id, producer_epoch, .. }) = header else { continue };
-            match call.context.services.partitions.get(id, *index) {
+            match call.context.services.partitions.get(topic.id, *index) {
                 Ok(partition) if partition.has_transaction(producer_id, producer_epoch) => continue,
                 // The append refuses it. In a transaction it would be waited for when that ends.
                 Err(LookupError::UnknownPartition { .. }) => continue,
                 Ok(_) | Err(_) => {}
             }
-            let unasked = unasked.get_or_insert_with(|| Unasked {
+            let unverified = unverified.get_or_insert_with(|| Unverified {
                 transactional_id: transactional_id.to_owned(),
                 producer: Producer { id: producer_id, epoch: producer_epoch },
                 partitions: Partitions::new(),
                 keys: BTreeSet::new(),
             });
-            unasked.partitions.entry(name.to_string()).or_default().insert(*index);
-            unasked.keys.insert((id, *index));
+            unverified.partitions.entry(topic.name.to_string()).or_default().insert(*index);
+            unverified.keys.insert((topic.id, *index));
         }
     }
-    unasked
+    unverified
 }
 
-impl Unasked {
-    /// Asks the coordinator.
-    pub(super) async fn ask(self, call: &Call) -> Asked {
+impl Unverified {
+    /// Queries the coordinator.
+    pub(super) async fn verify(self, call: &Call) -> Verified {
         let Self { transactional_id, producer, partitions, keys } = self;
-        let batches = Batches {
+        let options = VerifyOptions {
             join: call.version >= JOINS_FROM,
             knows_abortable: call.version >= ABORTABLE_FROM,
-            // Every client sends the batch again, and looks for no other leader.
+            // On this error every client resends the batch without looking for another leader.
             retry: Code::NotEnoughReplicas,
         };
-        let answer = membership::ask(call, &transactional_id, producer, partitions, batches).await;
-        Asked { keys, answer: answer.map(|at| Admitted { at, own_epoch: batches.join }) }
+        let result = call.verify_partitions(&transactional_id, producer, partitions, options).await;
+        Verified { keys, result: result.map(|at| Admitted { at, own_epoch: options.join }) }
     }
 }
 

@@ -1,25 +1,24 @@
 //! ListGroups: the groups that this broker coordinates.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::ListedGroup as Group;
+use aquifer_groups::{Groups, ListedGroup as Group};
+use aquifer_server::handler::{Answer, Call, NONE, text};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::dispatch::{Answer, Call};
-use crate::errors::{self, NONE};
-use crate::view::text;
+use crate::errors;
 
 /// The type of every group there is so far (KIP-848).
 const CLASSIC: &str = "classic";
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.later(|call, request: ListGroupsRequest| async move {
-        match call.context.services.groups.list().await {
-            Ok(groups) => {
+        match groups.list().await {
+            Ok(listed) => {
                 let may_see_all = call.may(Operation::Describe, Resource::Cluster);
                 let may_see = |id: &str| may_see_all || call.may(Operation::Describe, Resource::Group(id));
-                let wanted = groups.into_iter().filter(|group| is_wanted(&request, group));
+                let wanted = listed.into_iter().filter(|group| is_wanted(&request, group));
                 let wanted = wanted.filter(|group| may_see(&group.group_id));
                 let groups = wanted.map(|group| {
                     ListedGroup::default()

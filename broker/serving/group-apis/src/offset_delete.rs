@@ -1,18 +1,18 @@
 //! OffsetDelete: forgets offsets of topics that the group is not subscribed to.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::DeleteOffsetsRequest;
+use aquifer_groups::{DeleteOffsetsRequest, Groups};
+use aquifer_server::handler::{Answer, Call};
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use uuid::Uuid;
 
-use super::partition_codes::{AskedTopic, PartitionCode, PartitionCodes};
-use crate::dispatch::{Answer, Call};
 use crate::errors;
+use crate::partition_codes::{PartitionCode, PartitionCodes, RequestedTopic};
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.later(|call, request: OffsetDeleteRequest| async move {
         if let Err(failure) = call.allow(Operation::Delete, Resource::Group(&request.group_id)) {
             return OffsetDeleteResponse::default().with_error_code(failure.code);
@@ -21,13 +21,13 @@ pub(super) fn handle(call: Call) -> Answer {
         let group = || format!("group:{}", &*group_id.0);
         let asked = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| (partition.partition_index, ()));
-            (AskedTopic { name: topic.name, id: Uuid::nil() }, partitions)
+            (RequestedTopic { name: topic.name, id: Uuid::nil() }, partitions)
         });
         let (mut codes, existing) = PartitionCodes::new(&call, asked);
         let partitions = existing.into_iter().map(|(partition, _, ())| partition).collect();
         // Asked even if nothing is left to delete: an unknown group is an error of its own.
         let request = DeleteOffsetsRequest { group_id: request.group_id.to_string(), partitions };
-        match call.context.services.groups.delete_offsets(request).await {
+        match groups.delete_offsets(request).await {
             Ok(results) => {
                 codes.fill(results.into_iter().map(|(_, result)| result));
                 let topics = codes.into_topics(topic);
@@ -49,7 +49,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-fn topic(asked: AskedTopic, partitions: Vec<PartitionCode>) -> OffsetDeleteResponseTopic {
+fn topic(asked: RequestedTopic, partitions: Vec<PartitionCode>) -> OffsetDeleteResponseTopic {
     let partitions = partitions.into_iter().map(|(index, code)| {
         OffsetDeleteResponsePartition::default().with_partition_index(index).with_error_code(code)
     });

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_coordinator::{Reader, Refusal as GroupRefusal, SchemaError};
-use aquifer_groups::OFFSETS_TOPIC;
+use aquifer_coordinator::{OffsetsLog, Reader, Refusal as GroupRefusal, SchemaError};
+use aquifer_groups::{Groups, OFFSETS_TOPIC};
 use aquifer_record::EndMarker;
+use aquifer_server::handler::{Answer, Call, Failure, NONE};
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::write_txn_markers_response::{
@@ -14,9 +15,6 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use kafka_protocol::messages::{ProducerId, TopicName, WriteTxnMarkersResponse};
 use tokio::time::timeout;
-
-use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
 
 /// The last version whose response the wire crate knows. The next one has the same.
 const LAST_IN_CRATE: i16 = 1;
@@ -34,15 +32,15 @@ struct End {
     topics: Vec<(String, Vec<i32>)>,
 }
 
-pub(super) fn handle(mut call: Call) -> Answer {
-    let asked_version = call.version;
-    let ends = call.read(|reader| read(reader, asked_version));
-    call.version = LAST_IN_CRATE;
+pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
+    let version = call.version();
+    let ends = call.read(|reader| read(reader, version));
+    call.treat_as_version(LAST_IN_CRATE);
     call.later_to(ends, |call, ends| async move {
         let allowed = allowed(&call);
         let mut markers = Vec::with_capacity(ends.len());
         for end in ends {
-            markers.push(write(&call, &allowed, end).await);
+            markers.push(write(&call, &groups, &allowed, end).await);
         }
         WriteTxnMarkersResponse::default().with_markers(markers)
     })
@@ -56,14 +54,19 @@ fn allowed(call: &Call) -> Result<(), Failure> {
     }
 }
 
-async fn write(call: &Call, allowed: &Result<(), Failure>, end: End) -> WritableTxnMarkerResult {
+async fn write(
+    call: &Call,
+    groups: &Groups,
+    allowed: &Result<(), Failure>,
+    end: End,
+) -> WritableTxnMarkerResult {
     let End { marker, transaction_version, topics } = end;
     let mut results = Vec::with_capacity(topics.len());
     for (topic, indexes) in topics {
         let name = topic.as_str();
         let written = indexes.into_iter().map(|index| async move {
             let result = match allowed {
-                Ok(()) => write_one(call, name, index, marker, transaction_version).await,
+                Ok(()) => write_one(call, groups, name, index, marker, transaction_version).await,
                 Err(failure) => Err(failure.clone()),
             };
             let code = result.map_or_else(|failure| failure.code, |()| NONE);
@@ -81,19 +84,19 @@ async fn write(call: &Call, allowed: &Result<(), Failure>, end: End) -> Writable
 
 async fn write_one(
     call: &Call,
+    groups: &Groups,
     topic: &str,
     index: i32,
     marker: EndMarker,
     transaction_version: i16,
 ) -> Result<(), Failure> {
-    let services = &call.context.services;
     let written = async {
         // The groups' coordinator alone writes there.
         if topic == OFFSETS_TOPIC {
-            let ended = services.groups.end_transaction(index, marker, transaction_version).await;
+            let ended = groups.end_transaction(index, marker, transaction_version).await;
             return ended.map_err(of_groups);
         }
-        let partition = services.partitions.get_by_name(topic, index)?;
+        let partition = call.services().partitions.get_by_name(topic, index)?;
         Ok(partition.end_transaction(marker, transaction_version).await?)
     };
     let late = || Failure::new(Code::RequestTimedOut, "The marker was not durable in time; it may be later.");

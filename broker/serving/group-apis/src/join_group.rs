@@ -1,15 +1,14 @@
 //! JoinGroup: a member asks for its place in the group's next generation, and waits until it is formed.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::{JoinRequest, JoinResponse, Protocol};
+use aquifer_groups::{Groups, JoinRequest, JoinResponse, Protocol};
+use aquifer_server::handler::{Answer, Call, NONE, owned, text};
 use bytes::Bytes;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::dispatch::{Answer, Call};
-use crate::errors::{self, NONE};
-use crate::view::{owned, text};
+use crate::errors;
 
 /// From here on there is a timeout for rebalances; before it, the session's counts.
 const REBALANCE_TIMEOUT_FROM: i16 = 1;
@@ -20,21 +19,21 @@ const NULL_PROTOCOL_FROM: i16 = 7;
 /// From here on a leader may be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.detached(|call, request: JoinGroupRequest| {
         let allowed = call.allow(Operation::Read, Resource::Group(&request.group_id));
-        let request = asked(&call, request);
+        let request = join_request(&call, request);
         async move {
             if let Err(failure) = allowed {
-                return refused(call.version, failure.code, request.member_id);
+                return refused(call.version(), failure.code, request.member_id);
             }
-            response(call.version, call.context.services.groups.join(request).await)
+            response(call.version(), groups.join(request).await)
         }
     })
 }
 
-fn asked(call: &Call, request: JoinGroupRequest) -> JoinRequest {
-    let rebalance_timeout_ms = if call.version >= REBALANCE_TIMEOUT_FROM {
+fn join_request(call: &Call, request: JoinGroupRequest) -> JoinRequest {
+    let rebalance_timeout_ms = if call.version() >= REBALANCE_TIMEOUT_FROM {
         request.rebalance_timeout_ms
     } else {
         request.session_timeout_ms
@@ -48,16 +47,16 @@ fn asked(call: &Call, request: JoinGroupRequest) -> JoinRequest {
         group_id: request.group_id.to_string(),
         member_id: request.member_id.to_string(),
         instance_id: owned(request.group_instance_id),
-        client_id: owned(call.client_id.clone()).unwrap_or_default(),
+        client_id: call.client_id().unwrap_or_default().to_owned(),
         // As Java shows an address.
-        client_host: format!("/{}", call.peer.ip),
+        client_host: format!("/{}", call.client_ip()),
         protocol_type: request.protocol_type.to_string(),
         protocols: protocols.collect(),
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms,
         reason: owned(request.reason),
-        requires_known_member_id: call.version >= KNOWN_MEMBER_ID_FROM,
-        supports_skipping_assignment: call.version >= SKIP_ASSIGNMENT_FROM,
+        requires_known_member_id: call.version() >= KNOWN_MEMBER_ID_FROM,
+        supports_skipping_assignment: call.version() >= SKIP_ASSIGNMENT_FROM,
     }
 }
 
@@ -110,7 +109,7 @@ mod tests {
 
     #[test]
     fn every_version_can_say_everything() {
-        for version in super::super::api(11).expect("it is served").served() {
+        for version in crate::served_versions(11) {
             let joined = Joined {
                 member_id: "m".into(),
                 generation_id: 3,

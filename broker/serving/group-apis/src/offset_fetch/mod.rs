@@ -3,8 +3,9 @@
 mod versions;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::{FetchOffsetsRequest, FetchedOffset, TopicPartition};
+use aquifer_groups::{FetchOffsetsRequest, FetchedOffset, Groups, TopicPartition};
 use aquifer_image::Image;
+use aquifer_server::handler::{Answer, Call, Failure, NONE, distinct, join_bounded, text, topic_name};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::offset_fetch_response::{
@@ -14,10 +15,8 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use uuid::Uuid;
 
-use super::{about_groups, mentions::distinct, partition_codes::AskedTopic};
-use crate::dispatch::{Answer, Call};
-use crate::errors::{self, Failure, NONE};
-use crate::view::{text, topic_name};
+use crate::errors;
+use crate::partition_codes::RequestedTopic;
 
 /// From here on an error stands beside the topics, before it in each partition.
 const ERROR_FROM: i16 = 2;
@@ -28,43 +27,43 @@ const GROUPS_FROM: i16 = 8;
 /// From here on topics are named by id.
 const TOPIC_IDS_FROM: i16 = 10;
 
-/// What is asked of a group.
+/// The offsets that a request wants from one group.
 #[derive(Clone)]
-struct Asked {
+struct GroupQuery {
     group_id: GroupId,
     /// `None` for everything that the group has committed.
-    topics: Option<Vec<(AskedTopic, Vec<i32>)>>,
+    topics: Option<Vec<(RequestedTopic, Vec<i32>)>>,
     require_stable: bool,
 }
 
 /// Offsets of a topic's partitions, each with its error code.
-type Topic = (AskedTopic, Vec<(FetchedOffset, i16)>);
+type Topic = (RequestedTopic, Vec<(FetchedOffset, i16)>);
 
-pub(super) fn handle(mut call: Call) -> Answer {
+pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
     let request = versions::decode(&mut call);
     call.later_to(request, |call, request: OffsetFetchRequest| async move {
         let require_stable = request.require_stable;
-        if call.version < GROUPS_FROM {
+        if call.version() < GROUPS_FROM {
             let topics = request.topics.map(|topics| {
                 let topics = topics.into_iter().map(|topic| (named(topic.name), topic.partition_indexes));
                 topics.collect()
             });
-            let asked = Asked { group_id: request.group_id, topics, require_stable };
-            let fetched = fetch(&call, asked.clone()).await;
-            return single(call.version, asked, fetched);
+            let query = GroupQuery { group_id: request.group_id, topics, require_stable };
+            let fetched = fetch(&call, &groups, query.clone()).await;
+            return single(call.version(), query, fetched);
         }
-        let groups = distinct(request.groups, |group| group.group_id.clone()).map(|group| {
+        let responses = distinct(request.groups, |group| group.group_id.clone()).map(|group| {
             let topics = group.topics.map(|topics| {
                 let topics = topics.into_iter().map(|topic| {
-                    (AskedTopic { name: topic.name, id: topic.topic_id }, topic.partition_indexes)
+                    (RequestedTopic { name: topic.name, id: topic.topic_id }, topic.partition_indexes)
                 });
                 topics.collect()
             });
-            let asked = Asked { group_id: group.group_id.clone(), topics, require_stable };
-            let call = call.clone();
+            let query = GroupQuery { group_id: group.group_id.clone(), topics, require_stable };
+            let (call, groups) = (&call, &groups);
             async move {
                 let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
-                match fetch(&call, asked).await {
+                match fetch(call, groups, query).await {
                     Ok(topics) => {
                         response.with_error_code(NONE).with_topics(topics.into_iter().map(topic).collect())
                     }
@@ -72,21 +71,21 @@ pub(super) fn handle(mut call: Call) -> Answer {
                 }
             }
         });
-        OffsetFetchResponse::default().with_groups(about_groups(groups.collect()).await)
+        OffsetFetchResponse::default().with_groups(join_bounded(responses.collect()).await)
     })
 }
 
-fn named(name: TopicName) -> AskedTopic {
-    AskedTopic { name, id: Uuid::nil() }
+fn named(name: TopicName) -> RequestedTopic {
+    RequestedTopic { name, id: Uuid::nil() }
 }
 
 /// What a group has committed, or the code of its refusal.
-async fn fetch(call: &Call, asked: Asked) -> Result<Vec<Topic>, i16> {
-    call.allow(Operation::Describe, Resource::Group(&asked.group_id)).map_err(|failure| failure.code)?;
-    let image = call.context.image();
+async fn fetch(call: &Call, groups: &Groups, query: GroupQuery) -> Result<Vec<Topic>, i16> {
+    call.allow(Operation::Describe, Resource::Group(&query.group_id)).map_err(|failure| failure.code)?;
+    let image = call.image();
     // The topics, and of those that may be looked at the partitions.
     let (mut topics, mut partitions) = (Vec::new(), Vec::new());
-    for (topic, indexes) in distinct(asked.topics.iter().flatten().cloned().collect(), |it| it.0.clone()) {
+    for (topic, indexes) in distinct(query.topics.iter().flatten().cloned().collect(), |it| it.0.clone()) {
         let name = find(call, &image, &topic);
         let offsets = distinct(indexes, |index| *index).map(|partition| match &name {
             Ok(name) => {
@@ -99,16 +98,16 @@ async fn fetch(call: &Call, asked: Asked) -> Result<Vec<Topic>, i16> {
         topics.push((topic, offsets));
     }
     let request = FetchOffsetsRequest {
-        group_id: asked.group_id.to_string(),
-        partitions: asked.topics.is_some().then_some(partitions),
-        require_stable: asked.require_stable,
+        group_id: query.group_id.to_string(),
+        partitions: query.topics.is_some().then_some(partitions),
+        require_stable: query.require_stable,
     };
-    let fetched = call.context.services.groups.fetch_offsets(request).await.map_err(errors::group_code)?;
-    if asked.topics.is_none() {
+    let fetched = groups.fetch_offsets(request).await.map_err(errors::group_code)?;
+    if query.topics.is_none() {
         return Ok(by_topic(call, &image, fetched));
     }
     // The answer may have taken a while.
-    let image = call.context.image();
+    let image = call.image();
     let open = topics.iter_mut().flat_map(|(_, offsets)| offsets).filter(|(_, code)| *code == NONE);
     for ((offset, code), fetched) in open.zip(fetched) {
         if fetched.unstable {
@@ -121,7 +120,7 @@ async fn fetch(call: &Call, asked: Asked) -> Result<Vec<Topic>, i16> {
 }
 
 /// The name of a topic that the caller may look at. Only an id must be known: a name without commits has none.
-fn find(call: &Call, image: &Image, topic: &AskedTopic) -> Result<String, Failure> {
+fn find(call: &Call, image: &Image, topic: &RequestedTopic) -> Result<String, Failure> {
     if topic.id.is_nil() {
         call.allow(Operation::Describe, Resource::Topic(&topic.name))?;
         return Ok(topic.name.to_string());
@@ -135,7 +134,7 @@ fn is_of_another_topic(image: &Image, fetched: &FetchedOffset) -> bool {
     now.is_some_and(|now| fetched.topic_id.is_some_and(|id| id != now))
 }
 
-fn nothing(topic: &AskedTopic, partition: i32) -> FetchedOffset {
+fn nothing(topic: &RequestedTopic, partition: i32) -> FetchedOffset {
     let partition = TopicPartition { topic: topic.name.to_string(), partition };
     let metadata = String::new();
     FetchedOffset { partition, topic_id: None, offset: -1, leader_epoch: -1, metadata, unstable: false }
@@ -148,11 +147,11 @@ fn by_topic(call: &Call, image: &Image, fetched: Vec<FetchedOffset>) -> Vec<Topi
         let name = &fetched.partition.topic;
         if topics.last().is_none_or(|(topic, _)| topic.name.as_str() != name) {
             let id = image.topic_by_name(name).map(|topic| topic.id.0);
-            let is_named = call.version < TOPIC_IDS_FROM || id.is_some();
+            let is_named = call.version() < TOPIC_IDS_FROM || id.is_some();
             if !is_named || !call.may(Operation::Describe, Resource::Topic(name)) {
                 continue;
             }
-            topics.push((AskedTopic { name: topic_name(name), id: id.unwrap_or_default() }, Vec::new()));
+            topics.push((RequestedTopic { name: topic_name(name), id: id.unwrap_or_default() }, Vec::new()));
         }
         if let Some((topic, offsets)) = topics.last_mut().filter(|_| !is_of_another_topic(image, &fetched)) {
             offsets.push(match fetched.unstable {
@@ -165,7 +164,7 @@ fn by_topic(call: &Call, image: &Image, fetched: Vec<FetchedOffset>) -> Vec<Topi
     topics
 }
 
-fn single(version: i16, asked: Asked, fetched: Result<Vec<Topic>, i16>) -> OffsetFetchResponse {
+fn single(version: i16, query: GroupQuery, fetched: Result<Vec<Topic>, i16>) -> OffsetFetchResponse {
     let topic = |(topic, offsets): Topic| {
         let partitions = offsets.into_iter().map(|(fetched, code)| {
             let partition = OffsetFetchResponsePartition::default()
@@ -185,11 +184,11 @@ fn single(version: i16, asked: Asked, fetched: Result<Vec<Topic>, i16>) -> Offse
         Ok(topics) => (topics, NONE),
         Err(code) if version >= ERROR_FROM => (Vec::new(), code),
         Err(code) => {
-            let failed = |(topic, indexes): (AskedTopic, Vec<i32>)| {
+            let failed = |(topic, indexes): (RequestedTopic, Vec<i32>)| {
                 let offsets = indexes.into_iter().map(|index| (nothing(&topic, index), code)).collect();
                 (topic, offsets)
             };
-            (asked.topics.into_iter().flatten().map(failed).collect(), NONE)
+            (query.topics.into_iter().flatten().map(failed).collect(), NONE)
         }
     };
     OffsetFetchResponse::default().with_error_code(code).with_topics(topics.into_iter().map(topic).collect())
@@ -219,16 +218,19 @@ mod tests {
 
     #[test]
     fn every_old_version_can_say_everything() {
-        let asked = |name: &str| named(topic_name(name));
+        let requested = |name: &str| named(topic_name(name));
         let offset = |name: &str, partition| {
-            let offset = FetchedOffset { offset: 5, leader_epoch: 2, ..nothing(&asked(name), partition) };
+            let offset = FetchedOffset { offset: 5, leader_epoch: 2, ..nothing(&requested(name), partition) };
             (offset, NONE)
         };
         for version in 1..GROUPS_FROM {
-            let topics = vec![(asked("t"), vec![0, 1])];
-            let request = Asked { group_id: GroupId(text("g")), topics: Some(topics), require_stable: false };
-            let fetched =
-                vec![(asked("t"), vec![offset("t", 0), offset("t", 1)]), (asked("u"), vec![offset("u", 0)])];
+            let topics = vec![(requested("t"), vec![0, 1])];
+            let request =
+                GroupQuery { group_id: GroupId(text("g")), topics: Some(topics), require_stable: false };
+            let fetched = vec![
+                (requested("t"), vec![offset("t", 0), offset("t", 1)]),
+                (requested("u"), vec![offset("u", 0)]),
+            ];
             let response = single(version, request.clone(), Ok(fetched));
             assert_eq!((response.topics.len(), response.topics[0].partitions.len()), (2, 2));
             response.encode(&mut BytesMut::new(), version).expect("encodable");

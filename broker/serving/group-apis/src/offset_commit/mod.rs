@@ -3,33 +3,32 @@
 mod versions;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::{CommitRequest, OffsetToCommit};
+use aquifer_groups::{CommitRequest, Groups, OffsetToCommit};
+use aquifer_server::handler::{Answer, Call, owned};
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use super::partition_codes::{AskedTopic, PartitionCode, PartitionCodes};
-use crate::dispatch::{Answer, Call};
 use crate::errors;
-use crate::view::owned;
+use crate::partition_codes::{PartitionCode, PartitionCodes, RequestedTopic};
 
 /// From here on clients know GROUP_ID_NOT_FOUND as an answer to a commit.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 /// `retention_time_ms` of a client that leaves it to the broker.
 const DEFAULT_RETENTION: i64 = -1;
 
-pub(super) fn handle(mut call: Call) -> Answer {
+pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
     let request = versions::decode(&mut call);
     // The oldest answers look like those of version 2.
-    call.version = call.version.max(2);
+    call.treat_as_version(call.version().max(2));
     call.later_to(request, |call, request: OffsetCommitRequest| async move {
         let asked = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let said = (partition.committed_offset, partition.committed_leader_epoch);
                 (partition.partition_index, (said, partition.committed_metadata))
             });
-            (AskedTopic { name: topic.name, id: topic.topic_id }, partitions)
+            (RequestedTopic { name: topic.name, id: topic.topic_id }, partitions)
         });
         let (mut codes, existing) = PartitionCodes::new(&call, asked);
         let offsets =
@@ -46,11 +45,11 @@ pub(super) fn handle(mut call: Call) -> Answer {
                 member_id: request.member_id.to_string(),
                 instance_id: owned(request.group_instance_id),
                 retention_ms: Some(request.retention_time_ms).filter(|ms| *ms != DEFAULT_RETENTION),
-                understands_group_id_not_found: call.version >= GROUP_ID_NOT_FOUND_FROM,
+                understands_group_id_not_found: call.version() >= GROUP_ID_NOT_FOUND_FROM,
                 transaction: None,
                 offsets,
             };
-            match call.context.services.groups.commit_offsets(request).await {
+            match groups.commit_offsets(request).await {
                 Ok(results) => codes.fill(results.into_iter().map(|one| one.result)),
                 Err(error) => codes.refuse(errors::group_code(error)),
             }
@@ -59,7 +58,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
     })
 }
 
-fn topic(asked: AskedTopic, partitions: Vec<PartitionCode>) -> OffsetCommitResponseTopic {
+fn topic(asked: RequestedTopic, partitions: Vec<PartitionCode>) -> OffsetCommitResponseTopic {
     let partitions = partitions.into_iter().map(|(index, code)| {
         OffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(code)
     });

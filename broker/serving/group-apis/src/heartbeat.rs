@@ -1,14 +1,13 @@
 //! Heartbeat: a member shows that it lives, and learns of a rebalance.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::HeartbeatRequest as Beat;
+use aquifer_groups::{Groups, HeartbeatRequest as Beat};
+use aquifer_server::handler::{Answer, Call, owned};
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use crate::dispatch::{Answer, Call};
 use crate::errors;
-use crate::view::owned;
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.later(|call, request: HeartbeatRequest| async move {
         if let Err(failure) = call.allow(Operation::Read, Resource::Group(&request.group_id)) {
             return HeartbeatResponse::default().with_error_code(failure.code);
@@ -19,7 +18,7 @@ pub(super) fn handle(call: Call) -> Answer {
             member_id: request.member_id.to_string(),
             instance_id: owned(request.group_instance_id),
         };
-        let result = call.context.services.groups.heartbeat(beat).await;
+        let result = groups.heartbeat(beat).await;
         HeartbeatResponse::default().with_error_code(errors::group_result(result))
     })
 }

@@ -1,36 +1,34 @@
 //! DescribeGroups: members and their assignments.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::{DescribeResponse, GroupError, GroupPhase};
+use aquifer_groups::{DescribeResponse, GroupError, GroupPhase, Groups};
+use aquifer_server::handler::{Answer, Call, NONE, distinct, join_bounded, text};
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 
-use super::{about_groups, mentions::distinct};
-use crate::dispatch::{Answer, Call};
-use crate::errors::{self, NONE};
-use crate::view::text;
+use crate::errors;
 
 /// From here on members tell their instance id.
 const INSTANCE_ID_FROM: i16 = 4;
 /// From here on a group that is not there is an error (KIP-1043); before, it is dead.
 const NOT_FOUND_FROM: i16 = 6;
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.later(|call, request: DescribeGroupsRequest| async move {
-        let asked = request.include_authorized_operations;
-        let groups = distinct(request.groups, GroupId::clone).map(|group_id| {
-            let call = call.clone();
+        let with_operations = request.include_authorized_operations;
+        let described = distinct(request.groups, GroupId::clone).map(|group_id| {
+            let (call, groups) = (&call, &groups);
             async move {
                 if let Err(failure) = call.allow(Operation::Describe, Resource::Group(&group_id)) {
                     return DescribedGroup::default().with_group_id(group_id).with_error_code(failure.code);
                 }
-                let described = call.context.services.groups.describe(&group_id).await;
-                let operations = call.operations(asked, Resource::Group(&group_id));
-                let group = group(call.version, group_id, described);
+                let described = groups.describe(&group_id).await;
+                let operations = call.operations(with_operations, Resource::Group(&group_id));
+                let group = group(call.version(), group_id, described);
                 if group.error_code == NONE { group.with_authorized_operations(operations) } else { group }
             }
         });
-        DescribeGroupsResponse::default().with_groups(about_groups(groups.collect()).await)
+        DescribeGroupsResponse::default().with_groups(join_bounded(described.collect()).await)
     })
 }
 
@@ -86,7 +84,7 @@ mod tests {
 
     #[test]
     fn every_version_can_say_everything() {
-        for version in super::super::api(15).expect("it is served").served() {
+        for version in crate::served_versions(15) {
             let described = GroupDescription {
                 group_id: "g".into(),
                 state: GroupPhase::Stable,

@@ -1,9 +1,11 @@
 //! TxnOffsetCommit: offsets that count once the transaction is committed.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_coordinator::TransactionalProducer;
-use aquifer_groups::{CommitRequest, OffsetToCommit};
-use aquifer_transactions::Producer;
+use aquifer_coordinator::{OffsetsLog, TransactionalProducer};
+use aquifer_groups::{CommitRequest, GroupError, Groups, OFFSETS_TOPIC, OffsetToCommit, TopicPartition};
+use aquifer_partition::Moment;
+use aquifer_server::handler::{Answer, Call, Failure, VerifyOptions, owned};
+use aquifer_transactions::{Partitions, Producer};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -11,12 +13,8 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use uuid::Uuid;
 
-use super::membership::{self, Batches};
-use super::partition_codes::{AskedTopic, PartitionCode, PartitionCodes};
-use super::transactional;
-use crate::dispatch::{Answer, Call};
 use crate::errors;
-use crate::view::owned;
+use crate::partition_codes::{PartitionCode, PartitionCodes, RequestedTopic};
 
 /// Clients before this version may crash when they are told that the coordinator is loading (KAFKA-7296).
 const LOADING_FROM: i16 = 2;
@@ -25,14 +23,14 @@ const ABORTABLE_FROM: i16 = 4;
 /// From here on the group's partition joins the transaction by itself (KIP-890).
 const JOINS_FROM: i16 = 5;
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.later(|call, request: TxnOffsetCommitRequest| async move {
         let asked = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
                 let said = (partition.committed_offset, partition.committed_leader_epoch);
                 (partition.partition_index, (said, partition.committed_metadata.clone()))
             });
-            (AskedTopic { name: topic.name.clone(), id: Uuid::nil() }, partitions)
+            (RequestedTopic { name: topic.name.clone(), id: Uuid::nil() }, partitions)
         });
         let (mut codes, existing) = PartitionCodes::new(&call, asked);
         let offsets =
@@ -43,11 +41,11 @@ pub(super) fn handle(call: Call) -> Answer {
         let allowed = call
             .allow(Operation::Write, Resource::TransactionalId(&request.transactional_id))
             .and_then(|()| call.allow(Operation::Read, Resource::Group(&request.group_id)))
-            .and_then(|()| transactional::transactions(&call).map(drop));
+            .and_then(|()| call.transactions().map(drop));
         if let Err(failure) = allowed {
             codes.refuse_all(failure.code);
         } else if !offsets.is_empty() {
-            match commit(&call, &request, offsets).await {
+            match commit(&call, &groups, &request, offsets).await {
                 Ok(results) => codes.fill(results),
                 Err(code) => codes.refuse(code),
             }
@@ -58,24 +56,24 @@ pub(super) fn handle(call: Call) -> Answer {
 
 async fn commit(
     call: &Call,
+    groups: &Groups,
     request: &TxnOffsetCommitRequest,
-    offsets: Vec<(aquifer_groups::TopicPartition, OffsetToCommit)>,
-) -> Result<Vec<Result<(), aquifer_groups::GroupError>>, i16> {
+    offsets: Vec<(TopicPartition, OffsetToCommit)>,
+) -> Result<Vec<Result<(), GroupError>>, i16> {
     let code = |code: i16| match code == Code::CoordinatorLoadInProgress.code() {
-        true if call.version < LOADING_FROM => Code::CoordinatorNotAvailable.code(),
+        true if call.version() < LOADING_FROM => Code::CoordinatorNotAvailable.code(),
         _ => code,
     };
     let (id, epoch) = (request.producer_id.0, request.producer_epoch);
-    let of_client = Batches {
-        join: call.version >= JOINS_FROM,
-        knows_abortable: call.version >= ABORTABLE_FROM,
+    let options = VerifyOptions {
+        join: call.version() >= JOINS_FROM,
+        knows_abortable: call.version() >= ABORTABLE_FROM,
         retry: Code::CoordinatorNotAvailable,
     };
     let transactional_id = request.transactional_id.as_str();
-    let admitted =
-        membership::of_group(call, transactional_id, Producer { id, epoch }, &request.group_id, of_client)
-            .await
-            .map_err(|failure| failure.code)?;
+    let admitted = verify(call, groups, transactional_id, Producer { id, epoch }, &request.group_id, options)
+        .await
+        .map_err(|failure| failure.code)?;
     let request = CommitRequest {
         group_id: request.group_id.to_string(),
         generation_id: request.generation_id,
@@ -86,12 +84,34 @@ async fn commit(
         transaction: Some(TransactionalProducer { id, epoch, admitted }),
         offsets,
     };
-    let committed = call.context.services.groups.commit_offsets(request).await;
+    let committed = groups.commit_offsets(request).await;
     let results = committed.map_err(|error| code(errors::group_code(error)))?;
     Ok(results.into_iter().map(|one| one.result).collect())
 }
 
-fn topic(asked: AskedTopic, partitions: Vec<PartitionCode>) -> TxnOffsetCommitResponseTopic {
+/// Verifies that the group's partition of `__consumer_offsets` is part of the transaction, unless the transaction is already open there.
+async fn verify(
+    call: &Call,
+    groups: &Groups,
+    transactional_id: &str,
+    producer: Producer,
+    group_id: &str,
+    options: VerifyOptions,
+) -> Result<Moment, Failure> {
+    let local = &call.services().partitions;
+    let noted = local.moment();
+    let Some(index) = groups.partition_of(group_id) else {
+        return Err(Failure::new(options.retry, "The group coordinator is not available."));
+    };
+    let partition = local.get_by_name(OFFSETS_TOPIC, index);
+    if partition.is_ok_and(|partition| partition.has_transaction(producer.id, producer.epoch)) {
+        return Ok(noted);
+    }
+    let partitions = Partitions::from([(OFFSETS_TOPIC.to_owned(), [index].into())]);
+    call.verify_partitions(transactional_id, producer, partitions, options).await
+}
+
+fn topic(asked: RequestedTopic, partitions: Vec<PartitionCode>) -> TxnOffsetCommitResponseTopic {
     let partitions = partitions.into_iter().map(|(index, code)| {
         TxnOffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(code)
     });

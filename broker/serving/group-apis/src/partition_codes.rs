@@ -4,25 +4,25 @@
 use aquifer_access::Operation;
 use aquifer_groups::{GroupError, TopicPartition};
 use aquifer_image::{Image, Topic};
+use aquifer_server::handler::{Call, Failure, NONE};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::TopicName;
 use uuid::Uuid;
 
-use crate::dispatch::Call;
-use crate::errors::{self, Failure, NONE};
+use crate::errors;
 
 /// Index and code of a partition.
 pub(super) type PartitionCode = (i32, i16);
 
 /// How a request names a topic: by id, or by name where the id is nil.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct AskedTopic {
+pub(super) struct RequestedTopic {
     pub(super) name: TopicName,
     pub(super) id: Uuid,
 }
 
-impl AskedTopic {
+impl RequestedTopic {
     /// The topic, if there is one and the caller may read it.
     pub(super) fn find<'a>(&self, call: &Call, image: &'a Image) -> Result<&'a Topic, Failure> {
         if self.id.is_nil() {
@@ -34,19 +34,19 @@ impl AskedTopic {
 }
 
 /// The codes of a request's partitions, in its order.
-pub(super) struct PartitionCodes(Vec<(AskedTopic, Vec<PartitionCode>)>);
+pub(super) struct PartitionCodes(Vec<(RequestedTopic, Vec<PartitionCode>)>);
 
 impl PartitionCodes {
     /// The codes of what a request names, and those of its partitions that exist, with their topics' ids and what was said of each.
     /// Its caller must be allowed to read the topics.
     pub(super) fn new<T, P>(
         call: &Call,
-        topics: impl IntoIterator<Item = (AskedTopic, P)>,
+        topics: impl IntoIterator<Item = (RequestedTopic, P)>,
     ) -> (Self, Vec<(TopicPartition, TopicId, T)>)
     where
         P: IntoIterator<Item = (i32, T)>,
     {
-        let image = call.context.image();
+        let image = call.image();
         let mut existing = Vec::new();
         let topics = topics.into_iter().map(|(asked, partitions)| {
             let topic = asked.find(call, &image);
@@ -90,7 +90,7 @@ impl PartitionCodes {
     }
 
     /// The topics of the response.
-    pub(super) fn into_topics<R>(self, topic: impl Fn(AskedTopic, Vec<PartitionCode>) -> R) -> Vec<R> {
+    pub(super) fn into_topics<R>(self, topic: impl Fn(RequestedTopic, Vec<PartitionCode>) -> R) -> Vec<R> {
         self.0.into_iter().map(|(asked, partitions)| topic(asked, partitions)).collect()
     }
 }

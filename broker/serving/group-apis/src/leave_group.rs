@@ -1,23 +1,22 @@
 //! LeaveGroup: members that go by themselves, or that an administrator removes.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::{LeaveRequest, LeaveResponse, LeavingMember};
+use aquifer_groups::{Groups, LeaveRequest, LeaveResponse, LeavingMember};
+use aquifer_server::handler::{Answer, Call, NONE, owned, text};
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use crate::dispatch::{Answer, Call};
-use crate::errors::{self, NONE};
-use crate::view::{owned, text};
+use crate::errors;
 
 /// From here on several members leave at once, each with its own result (KIP-345).
 const BATCHES_FROM: i16 = 3;
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.later(|call, request: LeaveGroupRequest| async move {
         if let Err(failure) = call.allow(Operation::Read, Resource::Group(&request.group_id)) {
             return LeaveGroupResponse::default().with_error_code(failure.code);
         }
-        let members = if call.version >= BATCHES_FROM {
+        let members = if call.version() >= BATCHES_FROM {
             let members = request.members.into_iter().map(|member| LeavingMember {
                 member_id: member.member_id.to_string(),
                 instance_id: owned(member.group_instance_id),
@@ -28,7 +27,7 @@ pub(super) fn handle(call: Call) -> Answer {
             vec![LeavingMember { member_id: request.member_id.to_string(), instance_id: None, reason: None }]
         };
         let request = LeaveRequest { group_id: request.group_id.to_string(), members };
-        response(call.version, call.context.services.groups.leave(request).await)
+        response(call.version(), groups.leave(request).await)
     })
 }
 
@@ -61,7 +60,7 @@ mod tests {
 
     #[test]
     fn one_members_error_is_the_answers_before_batches_and_its_own_since() {
-        for version in super::super::api(13).expect("it is served").served() {
+        for version in crate::served_versions(13) {
             let left = MemberLeft {
                 member_id: "m".into(),
                 instance_id: Some("i".into()),

@@ -1,19 +1,18 @@
 //! SyncGroup: the leader brings the assignment, the members wait for theirs.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::SyncRequest;
+use aquifer_groups::{Groups, SyncRequest};
+use aquifer_server::handler::{Answer, Call, NONE, owned, text};
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use crate::dispatch::{Answer, Call};
-use crate::errors::{self, NONE};
-use crate::view::{owned, text};
+use crate::errors;
 
 /// From here on a member says which protocol it means.
 const PROTOCOL_FROM: i16 = 5;
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.detached(|call, request: SyncGroupRequest| {
         let allowed = call.allow(Operation::Read, Resource::Group(&request.group_id));
         let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
@@ -34,10 +33,10 @@ pub(super) fn handle(call: Call) -> Answer {
             if let Err(failure) = allowed {
                 return SyncGroupResponse::default().with_error_code(failure.code);
             }
-            if call.version >= PROTOCOL_FROM && !names_protocol {
+            if call.version() >= PROTOCOL_FROM && !names_protocol {
                 return SyncGroupResponse::default().with_error_code(Code::InconsistentGroupProtocol.code());
             }
-            match call.context.services.groups.sync(request).await {
+            match groups.sync(request).await {
                 Ok(synced) => SyncGroupResponse::default()
                     .with_error_code(NONE)
                     .with_protocol_type(synced.protocol_type.map(text))

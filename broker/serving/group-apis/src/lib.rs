@@ -1,0 +1,50 @@
+//! The Kafka APIs that need the group coordinator, with one file for each handler.
+//!
+//! A handler authorizes the request, converts it for [`Groups`], and converts the result to the response of the request's version.
+//! Group logic belongs in `aquifer-groups`; connections, quotas and encoding belong in `aquifer-server`, which knows neither crate.
+//! The node connects them with `ApiTable::core().with(GROUP_APIS, groups)`.
+//!
+//! To add an API, write a handler as described in [`aquifer_server::handler`] and add a row to [`GROUP_APIS`].
+
+mod delete_groups;
+mod describe_groups;
+mod errors;
+mod heartbeat;
+mod join_group;
+mod leave_group;
+mod list_groups;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
+mod partition_codes;
+mod sync_group;
+mod txn_offset_commit;
+mod write_txn_markers;
+
+use aquifer_groups::Groups;
+use aquifer_guard::shapes;
+use aquifer_server::Api;
+
+/// The rows that this crate adds to the server's [`ApiTable`](aquifer_server::ApiTable).
+pub const GROUP_APIS: &[Api<Groups>] = &[
+    // Kafka 4 removed versions 0 and 1 of OffsetCommit, but many deployed clients still send them.
+    Api::with_state(8, 0..=10, &shapes::OFFSET_COMMIT, offset_commit::handle),
+    Api::with_state(9, 0..=10, &shapes::OFFSET_FETCH, offset_fetch::handle),
+    // librdkafka before 2.11 detects GSSAPI support from the lowest version (KAFKA-19444).
+    Api::with_state(11, 0..=9, &shapes::JOIN_GROUP, join_group::handle),
+    Api::with_state(12, 0..=4, &shapes::HEARTBEAT, heartbeat::handle),
+    Api::with_state(13, 0..=5, &shapes::LEAVE_GROUP, leave_group::handle),
+    Api::with_state(14, 0..=5, &shapes::SYNC_GROUP, sync_group::handle),
+    Api::with_state(15, 0..=6, &shapes::DESCRIBE_GROUPS, describe_groups::handle),
+    Api::with_state(16, 0..=5, &shapes::LIST_GROUPS, list_groups::handle),
+    Api::with_state(27, 1..=2, &shapes::WRITE_TXN_MARKERS, write_txn_markers::handle),
+    Api::with_state(28, 0..=5, &shapes::TXN_OFFSET_COMMIT, txn_offset_commit::handle),
+    Api::with_state(42, 0..=2, &shapes::DELETE_GROUPS, delete_groups::handle),
+    Api::with_state(47, 0..=0, &shapes::OFFSET_DELETE, offset_delete::handle),
+];
+
+/// The versions of an API that are served.
+#[cfg(test)]
+fn served_versions(key: i16) -> std::ops::RangeInclusive<i16> {
+    GROUP_APIS.iter().find(|api| api.spec.key == key).expect("the API is in the table").spec.served()
+}

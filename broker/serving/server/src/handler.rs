@@ -1,0 +1,43 @@
+//! Everything that a request handler in another crate can use.
+//!
+//! A handler is a function from a [`Call`], and the state of its rows, to an [`Answer`]. The server has already validated the frame,
+//! authenticated the connection and checked the version. It also encodes the response and fills in its throttle time.
+//!
+//! ```
+//! use aquifer_access::{Operation, Resource};
+//! use aquifer_guard::shapes;
+//! use aquifer_server::handler::{Answer, Call, NONE};
+//! use aquifer_server::{Api, ApiTable};
+//! use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+//!
+//! #[derive(Clone)]
+//! struct Coordinator;
+//!
+//! fn heartbeat(call: Call, _coordinator: Coordinator) -> Answer {
+//!     call.later(|call, request: HeartbeatRequest| async move {
+//!         let allowed = call.allow(Operation::Read, Resource::Group(&request.group_id));
+//!         HeartbeatResponse::default().with_error_code(allowed.map_or_else(|error| error.code, |()| NONE))
+//!     })
+//! }
+//!
+//! const APIS: &[Api<Coordinator>] = &[Api::with_state(12, 0..=4, &shapes::HEARTBEAT, heartbeat)];
+//!
+//! let table = ApiTable::core().with(APIS, Coordinator);
+//! ```
+//!
+//! | to | use |
+//! |---|---|
+//! | respond | [`Call::now`], [`Call::later`], or [`Call::detached`] for a response that waits for other clients |
+//! | decode a version that `kafka-protocol` lacks | [`Call::read`], then [`Call::later_to`] |
+//! | authorize | [`Call::allow`], [`Call::topic`], [`Call::topic_by_id`]; [`Call::may`] to filter a list without auditing denials |
+//! | audit a change | [`Call::audit`] |
+//! | read metadata, reach partitions | [`Call::image`], [`Call::services`] |
+//! | handle a list of groups or ids | [`distinct`], [`join_bounded`] |
+//! | write as part of a transaction | [`Call::transactions`], [`Call::verify_partitions`] |
+
+pub use crate::dispatch::{Answer, Call, Refusal};
+pub use crate::errors::{Failure, NONE};
+pub use crate::handlers::duplicates::distinct;
+pub use crate::handlers::join_bounded;
+pub use crate::handlers::verification::VerifyOptions;
+pub use crate::view::{owned, text, topic_name};

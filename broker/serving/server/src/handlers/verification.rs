@@ -1,0 +1,50 @@
+//! Before the first batch of a transaction is appended to a partition, the leader verifies with the coordinator that the partition is
+//! part of the transaction. Otherwise the batch might never be committed or aborted.
+
+use aquifer_partition::Moment;
+use aquifer_transactions::{Partitions, Producer, TransactionError};
+use kafka_protocol::ResponseError as Code;
+
+use crate::dispatch::Call;
+use crate::errors::{self, Failure};
+
+/// How partition verification works for one version of an API.
+#[derive(Clone, Copy, Debug)]
+pub struct VerifyOptions {
+    /// Partitions are added to the transaction with their first batch (KIP-890).
+    pub join: bool,
+    /// The client understands TRANSACTION_ABORTABLE.
+    pub knows_abortable: bool,
+    /// The error code that makes the client retry.
+    pub retry: Code,
+}
+
+impl Call {
+    /// Verifies that `partitions`, where the producer has no open transaction yet, are part of its transaction, or adds them.
+    /// The result must be passed to the append, which fails if the transaction has ended in the meantime.
+    pub async fn verify_partitions(
+        &self,
+        transactional_id: &str,
+        producer: Producer,
+        partitions: Partitions,
+        options: VerifyOptions,
+    ) -> Result<Moment, Failure> {
+        let transactions = self.transactions()?;
+        if partitions.is_empty() || !(options.join || transactions.verifies_partitions()) {
+            return Ok(self.services().partitions.moment());
+        }
+        let admitted = transactions.admit(transactional_id, producer, partitions, options.join).await;
+        admitted.map_err(|error| {
+            let code = match error {
+                TransactionError::ProducerFenced => Code::InvalidProducerEpoch.code(),
+                TransactionError::Abortable if !options.knows_abortable => Code::InvalidTxnState.code(),
+                TransactionError::ConcurrentTransactions
+                | TransactionError::NotCoordinator
+                | TransactionError::LoadInProgress
+                | TransactionError::NotAvailable => options.retry.code(),
+                error => errors::transaction_code(error),
+            };
+            Failure { code, message: error.to_string() }
+        })
+    }
+}
