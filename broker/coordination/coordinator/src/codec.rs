@@ -8,7 +8,7 @@ use uuid::Uuid;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SchemaError {
     /// The bytes end inside a field.
-    #[error("the {what} ends after {have} bytes, inside a field")]
+    #[error("the {what} is truncated: it ends inside a field after {have} bytes")]
     Truncated {
         /// The record's name.
         what: &'static str,
@@ -24,7 +24,7 @@ pub enum SchemaError {
         at: usize,
     },
     /// Written by a newer Kafka or Aquifer.
-    #[error("the {what} has version {version}, newer than this release can read")]
+    #[error("the {what} has version {version}, which is newer than this release can read")]
     UnknownVersion {
         /// The record's name.
         what: &'static str,

@@ -1,19 +1,19 @@
-//! A coordinator: state that lives in an internal topic, kept by whoever leads its partitions.
+//! The common part of all coordinators: state that is stored in an internal topic and served by the leaders of its partitions.
 //!
-//! Consumer groups, transactions and the like differ in what they decide. How they keep it is the same, and stands here:
+//! The group and transaction coordinators differ in their logic, but store their state in the same way:
 //!
 //! ```text
 //!   callers ──> Coordinator ──hash(key)──> owner task of TOPIC-N
 //!                                            │ selects an event
 //!                                            ├─> Shard (pure): (state, event, now) -> effects
 //!                                            ├─> append to the partition ──> durable ──┐
-//!   callers <── replies, never before what they tell of is durable <───────────────────┘
+//!   callers <── responses, only after the state that they report is durable <──────────┘
 //! ```
 //!
-//! An owner reads its partition before it serves, and keeps the log short by writing the live state anew (a checkpoint in
-//! place). Records of kinds that the shard does not know are kept and written again too: a newer release may have written them.
+//! An owner task loads its partition before it serves requests. It keeps the log short with checkpoints: it appends the live state
+//! again and deletes the records before it. Records of unknown types are preserved, because a newer release may have written them.
 //!
-//! To build one: implement [`Shard`], then [`Coordinator::start`].
+//! To add a coordinator, implement [`Shard`] and call [`Coordinator::start`].
 
 mod codec;
 mod coordinator;

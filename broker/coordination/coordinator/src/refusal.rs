@@ -6,7 +6,7 @@ use thiserror::Error;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// Another node leads the key's partition.
-    #[error("this node does not coordinate it")]
+    #[error("this node is not the coordinator")]
     NotCoordinator,
     /// The partition is still being read.
     #[error("the coordinator is loading")]
@@ -15,12 +15,12 @@ pub enum Refusal {
     #[error("the coordinator is not available")]
     NotAvailable,
     /// The producer of a transaction was replaced by one with a newer epoch.
-    #[error("the producer was replaced by one with a newer epoch")]
+    #[error("the producer was fenced by a producer with a newer epoch")]
     ProducerFenced,
     /// The coordinator that ends a transaction was replaced.
-    #[error("the coordinator of the transaction was replaced")]
+    #[error("the transaction coordinator was fenced by a newer coordinator")]
     CoordinatorFenced,
     /// A record does not fit `max.message.bytes` of the internal topic: trying again would not help.
-    #[error("a record does not fit max.message.bytes of the coordinator's topic")]
+    #[error("a record exceeds max.message.bytes of the coordinator's internal topic")]
     RecordTooLarge,
 }

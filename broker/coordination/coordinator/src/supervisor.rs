@@ -22,7 +22,7 @@ use tokio::{
 
 use crate::{
     Parts, Shard,
-    owner::{MAILBOX, Mail, Message, Owner},
+    owner::{Inbox, MAILBOX, Message, Owner},
 };
 
 /// An owner that ended by itself, because it could not load or write, is started again after this time.
@@ -141,7 +141,7 @@ impl<S: Shard> Supervisor<S> {
             (Arc::clone(&partition), self.compression),
             &self.parts,
             self.topics.subscribe(),
-            Mail { requests: requested, queries: queried },
+            Inbox { requests: requested, queries: queried },
             self.tasks.stopping().clone(),
         );
         let (sets, ended) = (Arc::clone(&loaded), Arc::clone(&self.ended));

@@ -1,4 +1,4 @@
-//! What an operator may set about groups.
+//! Options of the group coordinator.
 
 use aquifer_options::{Kind, MILLIS, NATURAL, POSITIVE, kafka, options};
 use aquifer_record::Compression;
@@ -13,27 +13,28 @@ options! {
     /// Limits of groups.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct GroupConfig {
-        /// Offsets of a group that has been empty for this long are removed.
+        /// How long committed offsets are kept after their group becomes empty. For a consumer that commits without joining a group, and for
+        /// topics that a group no longer subscribes to, the time counts from the last commit.
         pub offsets_retention_minutes: i64 = kafka("offsets.retention.minutes", POSITIVE).default("10080"),
-        /// How often expired offsets are looked for.
+        /// Interval between checks for expired offsets.
         pub offsets_retention_check_interval_ms: i64 =
             kafka("offsets.retention.check.interval.ms", MILLIS).default("600000"),
-        /// How the records of groups and offsets are compressed: 0 not at all, 1 gzip, 2 snappy, 3 lz4, 4 zstd. Groups of thousands of
-        /// members may need it to fit `max.message.bytes` of `__consumer_offsets`.
+        /// Compression codec for records in `__consumer_offsets`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd. A group with thousands of
+        /// members may need compression to stay within that topic's `max.message.bytes`.
         pub offsets_topic_compression_codec: i16 =
             kafka("offsets.topic.compression.codec", Kind::Int { min: 0, max: 4 }).default("0"),
-        /// The longest metadata string of an offset commit, in bytes.
+        /// Maximum size of the metadata string in an offset commit, in bytes.
         pub offset_metadata_max_bytes: usize = kafka("offset.metadata.max.bytes", NATURAL).default("4096"),
-        /// How long an offset commit, or another answer about a group except to JoinGroup and SyncGroup, may wait until
-        /// what it tells of is durable; then it is refused with an error that clients retry.
+        /// Maximum time that an offset commit waits for its records to become durable before it fails with a retriable error. It also
+        /// applies to other group requests that wait for the log, except JoinGroup and SyncGroup.
         pub offsets_commit_timeout_ms: u64 = kafka("offsets.commit.timeout.ms", POSITIVE).default("5000"),
-        /// How long the first rebalance of a group waits for more members.
+        /// How long the coordinator waits for more members to join an empty group before the first rebalance completes.
         pub initial_rebalance_delay_ms: i64 = kafka("group.initial.rebalance.delay.ms", NATURAL).default("3000"),
-        /// The shortest session timeout a member may ask for.
+        /// Minimum session timeout that a group member can request.
         pub min_session_timeout_ms: i32 = kafka("group.min.session.timeout.ms", NATURAL).default("6000"),
-        /// The longest session timeout a member may ask for.
+        /// Maximum session timeout that a group member can request.
         pub max_session_timeout_ms: i32 = kafka("group.max.session.timeout.ms", NATURAL).default("1800000"),
-        /// The most members of a group.
+        /// Maximum number of members in a group.
         pub max_size: usize = kafka("group.max.size", POSITIVE).default("2147483647"),
     }
 }

@@ -84,7 +84,7 @@ pub(crate) enum After {
     Offsets {
         group_id: String,
         changes: Vec<(TopicPartition, Option<OffsetCommitValue>)>,
-        reply: Option<Box<Verdict>>,
+        reply: Option<Box<WriteReply>>,
     },
     /// Offsets of a transaction, which count once that is committed.
     OpenOffsets {
@@ -100,9 +100,9 @@ pub(crate) enum After {
     Deleted { group_id: String, reply: Option<ReplyId> },
 }
 
-/// The answer to a write: one of two.
+/// The two possible responses to a request that writes: one if the log accepts the records, one if it rejects them.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Verdict {
+pub(crate) struct WriteReply {
     pub(crate) to: ReplyId,
     pub(crate) accepted: Response,
     pub(crate) refused: Response,

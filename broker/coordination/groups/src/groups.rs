@@ -126,7 +126,7 @@ impl Groups {
         match self.look(&group_id, Query::Offsets(request.clone())).await? {
             View::Offsets(Some(offsets)) => return Ok(offsets),
             View::Offsets(None) => {}
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         }
         match self.ask_soon(&group_id, Request::FetchOffsets(request)).await {
             Ok(Response::FetchOffsets(response)) => response,
@@ -148,7 +148,7 @@ impl Groups {
     pub async fn describe(&self, group_id: &str) -> DescribeResponse {
         match self.look(group_id, Query::Describe(group_id.to_owned())).await? {
             View::Describe(response) => response,
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         }
     }
 
@@ -166,7 +166,7 @@ impl Groups {
         let listed = self.coordinator.look_everywhere(|| Query::List).await?;
         let groups = listed.into_iter().flat_map(|view| match view {
             View::List(groups) => groups,
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         });
         Ok(groups.collect())
     }
@@ -177,7 +177,7 @@ impl Groups {
         let seen = self.coordinator.look_everywhere(|| Query::Progress(most_offsets)).await?;
         let parts = seen.into_iter().map(|view| match view {
             View::Progress(progress) => progress,
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         });
         Ok(Progress::join(parts, most_offsets))
     }
@@ -228,7 +228,7 @@ impl OffsetsLog for Groups {
             let request = Request::EndTransaction { marker, transaction_version };
             match self.coordinator.ask_partition(index, request).await? {
                 Response::EndTransaction(ended) => ended,
-                other => unreachable!("an owner answers in kind, got {other:?}"),
+                other => unreachable!("the response does not match the request: {other:?}"),
             }
         })
     }
@@ -248,6 +248,6 @@ fn named(group_id: &str) -> Result<String, GroupError> {
 fn unexpected(response: Result<Response, GroupError>) -> GroupError {
     match response {
         Err(error) => error,
-        Ok(response) => unreachable!("an owner answers in kind, got {response:?}"),
+        Ok(response) => unreachable!("the response does not match the request: {response:?}"),
     }
 }

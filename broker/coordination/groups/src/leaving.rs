@@ -76,7 +76,7 @@ async fn leave_there(peers: &Peers, node: NodeId, request: &LeaveRequest) -> Lea
     let answer = peers.call(node, &LEAVING, encode(request), CALL_LIMIT).await;
     let answer = answer.map_err(|error| error.to_string()).and_then(|answer| decode(&answer));
     answer.unwrap_or_else(|reason| {
-        tracing::debug!(%node, reason, "the coordinator of a group that members leave did not answer");
+        tracing::debug!(%node, reason, "could not forward LeaveGroup to the group coordinator");
         Err(GroupError::NotCoordinator)
     })
 }

@@ -1,12 +1,12 @@
-//! Consumer groups and committed offsets: Kafka's classic group protocol on `__consumer_offsets`.
+//! The group coordinator: Kafka's classic group protocol and committed offsets, stored in `__consumer_offsets`.
 //!
-//! What groups decide stands here, as a pure [`Shard`](aquifer_coordinator::Shard) per partition of that topic; the coordinator
-//! under it keeps it. Knows nothing of sockets, wire versions and streams: requests come as its own structs through [`Groups`], and
-//! records have the bytes that Kafka writes.
+//! The logic is a pure [`Shard`](aquifer_coordinator::Shard) for each partition of that topic, which `aquifer-coordinator` loads and
+//! persists. This crate knows nothing of sockets, wire versions or streams: requests arrive as its own structs through [`Groups`].
+//! The stored records have Kafka's format.
 //!
 //! ```text
 //!   handlers ──> Groups ──> Coordinator ──> GroupShard ──┬─> GroupState  members, generations, timers
-//!                                                        └─> Offsets     what was committed
+//!                                                        └─> Offsets     committed offsets
 //! ```
 
 mod config;

@@ -18,12 +18,12 @@ pub(crate) struct Offsets {
     /// Oldest first.
     replaced: VecDeque<Replaced>,
     /// Of open transactions, by producer id.
-    open: BTreeMap<i64, Open>,
+    open: BTreeMap<i64, PendingOffsets>,
 }
 
 /// Offsets that count if their transaction is committed.
 #[derive(Debug, Clone)]
-struct Open {
+struct PendingOffsets {
     /// [`Now::checkpoint`] when the first of them was written. `None` once another transaction may have written older offsets again.
     checkpoint: Option<u64>,
     offsets: BTreeMap<TopicPartition, OffsetCommitValue>,
@@ -96,7 +96,7 @@ impl Offsets {
         value: OffsetCommitValue,
         now: Now,
     ) {
-        let new = || Open { checkpoint: Some(now.checkpoint), offsets: BTreeMap::new() };
+        let new = || PendingOffsets { checkpoint: Some(now.checkpoint), offsets: BTreeMap::new() };
         self.open.entry(producer_id).or_insert_with(new).offsets.insert(partition, value);
     }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     Partitions, TransactionError,
-    leader::{End, Leader, Told},
+    marker_writer::{MarkerRequest, MarkerResults, MarkerWriter},
     owners::Owners,
     transaction::{Producer, Protocol},
 };
@@ -49,9 +49,9 @@ pub const CHANNELS: [Channel; 3] = [MARKERS, MEMBERSHIP, PRODUCERS];
 /// How long a call may take. What was not answered is asked again, as nothing is done twice.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 
-/// A leader's question before it appends a batch of a transaction.
+/// A partition leader's query to the coordinator before it appends the first batch of a transaction.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Membership {
+pub(crate) struct VerifyRequest {
     /// The transactional id.
     pub(crate) id: String,
     pub(crate) producer: Producer,
@@ -66,28 +66,28 @@ pub(crate) struct Calls {
     pub(crate) node: NodeId,
     /// Absent where there are no others.
     pub(crate) peers: Option<Peers>,
-    pub(crate) leader: Leader,
+    pub(crate) writer: MarkerWriter,
     pub(crate) owners: Owners,
 }
 
 impl Calls {
     /// Answers the other brokers from now on.
     pub(crate) fn serve(&self, listener: &Listener) {
-        let leader = self.leader.clone();
-        listener.serve(&MARKERS, move |_: Caller, asked: Bytes| {
-            let leader = leader.clone();
-            async move { Ok(encode(&leader.end(decode(&asked).map_err(Declined)?).await)) }
+        let writer = self.writer.clone();
+        listener.serve(&MARKERS, move |_: Caller, request: Bytes| {
+            let writer = writer.clone();
+            async move { Ok(encode(&writer.end(decode(&request).map_err(Declined)?).await)) }
         });
         let owners = self.owners.clone();
-        listener.serve(&MEMBERSHIP, move |_: Caller, asked: Bytes| {
+        listener.serve(&MEMBERSHIP, move |_: Caller, request: Bytes| {
             let owners = owners.clone();
-            async move { Ok(encode(&owners.member(decode(&asked).map_err(Declined)?).await)) }
+            async move { Ok(encode(&owners.member(decode(&request).map_err(Declined)?).await)) }
         });
-        let partitions = self.leader.partitions.clone();
-        listener.serve(&PRODUCERS, move |_: Caller, asked: Bytes| {
+        let partitions = self.writer.partitions.clone();
+        listener.serve(&PRODUCERS, move |_: Caller, request: Bytes| {
             let partitions = partitions.clone();
             async move {
-                let (topic, index): (String, i32) = decode(&asked).map_err(Declined)?;
+                let (topic, index): (String, i32) = decode(&request).map_err(Declined)?;
                 let partition =
                     partitions.get_by_name(&topic, index).map_err(|error| Declined(error.to_string()))?;
                 Ok(encode(&partition.producers()))
@@ -105,25 +105,25 @@ impl Calls {
         self.call(node, &PRODUCERS, &(topic, index)).await
     }
 
-    /// Tells partitions that `node` leads of the end of a transaction. Without an answer none of them counts as told.
-    pub(crate) async fn end(&self, node: NodeId, end: End) -> Told {
+    /// Sends markers to partitions that `node` leads. Without a response, no marker counts as written.
+    pub(crate) async fn end(&self, node: NodeId, end: MarkerRequest) -> MarkerResults {
         if node == self.node {
-            return self.leader.end(end).await;
+            return self.writer.end(end).await;
         }
         self.call(node, &MARKERS, &end).await.unwrap_or_else(|reason| {
-            tracing::debug!(%node, reason, "the end of a transaction did not arrive, and is told again");
-            Told::default()
+            tracing::debug!(%node, reason, "could not send transaction markers, will retry");
+            MarkerResults::default()
         })
     }
 
     /// Asks the coordinator on `node`.
-    pub(crate) async fn member(&self, node: NodeId, asked: Membership) -> Result<(), TransactionError> {
+    pub(crate) async fn member(&self, node: NodeId, request: VerifyRequest) -> Result<(), TransactionError> {
         if node == self.node {
-            return self.owners.member(asked).await;
+            return self.owners.member(request).await;
         }
-        let answer = self.call(node, &MEMBERSHIP, &asked).await;
+        let answer = self.call(node, &MEMBERSHIP, &request).await;
         answer.unwrap_or_else(|reason| {
-            tracing::debug!(%node, reason, "a transaction coordinator did not answer");
+            tracing::debug!(%node, reason, "the transaction coordinator did not respond");
             Err(TransactionError::NotAvailable)
         })
     }
@@ -132,10 +132,10 @@ impl Calls {
         &self,
         node: NodeId,
         channel: &Channel,
-        asked: &impl Serialize,
+        request: &impl Serialize,
     ) -> Result<A, String> {
         let peers = self.peers.as_ref().ok_or("this node has no internal port")?;
-        let answer = peers.call(node, channel, encode(asked), CALL_LIMIT).await;
+        let answer = peers.call(node, channel, encode(request), CALL_LIMIT).await;
         decode(&answer.map_err(|error| error.to_string())?)
     }
 }

@@ -1,4 +1,4 @@
-//! What an operator may set about transactions.
+//! Options of the transaction coordinator.
 
 use std::time::Duration;
 
@@ -11,24 +11,27 @@ options! {
     /// Limits of transactions.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct TransactionConfig {
-        /// The longest time-out that a transactional producer may ask for. A transaction that is open for longer than its producer's
-        /// time-out is aborted.
+        /// Maximum `transaction.timeout.ms` that a producer can request. The coordinator aborts a transaction that stays open longer than
+        /// its producer's timeout.
         pub max_timeout_ms: i32 = kafka("transaction.max.timeout.ms", POSITIVE).default("900000"),
-        /// How often transactions are looked for that are open for longer than their time-out.
+        /// Interval between checks for transactions that have exceeded their timeout.
         pub abort_interval_ms: i64 =
             kafka("transaction.abort.timed.out.transaction.cleanup.interval.ms", MILLIS).default("10000"),
-        /// A transactional id that was not used for this long is forgotten.
+        /// Time without activity after which a transactional id expires and its state is removed.
         pub id_expiration_ms: i64 = kafka("transactional.id.expiration.ms", POSITIVE).default("604800000"),
-        /// How often expired transactional ids are looked for.
+        /// Interval between checks for expired transactional ids.
         pub expiry_interval_ms: i64 =
             kafka("transaction.remove.expired.transaction.cleanup.interval.ms", MILLIS).default("3600000"),
-        /// Whether a batch of a transaction is appended only after the coordinator has said that its partition belongs to the
-        /// transaction. Without it a late batch of a producer that is gone can hold up `read_committed` consumers.
+        /// Whether a partition leader verifies with the coordinator that the partition is part of a transaction before it appends the
+        /// transaction's first batch. Without verification, a delayed batch can leave a hanging transaction that blocks `read_committed`
+        /// consumers.
         pub verify_partitions: bool =
             kafka("transaction.partition.verification.enable", Kind::Bool).default("true"),
-        /// Pause before a coordinator is asked again that is still ending the producer's transaction before.
+        /// Delay before a partition leader retries adding a partition to a transaction while the coordinator is still completing the
+        /// producer's previous transaction.
         pub join_backoff: Duration = kafka("add.partitions.to.txn.retry.backoff.ms", POSITIVE).default("20"),
-        /// How long it is asked again before the producer is told to come again.
+        /// Maximum total time that a partition leader retries adding a partition to a transaction before it returns a retriable error to
+        /// the producer.
         pub join_backoff_max: Duration =
             kafka("add.partitions.to.txn.retry.backoff.max.ms", NATURAL).default("100"),
     } and {

@@ -14,34 +14,38 @@ pub enum TransactionError {
     #[error("the transaction timeout is not between 1 and transaction.max.timeout.ms")]
     InvalidTimeout,
     /// The transaction before this one is still being ended: try again soon.
-    #[error("the transaction before is still being ended")]
+    #[error("the previous transaction is still being committed or aborted")]
     ConcurrentTransactions,
     /// A newer producer has this transactional id, or the coordinator has aborted the producer's transaction.
-    #[error("there is a newer producer with the same transactional id")]
+    #[error(
+        "the producer was fenced by a newer producer with the same transactional id, or its transaction timed out"
+    )]
     ProducerFenced,
     /// The transactional id has another producer id, or none.
     #[error("the producer id does not belong to the transactional id")]
     InvalidProducerIdMapping,
     /// What is asked for does not follow from the transaction's state.
-    #[error("the transaction is not in a state that allows this")]
+    #[error("the operation is not allowed in the current state of the transaction")]
     InvalidState,
     /// The partition is not in the transaction: the producer should abort it.
-    #[error("the partition is not part of the transaction, which should be aborted")]
+    #[error("the partition is not part of the transaction; abort the transaction")]
     Abortable,
     /// No such transactional id.
     #[error("the transactional id does not exist")]
     NotFound,
     /// Another broker coordinates this transactional id.
-    #[error("this broker does not coordinate the transactional id")]
+    #[error("this broker is not the coordinator of the transactional id")]
     NotCoordinator,
     /// The coordinator is still reading its partition of `__transaction_state`.
-    #[error("the coordinator is loading its transactions")]
+    #[error("the transaction coordinator is loading")]
     LoadInProgress,
     /// The coordinator cannot be reached, or its log refuses writes.
-    #[error("the coordinator is not available")]
+    #[error("the transaction coordinator is not available")]
     NotAvailable,
     /// The transaction has more partitions than a record of `__transaction_state` can name.
-    #[error("the transaction has too many partitions for max.message.bytes of __transaction_state")]
+    #[error(
+        "the transaction has too many partitions: its state record exceeds max.message.bytes of __transaction_state"
+    )]
     RecordTooLarge,
 }
 

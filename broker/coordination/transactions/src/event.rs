@@ -8,10 +8,10 @@ use crate::{
 };
 
 /// An answer that may first need a producer id, which the pure state cannot make.
-pub(crate) type Answer<T> = Result<Answered<T>, TransactionError>;
+pub(crate) type Answer<T> = Result<ProducerOutcome<T>, TransactionError>;
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum Answered<T> {
+pub(crate) enum ProducerOutcome<T> {
     Done(T),
     /// Ask again, with a new producer id.
     NeedsId,
@@ -28,12 +28,12 @@ pub(crate) enum Request {
     Verify { id: String, producer: Producer, partitions: Partitions },
     /// The producer commits or aborts.
     End { id: String, producer: Producer, commit: bool, protocol: Protocol, new_id: Option<i64> },
-    /// Which transactions have ended whose partitions are to be told? Answered when there are any. One caller at a time.
+    /// Returns the ended transactions that need markers, as soon as there are any. One caller at a time.
     Endings,
-    /// The partitions of a transaction were told.
-    Told(Ending),
-    /// They could not be told under this coordinator epoch: the transaction is to be handed out again.
-    TellAgain(Ending),
+    /// All partitions of a transaction have their markers.
+    MarkersWritten(Ending),
+    /// The markers were rejected under this coordinator epoch, so the transaction must be handed out again.
+    RetryMarkers(Ending),
 }
 
 impl Request {
@@ -41,9 +41,11 @@ impl Request {
     pub(crate) fn waits_for(&self) -> Option<&str> {
         match self {
             Self::Init { id, .. } | Self::Join { id, .. } => Some(id),
-            Self::Verify { .. } | Self::End { .. } | Self::Endings | Self::Told(_) | Self::TellAgain(_) => {
-                None
-            }
+            Self::Verify { .. }
+            | Self::End { .. }
+            | Self::Endings
+            | Self::MarkersWritten(_)
+            | Self::RetryMarkers(_) => None,
         }
     }
 }
@@ -56,11 +58,11 @@ pub(crate) enum Response {
     Verify(Result<(), TransactionError>),
     End(Answer<Producer>),
     Endings(Vec<Ending>),
-    /// To [`Request::Told`] and [`Request::TellAgain`].
+    /// To [`Request::MarkersWritten`] and [`Request::RetryMarkers`].
     Noted(Result<(), TransactionError>),
 }
 
-/// A transaction whose partitions are to be told that it ended.
+/// An ended transaction whose partitions need markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ending {
     /// The transactional id.

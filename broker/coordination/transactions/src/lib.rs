@@ -1,26 +1,27 @@
-//! The coordinator of transactions, on `__transaction_state`.
+//! The transaction coordinator, whose state is stored in `__transaction_state`.
 //!
-//! What it decides stands here, as a pure [`Shard`](aquifer_coordinator::Shard) per partition of that topic; the coordinator under it keeps
-//! it. Knows nothing of sockets and wire versions: requests come through [`Transactions`], and records have the bytes that Kafka writes.
+//! The logic is a pure [`Shard`](aquifer_coordinator::Shard) for each partition of that topic, which `aquifer-coordinator` loads and
+//! persists. This crate knows nothing of client sockets or wire versions: requests arrive through [`Transactions`]. It reaches the group
+//! coordinator only through [`OffsetsLog`](aquifer_coordinator::OffsetsLog). The stored records have Kafka's format.
 //!
 //! ```text
 //!   handlers ──> Transactions ──> Coordinator ──> TransactionShard ──> Transaction   phases, epochs
-//!                                                      │ what has ended, once that is durable
+//!                                                      │ commits and aborts, once they are durable
 //!                                                      v
-//!                                                   Teller ──> Calls ──┬─> Leader            markers in partitions of this node
-//!                                                                      └─> internal port ──> Leader of another one
+//!                                                MarkerSender ──> Calls ──┬─> MarkerWriter   partitions of this node
+//!                                                                         └─> internal port ──> MarkerWriter of another node
 //! ```
 
 mod calls;
 mod config;
 mod error;
 mod event;
-mod leader;
+mod marker_sender;
+mod marker_writer;
 mod owners;
 mod producer_ids;
 mod schema;
 mod shard;
-mod teller;
 mod transaction;
 mod transactions;
 

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use crate::{
     TransactionError,
-    calls::Membership,
+    calls::VerifyRequest,
     event::{Query, Request, Response, View},
     shard::TransactionShard,
 };
@@ -31,13 +31,13 @@ impl Owners {
         let Request::Join { id, .. } = &request else { unreachable!("only for requests to join") };
         match self.ask(&id.clone(), request).await? {
             Response::Join(joined) => joined,
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         }
     }
 
     /// Answers the leader of partitions that has a batch of the transaction.
-    pub(crate) async fn member(&self, asked: Membership) -> Result<(), TransactionError> {
-        let Membership { id, producer, partitions, join } = asked;
+    pub(crate) async fn member(&self, request: VerifyRequest) -> Result<(), TransactionError> {
+        let VerifyRequest { id, producer, partitions, join } = request;
         if let Some(protocol) = join {
             return self.join(Request::Join { id, producer, partitions, protocol }).await;
         }
@@ -45,11 +45,11 @@ impl Owners {
         match self.0.look(&id, query).await? {
             View::Verify(Some(verified)) => return verified,
             View::Verify(None) => {}
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         }
         match self.ask(&id.clone(), Request::Verify { id, producer, partitions }).await? {
             Response::Verify(verified) => verified,
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         }
     }
 }

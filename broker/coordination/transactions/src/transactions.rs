@@ -14,13 +14,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     ListedTransaction, Partitions, TRANSACTIONS_TOPIC, TransactionConfig, TransactionError,
-    calls::{Calls, Membership},
-    event::{Answer, Answered, Query, Request, Response, View},
-    leader::Leader,
+    calls::{Calls, VerifyRequest},
+    event::{Answer, ProducerOutcome, Query, Request, Response, View},
+    marker_sender::MarkerSender,
+    marker_writer::MarkerWriter,
     owners::Owners,
     producer_ids::ProducerIds,
     shard::TransactionShard,
-    teller::Teller,
     transaction::{Producer, Protocol, Transaction},
 };
 
@@ -57,13 +57,13 @@ impl Transactions {
         let calls = Calls {
             node,
             peers: port.map(|(peers, _)| peers.clone()),
-            leader: Leader { partitions: partitions.clone(), offsets: Arc::new(offsets) },
+            writer: MarkerWriter { partitions: partitions.clone(), offsets: Arc::new(offsets) },
             owners: Owners(coordinator),
         };
         if let Some((_, listener)) = port {
             calls.serve(listener);
         }
-        Teller { calls: calls.clone(), metadata: metadata.clone(), partitions }.start(tasks);
+        MarkerSender { calls: calls.clone(), metadata: metadata.clone(), partitions }.start(tasks);
         Self(Arc::new(Inner { config, node, metadata, producer_ids: ProducerIds::default(), calls }))
     }
 
@@ -141,15 +141,15 @@ impl Transactions {
         let leader = image.partition(topic.id, index).and_then(|partition| partition.leader);
         let node = leader.ok_or(TransactionError::NotAvailable)?;
         let join = join.then_some(Protocol::Two);
-        let asked = Membership { id: id.to_owned(), producer, partitions, join };
+        let request = VerifyRequest { id: id.to_owned(), producer, partitions, join };
         let until = Instant::now() + self.0.config.join_backoff_max;
         loop {
-            let moment = || self.0.calls.leader.partitions.moment();
+            let moment = || self.0.calls.writer.partitions.moment();
             let asked_at = moment();
-            let answer = self.0.calls.member(node, asked.clone()).await;
+            let answer = self.0.calls.member(node, request.clone()).await;
             // Who joins may have waited until the transaction before had its markers. Its own will have a newer epoch, which keeps out
             // whatever comes behind them.
-            let admitted = answer.map(|()| if asked.join.is_some() { moment() } else { asked_at });
+            let admitted = answer.map(|()| if request.join.is_some() { moment() } else { asked_at });
             let pause = self.0.config.join_backoff;
             if admitted != Err(TransactionError::ConcurrentTransactions) || Instant::now() + pause > until {
                 return admitted;
@@ -168,7 +168,7 @@ impl Transactions {
         check(id)?;
         match self.0.calls.owners.0.look(id, Query::Describe(id.to_owned())).await? {
             View::Describe(found) => found.map(|found| *found).ok_or(TransactionError::NotFound),
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         }
     }
 
@@ -190,7 +190,7 @@ impl Transactions {
         let listed = self.0.calls.owners.0.look_everywhere(|| Query::List).await?;
         let each = listed.into_iter().flat_map(|view| match view {
             View::List(listed) => listed,
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         });
         Ok(each.collect())
     }
@@ -206,7 +206,7 @@ impl Transactions {
         let TransactionConfig { max_timeout_ms, abort_interval_ms, .. } = *self.0.config;
         // Its coordinator finds one that is overdue within an interval, and takes less than another to end it.
         let idle_ms = i64::from(max_timeout_ms).saturating_add(abort_interval_ms.saturating_mul(2));
-        let partitions = self.0.calls.leader.partitions.open();
+        let partitions = self.0.calls.writer.partitions.open();
         partitions.iter().map(|partition| partition.idle_transactions(idle_ms)).sum()
     }
 
@@ -217,7 +217,7 @@ impl Transactions {
 
     fn partition_of_group(&self, group_id: &str) -> Result<Partitions, TransactionError> {
         let index =
-            self.0.calls.leader.offsets.partition_of(group_id).ok_or(TransactionError::NotAvailable)?;
+            self.0.calls.writer.offsets.partition_of(group_id).ok_or(TransactionError::NotAvailable)?;
         Ok(Partitions::from([(OFFSETS_TOPIC.to_owned(), [index].into())]))
     }
 
@@ -228,23 +228,23 @@ impl Transactions {
         request: impl Fn(Option<i64>) -> Request,
     ) -> Result<Producer, TransactionError> {
         match self.producer(id, request(None)).await? {
-            Answered::Done(producer) => return Ok(producer),
-            Answered::NeedsId => {}
+            ProducerOutcome::Done(producer) => return Ok(producer),
+            ProducerOutcome::NeedsId => {}
         }
         let new_id = self.producer_id().await.map_err(|reason| {
-            tracing::info!(reason, "the quorum gave no producer ids");
+            tracing::info!(reason, "could not allocate producer ids from the metadata quorum");
             TransactionError::NotAvailable
         })?;
         match self.producer(id, request(Some(new_id))).await? {
-            Answered::Done(producer) => Ok(producer),
-            Answered::NeedsId => unreachable!("it has one"),
+            ProducerOutcome::Done(producer) => Ok(producer),
+            ProducerOutcome::NeedsId => unreachable!("it has one"),
         }
     }
 
     async fn producer(&self, id: &str, request: Request) -> Answer<Producer> {
         match self.0.calls.owners.ask(id, request).await? {
             Response::Init(answer) | Response::End(answer) => answer,
-            other => unreachable!("an owner answers in kind, got {other:?}"),
+            other => unreachable!("the response does not match the request: {other:?}"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! WriteTxnMarkers: the ends of transactions, for partitions that this node leads. The coordinators of this cluster have a way of their own; here
-//! comes `kafka-transactions.sh abort`, for a transaction that no coordinator knows any more.
+//! WriteTxnMarkers: ends transactions in partitions that this node leads. Aquifer's coordinators send markers over the internal port
+//! instead, so this API serves `kafka-transactions.sh abort` for hanging transactions.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
     })
 }
 
-/// Operators may end transactions, and brokers.
+/// Both operators (Alter) and brokers (ClusterAction) may write markers.
 fn allowed(call: &Call) -> Result<(), Failure> {
     match call.may(Operation::Alter, Resource::Cluster) {
         true => Ok(()),
@@ -94,17 +94,22 @@ async fn write_one(
         // The groups' coordinator alone writes there.
         if topic == OFFSETS_TOPIC {
             let ended = groups.end_transaction(index, marker, transaction_version).await;
-            return ended.map_err(of_groups);
+            return ended.map_err(marker_failure);
         }
         let partition = call.services().partitions.get_by_name(topic, index)?;
         Ok(partition.end_transaction(marker, transaction_version).await?)
     };
-    let late = || Failure::new(Code::RequestTimedOut, "The marker was not durable in time; it may be later.");
+    let late = || {
+        Failure::new(
+            Code::RequestTimedOut,
+            "The transaction marker did not become durable in time. It may still be committed.",
+        )
+    };
     timeout(LIMIT, written).await.unwrap_or_else(|_| Err(late()))
 }
 
-/// Whoever ends a transaction looks for leaders, not for coordinators.
-fn of_groups(refusal: GroupRefusal) -> Failure {
+/// The sender of a marker retries errors about partition leaders, not about coordinators.
+fn marker_failure(refusal: GroupRefusal) -> Failure {
     let code = match refusal {
         GroupRefusal::ProducerFenced => Code::InvalidProducerEpoch,
         GroupRefusal::CoordinatorFenced => Code::TransactionCoordinatorFenced,

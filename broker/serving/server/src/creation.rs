@@ -35,8 +35,8 @@ fn check_total(total: usize) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!(
-        "The request adds {total} partitions, and the limit is {MAX_PARTITIONS_PER_REQUEST} per request: \
-         create fewer, and add the rest with further requests."
+        "The request adds {total} partitions, but the limit is {MAX_PARTITIONS_PER_REQUEST} per request. \
+         Create fewer partitions and add the rest in further requests."
     );
     Err(Failure::new(Code::PolicyViolation, message))
 }

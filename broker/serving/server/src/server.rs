@@ -1,4 +1,4 @@
-//! The server: its settings, its neighbours and its connections.
+//! The server: its settings, the services that it uses, and its connections.
 
 use std::io;
 use std::net::IpAddr;
@@ -29,7 +29,7 @@ use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
 use crate::connection::{self, ConnectionError};
 use crate::control::{Decommissioner, Loggers};
 use crate::dispatch::Refusal;
-use crate::handlers::metadata::Whole;
+use crate::handlers::metadata::AllTopicsCache;
 use crate::health::HealthCheck;
 use crate::keystores::Keystores;
 use crate::listener::{self, Listener, Open};
@@ -44,26 +44,26 @@ use crate::tokens::Tokens;
 /// Most steps of logins that are worked on at the same time. Each may take a thread from what reads and writes files.
 const LOGINS_AT_ONCE: usize = 32;
 
-/// The neighbours that requests are answered from.
+/// The parts of the node that handlers use.
 #[derive(Clone)]
 pub struct Services {
     /// Wall time.
     pub clock: Clock,
-    /// Ids.
+    /// Source of random ids.
     pub random: Random,
-    /// The image, and changes to it.
+    /// Reads the cluster metadata and proposes changes.
     pub metadata: MetadataClient,
-    /// What this node leads.
+    /// The partitions that this node leads.
     pub partitions: Partitions,
-    /// Transactions.
+    /// The transaction coordinator.
     pub transactions: Transactions,
     /// The log levels of the process.
     pub loggers: Arc<dyn Loggers>,
     /// Removes brokers from the cluster.
     pub decommissioner: Arc<dyn Decommissioner>,
-    /// Decides who may do what.
+    /// Authorizes requests.
     pub authorizer: Arc<dyn Authorizer>,
-    /// Hears of what is denied and changed.
+    /// Records denied requests and changes.
     pub audit: Audit,
     /// Threads for connections that fetch: moving what they read must hold up no producer, heartbeat or vote.
     pub readers: Pool,
@@ -94,7 +94,7 @@ pub(crate) struct Context {
     /// Memory of fetched records that are not sent yet.
     pub(crate) fetches: FetchMemory,
     pub(crate) sessions: FetchSessions,
-    pub(crate) whole_metadata: Whole,
+    pub(crate) all_topics_metadata: AllTopicsCache,
     pub(crate) metrics: Metrics,
     pub(crate) refusals: Refusals,
     pub(crate) quotas: Arc<Quotas>,
@@ -151,7 +151,7 @@ impl Server {
             slabs,
             fetches,
             sessions,
-            whole_metadata: Whole::default(),
+            all_topics_metadata: AllTopicsCache::default(),
             metrics,
             refusals: Refusals::default(),
             quotas,
@@ -225,7 +225,7 @@ impl Server {
             Ok(counted) => counted,
             Err(option) => {
                 metrics.connections_refused.add(1);
-                warn!(%ip, "closed a new connection: {option} is reached");
+                warn!(%ip, "rejected a new connection: the limit {option} is reached");
                 return;
             }
         };
@@ -262,7 +262,7 @@ impl Server {
         let context = self.0.context.clone();
         let stopping = self.0.tasks.stopping().child_token();
         context.metrics.throttled_connections.add(1);
-        debug!(peer = %ip, "a connection is closed: the address opens more than its quota");
+        debug!(peer = %ip, "rejecting a new connection: the address exceeded its connection_creation_rate quota");
         self.0.tasks.spawn("throttled connection", OnEnd::Continue, async move {
             stopping.run_until_cancelled(sleep(pause)).await;
             drop(connection);
@@ -331,8 +331,8 @@ fn report(context: &Context, Arrival { ip, listener, .. }: &Arrival, error: &Con
         context.metrics.unauthenticated_closed.add(1);
         info!(peer = %ip, %listener, "closed a connection: {error}");
     } else if error.is_ordinary() {
-        debug!(peer = %ip, %listener, "a connection ended: {error}");
+        debug!(peer = %ip, %listener, "connection closed: {error}");
     } else {
-        info!(peer = %ip, %listener, "a connection ended: {error}");
+        info!(peer = %ip, %listener, "connection closed: {error}");
     }
 }

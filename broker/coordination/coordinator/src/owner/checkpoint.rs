@@ -75,7 +75,7 @@ impl Checkpoint {
             self.next_look = log.bytes() + (enough - bytes).div_ceil(2).max(MIN_BYTES / 8);
             return;
         }
-        info!(partition = %log.name(), bytes, live, "writing the live state anew");
+        info!(partition = %log.name(), bytes, live, "writing a checkpoint of the coordinator state");
         // What an open transaction has written counts from its end on, which may come later than this.
         let offset = log.partition().last_stable_offset();
         let start = Start { offset, bytes: log.bytes() };
@@ -92,7 +92,7 @@ impl Checkpoint {
         let Step::Writing { start, position } = &mut self.step else { return };
         let (records, next) = state.slice(position, BATCH_BYTES);
         if let Err(error) = log.append(Entry::Records(&records), now_ms) {
-            warn!(partition = %log.name(), "the live state was not written anew: {error}");
+            warn!(partition = %log.name(), "could not write a checkpoint of the coordinator state: {error}");
             self.next_look = log.bytes() + MIN_BYTES;
             self.step = Step::Idle;
             self.turns += 1;
@@ -113,11 +113,11 @@ impl Checkpoint {
         let Step::Trimming { start, trim } = &mut self.step else { return pending().await };
         match trim.await {
             Ok(log_start_offset) => {
-                info!(log_start_offset, "the log before the live state is gone");
+                info!(log_start_offset, "deleted the coordinator records before the checkpoint");
                 self.start_bytes = start.bytes;
             }
             Err(error) => {
-                warn!("the log start was not moved, which is tried again later: {error}");
+                warn!("could not delete the coordinator records before the checkpoint, will retry: {error}");
                 self.next_look = start.bytes + MIN_BYTES;
             }
         }

@@ -11,7 +11,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 use tracing::info;
 
-use super::{Mail, Message, log::name, state::State};
+use super::{Inbox, Message, log::name, state::State};
 use crate::{LogRecord, Now, Refusal, SchemaError, Shard};
 
 /// One read.
@@ -22,13 +22,13 @@ const BEGINNING_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Error)]
 pub(super) enum LoadError {
-    #[error("reading at offset {offset}: {source}")]
+    #[error("could not read at offset {offset}: {source}")]
     Read { offset: i64, source: ReadError },
     #[error("the batch at offset {offset} is unreadable: {reason}")]
     Batch { offset: i64, reason: String },
-    #[error("the record at offset {offset}: {source}")]
+    #[error("could not decode the record at offset {offset}: {source}")]
     Record { offset: i64, source: SchemaError },
-    #[error("nothing can be read at offset {offset}, below the high watermark {end}")]
+    #[error("the read at offset {offset} returned no records, although the high watermark is {end}")]
     Gap { offset: i64, end: i64 },
 }
 
@@ -37,7 +37,7 @@ pub(super) async fn load<S: Shard>(
     state: &mut State<S>,
     partition: &Arc<Partition>,
     clock: &Clock,
-    mail: &mut Mail<S>,
+    inbox: &mut Inbox<S>,
 ) -> Result<usize, LoadError> {
     let started = Instant::now();
     let mut loading = Loading { state, clock, offset: partition.log_start_offset(), bytes: 0 };
@@ -47,8 +47,8 @@ pub(super) async fn load<S: Shard>(
         loop {
             tokio::select! {
                 records = &mut reading => break records?,
-                Some(Message { reply, .. }) = mail.requests.recv() => drop(reply.send(Err(Refusal::LoadInProgress))),
-                Some(Message { reply, .. }) = mail.queries.recv() => drop(reply.send(Err(Refusal::LoadInProgress))),
+                Some(Message { reply, .. }) = inbox.requests.recv() => drop(reply.send(Err(Refusal::LoadInProgress))),
+                Some(Message { reply, .. }) = inbox.queries.recv() => drop(reply.send(Err(Refusal::LoadInProgress))),
             }
         }
     };

@@ -53,8 +53,8 @@ pub(crate) struct Message<Asked, Answer> {
     pub(crate) reply: Reply<Answer>,
 }
 
-/// What comes in.
-pub(crate) struct Mail<S: Shard> {
+/// The incoming queues of an owner task.
+pub(crate) struct Inbox<S: Shard> {
     pub(crate) requests: mpsc::Receiver<Message<S::Request, S::Response>>,
     /// Apart from the requests, which are not looked at while the disk stalls.
     pub(crate) queries: mpsc::Receiver<Message<S::Query, S::View>>,
@@ -63,7 +63,7 @@ pub(crate) struct Mail<S: Shard> {
 pub(crate) struct Owner<S: Shard> {
     clock: Clock,
     random: Random,
-    mail: Mail<S>,
+    inbox: Inbox<S>,
     state: State<S>,
     log: Log<S::Response>,
     checkpoint: Checkpoint,
@@ -84,14 +84,14 @@ impl<S: Shard> Owner<S> {
         log: (Arc<Partition>, Compression),
         parts: &Parts,
         mut topics: watch::Receiver<Arc<Image>>,
-        mail: Mail<S>,
+        inbox: Inbox<S>,
         stopping: CancellationToken,
     ) -> Self {
         let seen = topics.borrow_and_update().clone();
         Self {
             clock: parts.clock.clone(),
             random: parts.random.clone(),
-            mail,
+            inbox,
             state: State::new(empty),
             log: Log::new(log.0, log.1),
             checkpoint: Checkpoint::default(),
@@ -107,12 +107,12 @@ impl<S: Shard> Owner<S> {
     /// Reads the partition and sets `loaded`, then serves until the node stops, or until the mailbox is closed, or the log is dead.
     pub(crate) async fn run(mut self, loaded: Arc<AtomicBool>) {
         let stopping = self.stopping.clone();
-        let loading = load::load(&mut self.state, self.log.partition(), &self.clock, &mut self.mail);
+        let loading = load::load(&mut self.state, self.log.partition(), &self.clock, &mut self.inbox);
         match stopping.run_until_cancelled(loading).await {
             Some(Ok(bytes)) => self.log.loaded(bytes),
             Some(Err(error)) => {
                 // The supervisor starts another owner in a while: a store may come back, and so may a newer release.
-                return warn!(partition = %self.log.name(), "cannot load: {error}");
+                return warn!(partition = %self.log.name(), "could not load the coordinator state, will retry: {error}");
             }
             None => return,
         }
@@ -139,7 +139,7 @@ impl<S: Shard> Owner<S> {
                     changed.map_err(|_| Refusal::NotCoordinator)?;
                     self.follow_topics().await?;
                 }
-                taken = self.mail.requests.recv_many(&mut requests, REQUESTS_PER_TURN), if may_write => {
+                taken = self.inbox.requests.recv_many(&mut requests, REQUESTS_PER_TURN), if may_write => {
                     if taken == 0 {
                         return Err(Refusal::NotCoordinator);
                     }
@@ -158,7 +158,7 @@ impl<S: Shard> Owner<S> {
                         self.write_slice();
                     }
                 }
-                Some(query) = self.mail.queries.recv() => self.answer(query),
+                Some(query) = self.inbox.queries.recv() => self.answer(query),
                 // Not while the disk stalls: heartbeats wait in the mailbox then, and nobody may expire for that.
                 () = sleep_until(wake.unwrap_or(self.started)), if may_write && wake.is_some() => self.tick().await?,
                 () = self.checkpoint.trimmed() => {}
@@ -260,7 +260,7 @@ impl<S: Shard> Owner<S> {
                 Err(AppendError::NotLeader) => return Err(Refusal::NotCoordinator),
                 Err(error) => error,
             };
-            warn!(partition = %self.log.name(), records = entry.len(), "a write was refused: {refused}");
+            warn!(partition = %self.log.name(), records = entry.len(), "could not write coordinator records: {refused}");
             return Ok(Err(match refused {
                 AppendError::InvalidProducerEpoch { .. } => Refusal::ProducerFenced,
                 AppendError::CoordinatorFenced { .. } => Refusal::CoordinatorFenced,
@@ -281,7 +281,7 @@ impl<S: Shard> Owner<S> {
                 () = self.stopping.cancelled() => return Err(Refusal::NotCoordinator),
                 () = &mut released => break,
                 durable = self.log.durable(), if self.log.in_flight() > 0 => self.settle(durable)?,
-                Some(query) = self.mail.queries.recv() => self.answer(query),
+                Some(query) = self.inbox.queries.recv() => self.answer(query),
             }
         }
         // Heartbeats wait as well: no member's time runs out meanwhile.
@@ -292,7 +292,7 @@ impl<S: Shard> Owner<S> {
     /// The oldest batch in flight is durable, or never will be.
     fn settle(&mut self, durable: Result<(), Unsettled>) -> Result<(), Refusal> {
         if let Err(error) = durable {
-            warn!(partition = %self.log.name(), "the log cannot be written any more: {error}");
+            warn!(partition = %self.log.name(), "the coordinator's partition no longer accepts writes: {error}");
             return Err(Refusal::NotAvailable);
         }
         self.log.release();
@@ -301,7 +301,7 @@ impl<S: Shard> Owner<S> {
 
     fn answer_waiting(&mut self) {
         for _ in 0..QUERIES_PER_TURN {
-            let Ok(query) = self.mail.queries.try_recv() else { break };
+            let Ok(query) = self.inbox.queries.try_recv() else { break };
             self.answer(query);
         }
     }
@@ -352,6 +352,6 @@ impl<S: Shard> Owner<S> {
 
 impl<S: Shard> Drop for Owner<S> {
     fn drop(&mut self) {
-        info!(partition = %self.log.name(), "the coordinator of this partition has stopped");
+        info!(partition = %self.log.name(), "stopped the coordinator for this partition");
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tracing::info;
 use uuid::Uuid;
 
-use super::{GroupState, Member, Subscription, Timer, Turn, refused};
+use super::{GroupState, Member, StepContext, Subscription, Timer, refused};
 use crate::{
     GroupError, GroupPhase, JoinRequest, Protocol,
     config::NEW_MEMBER_JOIN_TIMEOUT_MS,
@@ -14,49 +14,55 @@ use crate::{
 
 impl GroupState {
     /// JoinGroup. `uuid` makes the id of a new member.
-    pub(crate) fn join(&mut self, request: JoinRequest, reply: ReplyId, uuid: Uuid, turn: &mut Turn<'_>) {
-        if !self.accepts(&request.member_id, turn.config.max_size) {
-            self.remove(&request.member_id, turn);
-            return turn.reply(reply, Response::Join(refused(GroupError::GroupMaxSizeReached, "")));
+    pub(crate) fn join(
+        &mut self,
+        request: JoinRequest,
+        reply: ReplyId,
+        uuid: Uuid,
+        cx: &mut StepContext<'_>,
+    ) {
+        if !self.accepts(&request.member_id, cx.config.max_size) {
+            self.remove(&request.member_id, cx);
+            return cx.reply(reply, Response::Join(refused(GroupError::GroupMaxSizeReached, "")));
         }
         if !self.supports(&request.protocol_type, &request.protocols) {
             let refused = refused(GroupError::InconsistentGroupProtocol, &request.member_id);
-            return turn.reply(reply, Response::Join(refused));
+            return cx.reply(reply, Response::Join(refused));
         }
         if request.member_id.is_empty() {
-            self.join_new(request, reply, uuid, turn);
+            self.join_new(request, reply, uuid, cx);
         } else {
-            self.join_known(request, reply, turn);
+            self.join_known(request, reply, cx);
         }
     }
 
-    fn join_new(&mut self, request: JoinRequest, reply: ReplyId, uuid: Uuid, turn: &mut Turn<'_>) {
+    fn join_new(&mut self, request: JoinRequest, reply: ReplyId, uuid: Uuid, cx: &mut StepContext<'_>) {
         let prefix = request.instance_id.as_deref().unwrap_or(&request.client_id);
         let member_id = format!("{prefix}-{uuid}");
         if let Some(instance_id) = request.instance_id.clone() {
             match self.static_members.get(&instance_id).cloned() {
-                Some(old_id) => self.rejoin_static(request, reply, &instance_id, old_id, member_id, turn),
-                None => self.add_and_rebalance(request, reply, member_id, turn),
+                Some(old_id) => self.rejoin_static(request, reply, &instance_id, old_id, member_id, cx),
+                None => self.add_and_rebalance(request, reply, member_id, cx),
             }
         } else if request.requires_known_member_id {
             // KIP-394: only a client that comes back with its id becomes a member, so that one whose answer was lost
             // does not leave a ghost behind.
             self.pending_join.insert(member_id.clone());
-            let at_ms = turn.now.timer_ms + i64::from(request.session_timeout_ms);
+            let at_ms = cx.now.timer_ms + i64::from(request.session_timeout_ms);
             self.timers.set(Timer::Session(member_id.clone()), at_ms);
-            turn.reply(reply, Response::Join(refused(GroupError::MemberIdRequired, &member_id)));
+            cx.reply(reply, Response::Join(refused(GroupError::MemberIdRequired, &member_id)));
         } else {
-            self.add_and_rebalance(request, reply, member_id, turn);
+            self.add_and_rebalance(request, reply, member_id, cx);
         }
     }
 
-    fn join_known(&mut self, request: JoinRequest, reply: ReplyId, turn: &mut Turn<'_>) {
+    fn join_known(&mut self, request: JoinRequest, reply: ReplyId, cx: &mut StepContext<'_>) {
         let member_id = request.member_id.clone();
         if request.instance_id.is_none() && self.pending_join.contains(&member_id) {
-            return self.add_and_rebalance(request, reply, member_id, turn);
+            return self.add_and_rebalance(request, reply, member_id, cx);
         }
         if let Err(error) = self.validate_member(&member_id, request.instance_id.as_deref()) {
-            return turn.reply(reply, Response::Join(refused(error, &member_id)));
+            return cx.reply(reply, Response::Join(refused(error, &member_id)));
         }
         let known = self.members.get(&member_id);
         let changed = known.is_none_or(|member| member.subscription.protocols != request.protocols);
@@ -67,17 +73,17 @@ impl GroupState {
             // The leader joins again to assign anew, for example when a topic got partitions.
             GroupPhase::Stable => changed || self.is_leader(&member_id),
             GroupPhase::Empty | GroupPhase::Dead => {
-                return turn.reply(reply, Response::Join(refused(GroupError::UnknownMemberId, &member_id)));
+                return cx.reply(reply, Response::Join(refused(GroupError::UnknownMemberId, &member_id)));
             }
         };
         if rebalances {
-            self.update_member(&member_id, request_subscription(&request), Some(reply), turn);
-            let reason = request.reason.as_deref().unwrap_or("a member joins again");
-            self.rebalance_or_complete(turn, reason);
+            self.update_member(&member_id, request_subscription(&request), Some(reply), cx);
+            let reason = request.reason.as_deref().unwrap_or("a member rejoined");
+            self.rebalance_or_complete(cx, reason);
         } else {
             // Kafka tells the members only to the leader of a completing rebalance, which `joined` does; a stable
             // group's leader never comes here.
-            turn.reply(reply, Response::Join(Ok(self.joined(&member_id))));
+            cx.reply(reply, Response::Join(Ok(self.joined(&member_id))));
         }
     }
 
@@ -86,7 +92,7 @@ impl GroupState {
         request: JoinRequest,
         reply: ReplyId,
         member_id: String,
-        turn: &mut Turn<'_>,
+        cx: &mut StepContext<'_>,
     ) {
         if self.phase == GroupPhase::PreparingRebalance && self.previous_phase == GroupPhase::Empty {
             self.new_member_added = true;
@@ -112,8 +118,8 @@ impl GroupState {
             is_new: true,
         };
         self.members.insert(member);
-        self.timers.set(Timer::Session(member_id), turn.now.timer_ms + NEW_MEMBER_JOIN_TIMEOUT_MS);
-        self.rebalance_or_complete(turn, request.reason.as_deref().unwrap_or("a new member joins"));
+        self.timers.set(Timer::Session(member_id), cx.now.timer_ms + NEW_MEMBER_JOIN_TIMEOUT_MS);
+        self.rebalance_or_complete(cx, request.reason.as_deref().unwrap_or("a new member joined"));
     }
 
     /// A static member came back without its member id: a restart. It takes over its assignment, and a stable group
@@ -125,17 +131,17 @@ impl GroupState {
         instance_id: &str,
         old_id: String,
         new_id: String,
-        turn: &mut Turn<'_>,
+        cx: &mut StepContext<'_>,
     ) {
         info!(
             group = self.group_id,
-            instance_id, old_id, new_id, "static member joins under a new member id"
+            instance_id, old_id, new_id, "a static member rejoined with a new member id"
         );
         let old_leader = self.leader.clone().unwrap_or_default();
-        self.replace_static_member(instance_id, &old_id, &new_id, turn);
-        self.restart_session(&new_id, turn.now);
+        self.replace_static_member(instance_id, &old_id, &new_id, cx);
+        self.restart_session(&new_id, cx.now);
         let old = self.members.get(&new_id).expect("it was put there above").subscription.clone();
-        self.update_member(&new_id, request_subscription(&request), Some(reply), turn);
+        self.update_member(&new_id, request_subscription(&request), Some(reply), cx);
         match self.phase {
             GroupPhase::Stable if self.protocol_name == self.members.preferred_protocol() => {
                 let (record, value) = self.record(|member| member.assignment.clone());
@@ -150,13 +156,13 @@ impl GroupState {
                     value,
                 };
                 let after = After::StaticMember(Box::new(replaced));
-                turn.effects.push(Effect::Write { records: vec![record], after });
+                cx.effects.push(Effect::Write { records: vec![record], after });
             }
             GroupPhase::Stable => {
-                self.rebalance_or_complete(turn, "a static member changed the selected protocol");
+                self.rebalance_or_complete(cx, "a static member changed the selected protocol");
             }
-            GroupPhase::CompletingRebalance => self.prepare_rebalance(turn, "a static member joins again"),
-            GroupPhase::PreparingRebalance => self.maybe_complete_join(turn),
+            GroupPhase::CompletingRebalance => self.prepare_rebalance(cx, "a static member rejoined"),
+            GroupPhase::PreparingRebalance => self.maybe_complete_join(cx),
             GroupPhase::Empty | GroupPhase::Dead => {
                 unreachable!("a group with a static member is neither empty nor dead")
             }
@@ -168,14 +174,14 @@ impl GroupState {
         &mut self,
         replaced: StaticMemberReplaced,
         taken: Result<(), GroupError>,
-        turn: &mut Turn<'_>,
+        cx: &mut StepContext<'_>,
     ) {
         let StaticMemberReplaced { instance_id, new_member_id: new_id, old_member_id: old_id, .. } = replaced;
         if let Err(error) = taken {
-            self.reply_join(&new_id, refused(error, ""), turn);
-            self.update_member(&new_id, replaced.old, None, turn);
-            self.replace_static_member(&instance_id, &new_id, &old_id, turn);
-            self.restart_session(&old_id, turn.now);
+            self.reply_join(&new_id, refused(error, ""), cx);
+            self.update_member(&new_id, replaced.old, None, cx);
+            self.replace_static_member(&instance_id, &new_id, &old_id, cx);
+            self.restart_session(&old_id, cx.now);
             return;
         }
         self.written = Some(replaced.value);
@@ -188,17 +194,23 @@ impl GroupState {
             joined.leader = replaced.old_leader;
             joined.members.clear();
         }
-        self.reply_join(&new_id, Ok(joined), turn);
+        self.reply_join(&new_id, Ok(joined), cx);
     }
 
     /// The old member id is fenced: whoever waits under it is told so.
-    fn replace_static_member(&mut self, instance_id: &str, old_id: &str, new_id: &str, turn: &mut Turn<'_>) {
+    fn replace_static_member(
+        &mut self,
+        instance_id: &str,
+        old_id: &str,
+        new_id: &str,
+        cx: &mut StepContext<'_>,
+    ) {
         let mut member = self.members.remove(old_id).expect("static members are members");
         if let Some(to) = member.awaiting_join.take() {
-            turn.reply(to, Response::Join(refused(GroupError::FencedInstanceId, old_id)));
+            cx.reply(to, Response::Join(refused(GroupError::FencedInstanceId, old_id)));
         }
         if let Some(to) = member.awaiting_sync.take() {
-            turn.reply(to, Response::Sync(Err(GroupError::FencedInstanceId)));
+            cx.reply(to, Response::Sync(Err(GroupError::FencedInstanceId)));
         }
         self.timers.cancel_session(old_id);
         if self.pending_sync.remove(old_id) {
@@ -218,14 +230,14 @@ impl GroupState {
         member_id: &str,
         subscription: Subscription,
         reply: Option<ReplyId>,
-        turn: &mut Turn<'_>,
+        cx: &mut StepContext<'_>,
     ) {
         self.members.subscribe(member_id, subscription);
         let before =
             self.members.update(member_id, |member| std::mem::replace(&mut member.awaiting_join, reply));
         // Only one join of a member can wait. Kafka forgets the earlier one; we end it, so that its connection goes on.
         if let Some(to) = before.flatten() {
-            turn.reply(to, Response::Join(refused(GroupError::RebalanceInProgress, member_id)));
+            cx.reply(to, Response::Join(refused(GroupError::RebalanceInProgress, member_id)));
         }
     }
 

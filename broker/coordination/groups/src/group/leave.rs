@@ -2,25 +2,25 @@
 
 use tracing::info;
 
-use super::{GroupState, Turn};
+use super::{GroupState, StepContext};
 use crate::{GroupError, LeavingMember, MemberLeft};
 
 impl GroupState {
     /// LeaveGroup: one result per member; one rebalance for all.
-    pub(crate) fn leave(&mut self, leaving: Vec<LeavingMember>, turn: &mut Turn<'_>) -> Vec<MemberLeft> {
+    pub(crate) fn leave(&mut self, leaving: Vec<LeavingMember>, cx: &mut StepContext<'_>) -> Vec<MemberLeft> {
         let mut left = Vec::with_capacity(leaving.len());
         for member in leaving {
-            let result = self.leave_one(&member, turn);
+            let result = self.leave_one(&member, cx);
             left.push(MemberLeft { member_id: member.member_id, instance_id: member.instance_id, result });
         }
         if left.iter().any(|member| member.result.is_ok()) && !self.is_empty() {
-            self.write_left(turn);
-            self.rebalance_or_complete(turn, "members left");
+            self.write_left(cx);
+            self.rebalance_or_complete(cx, "members left the group");
         }
         left
     }
 
-    fn leave_one(&mut self, leaving: &LeavingMember, turn: &mut Turn<'_>) -> Result<(), GroupError> {
+    fn leave_one(&mut self, leaving: &LeavingMember, cx: &mut StepContext<'_>) -> Result<(), GroupError> {
         let member_id = if leaving.member_id.is_empty() {
             let instance_id = leaving.instance_id.as_ref().ok_or(GroupError::UnknownMemberId)?;
             self.static_members.get(instance_id).ok_or(GroupError::UnknownMemberId)?.clone()
@@ -31,7 +31,7 @@ impl GroupState {
             leaving.member_id.clone()
         };
         info!(group = self.group_id, member_id, reason = leaving.reason, "leaves");
-        self.remove(&member_id, turn);
+        self.remove(&member_id, cx);
         Ok(())
     }
 }

@@ -38,8 +38,8 @@ use crate::{
 /// The protocol type of consumers, the only one whose subscriptions the coordinator reads.
 const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// What every transition is given: settings, time, and where its effects go.
-pub(crate) struct Turn<'a> {
+/// The context of a state transition: settings, the time, and the list that collects its effects.
+pub(crate) struct StepContext<'a> {
     pub(crate) config: &'a GroupConfig,
     pub(crate) now: Now,
     /// Whether every release in the cluster knows the record of a generation that has ended.
@@ -47,7 +47,7 @@ pub(crate) struct Turn<'a> {
     pub(crate) effects: &'a mut Vec<Effect>,
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     pub(crate) fn reply(&mut self, to: ReplyId, response: Response) {
         self.effects.push(Effect::Reply { to, response });
     }
@@ -161,15 +161,15 @@ impl GroupState {
     }
 
     /// The whole log is read: members have their session timeout from now to be heard of.
-    pub(crate) fn loaded(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn loaded(&mut self, cx: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.ids().cloned().collect();
         for id in &ids {
-            self.restart_session(id, turn.now);
+            self.restart_session(id, cx.now);
         }
-        if ids.len() > turn.config.max_size {
-            self.prepare_rebalance(turn, "the loaded group is larger than group.max.size");
+        if ids.len() > cx.config.max_size {
+            self.prepare_rebalance(cx, "the loaded group is larger than group.max.size");
         } else if self.leader.is_none() && !ids.is_empty() {
-            self.prepare_rebalance(turn, "members left the loaded generation");
+            self.prepare_rebalance(cx, "the loaded generation has no leader because members left");
         }
     }
 
@@ -310,9 +310,14 @@ impl GroupState {
         self.members.iter().map(joined).collect()
     }
 
-    fn reply_join(&mut self, member_id: &str, response: Result<Joined, JoinRefused>, turn: &mut Turn<'_>) {
+    fn reply_join(
+        &mut self,
+        member_id: &str,
+        response: Result<Joined, JoinRefused>,
+        cx: &mut StepContext<'_>,
+    ) {
         if let Some(to) = self.members.update(member_id, |member| member.awaiting_join.take()).flatten() {
-            turn.reply(to, Response::Join(response));
+            cx.reply(to, Response::Join(response));
         }
     }
 

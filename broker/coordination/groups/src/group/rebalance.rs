@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tracing::info;
 
-use super::{GroupState, JoinWait, Timer, Turn, refused};
+use super::{GroupState, JoinWait, StepContext, Timer, refused};
 use crate::{
     GroupError, GroupPhase,
     event::{After, Effect, Response},
@@ -19,77 +19,77 @@ const WRITE_AGAIN_AFTER_MS: i64 = 1_000;
 const WRITE_LEFT_EVERY_MS: i64 = 100;
 
 impl GroupState {
-    /// Everything that is due at `turn.now`.
-    pub(crate) fn tick(&mut self, turn: &mut Turn<'_>) {
-        while let Some(timer) = self.timers.pop_due(turn.now.timer_ms) {
+    /// Everything that is due at `cx.now`.
+    pub(crate) fn tick(&mut self, cx: &mut StepContext<'_>) {
+        while let Some(timer) = self.timers.pop_due(cx.now.timer_ms) {
             match timer {
-                Timer::Session(member_id) => self.session_expired(&member_id, turn),
-                Timer::Join => self.join_time_is_up(turn),
-                Timer::Sync => self.sync_time_is_up(turn),
-                Timer::Record => self.write_left_again(turn),
+                Timer::Session(member_id) => self.session_expired(&member_id, cx),
+                Timer::Join => self.join_time_is_up(cx),
+                Timer::Sync => self.sync_time_is_up(cx),
+                Timer::Record => self.write_left_again(cx),
             }
         }
     }
 
-    pub(super) fn rebalance_or_complete(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn rebalance_or_complete(&mut self, cx: &mut StepContext<'_>, reason: &str) {
         match self.phase {
             GroupPhase::Empty | GroupPhase::CompletingRebalance | GroupPhase::Stable => {
-                self.prepare_rebalance(turn, reason);
+                self.prepare_rebalance(cx, reason);
             }
-            GroupPhase::PreparingRebalance => self.maybe_complete_join(turn),
+            GroupPhase::PreparingRebalance => self.maybe_complete_join(cx),
             GroupPhase::Dead => {}
         }
     }
 
-    pub(super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn prepare_rebalance(&mut self, cx: &mut StepContext<'_>, reason: &str) {
         if self.phase == GroupPhase::CompletingRebalance {
-            self.end_syncs(GroupError::RebalanceInProgress, turn);
+            self.end_syncs(GroupError::RebalanceInProgress, cx);
         }
         self.pending_sync.clear();
         self.timers.cancel(&Timer::Sync);
         let initial = self.phase == GroupPhase::Empty;
-        self.transition(GroupPhase::PreparingRebalance, turn.now);
+        self.transition(GroupPhase::PreparingRebalance, cx.now);
         info!(group = self.group_id, generation = self.generation_id, reason, "preparing to rebalance");
         if initial {
-            let delay_ms = turn.config.initial_rebalance_delay_ms;
+            let delay_ms = cx.config.initial_rebalance_delay_ms;
             let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
-            self.wait_for_joins(JoinWait::Initial { delay_ms, remaining_ms }, delay_ms, turn);
+            self.wait_for_joins(JoinWait::Initial { delay_ms, remaining_ms }, delay_ms, cx);
         } else if self.all_joined() {
-            self.complete_join(turn);
+            self.complete_join(cx);
         } else {
-            self.wait_for_joins(JoinWait::Members, self.rebalance_timeout_ms(), turn);
+            self.wait_for_joins(JoinWait::Members, self.rebalance_timeout_ms(), cx);
         }
     }
 
     /// Ends the join phase if nobody is missing and the initial delay has passed.
-    pub(super) fn maybe_complete_join(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn maybe_complete_join(&mut self, cx: &mut StepContext<'_>) {
         let delayed = matches!(self.join_wait, JoinWait::Initial { .. });
         if self.phase == GroupPhase::PreparingRebalance && self.all_joined() && !delayed {
-            self.complete_join(turn);
+            self.complete_join(cx);
         }
     }
 
-    fn wait_for_joins(&mut self, wait: JoinWait, delay_ms: i64, turn: &Turn<'_>) {
+    fn wait_for_joins(&mut self, wait: JoinWait, delay_ms: i64, cx: &StepContext<'_>) {
         self.join_wait = wait;
-        self.timers.set(Timer::Join, turn.now.timer_ms + delay_ms);
+        self.timers.set(Timer::Join, cx.now.timer_ms + delay_ms);
     }
 
-    fn join_time_is_up(&mut self, turn: &mut Turn<'_>) {
+    fn join_time_is_up(&mut self, cx: &mut StepContext<'_>) {
         if let JoinWait::Initial { delay_ms, remaining_ms } = self.join_wait
             && self.new_member_added
             && remaining_ms != 0
         {
             // Somebody came during the last delay: wait one more, up to the rebalance timeout in all.
             self.new_member_added = false;
-            let next_ms = turn.config.initial_rebalance_delay_ms.min(remaining_ms);
+            let next_ms = cx.config.initial_rebalance_delay_ms.min(remaining_ms);
             let remaining_ms = (remaining_ms - delay_ms).max(0);
-            return self.wait_for_joins(JoinWait::Initial { delay_ms: next_ms, remaining_ms }, next_ms, turn);
+            return self.wait_for_joins(JoinWait::Initial { delay_ms: next_ms, remaining_ms }, next_ms, cx);
         }
-        self.complete_join(turn);
+        self.complete_join(cx);
     }
 
     /// Forms the next generation of those who joined; dynamic members who did not are removed, static ones stay.
-    fn complete_join(&mut self, turn: &mut Turn<'_>) {
+    fn complete_join(&mut self, cx: &mut StepContext<'_>) {
         self.timers.cancel(&Timer::Join);
         self.join_wait = JoinWait::Members;
         self.new_member_added = false;
@@ -100,127 +100,138 @@ impl GroupState {
             .map(|member| member.member_id.clone())
             .collect();
         for member_id in &missing {
-            info!(group = self.group_id, member_id, "did not join in time: removed");
-            self.remove(member_id, turn);
+            info!(
+                group = self.group_id,
+                member_id, "removed a member that did not rejoin within the rebalance timeout"
+            );
+            self.remove(member_id, cx);
         }
         if !self.members.is_empty() && !self.elect_leader() {
             // Only static members are left, and none joined: the group waits for one.
             let delay_ms = self.rebalance_timeout_ms().max(LEAST_WAIT_MS);
-            return self.wait_for_joins(JoinWait::Members, delay_ms, turn);
+            return self.wait_for_joins(JoinWait::Members, delay_ms, cx);
         }
         self.generation_id += 1;
         self.pending_sync.clear();
         if self.members.is_empty() {
-            self.become_empty(turn);
+            self.become_empty(cx);
         } else {
-            self.form_generation(turn);
+            self.form_generation(cx);
         }
     }
 
-    fn become_empty(&mut self, turn: &mut Turn<'_>) {
+    fn become_empty(&mut self, cx: &mut StepContext<'_>) {
         self.protocol_name = None;
         self.subscribed_topics = self.compute_subscribed_topics();
-        self.transition(GroupPhase::Empty, turn.now);
+        self.transition(GroupPhase::Empty, cx.now);
         info!(group = self.group_id, generation = self.generation_id, "the group is now empty");
-        self.write_ended(turn);
+        self.write_ended(cx);
     }
 
     /// Members of a generation are gone. Without a record of that, the next coordinator would wait for their sessions.
-    pub(super) fn write_left(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn write_left(&mut self, cx: &mut StepContext<'_>) {
         // Without a protocol there was no generation yet. Without members the group is about to become empty, which is written too.
-        if self.protocol_name.is_none() || self.members.is_empty() || !turn.knows_ended {
+        if self.protocol_name.is_none() || self.members.is_empty() || !cx.knows_ended {
             return;
         }
         self.has_unwritten_losses = true;
         if !self.timers.has(&Timer::Record) {
-            self.write_ended(turn);
-            self.timers.set(Timer::Record, turn.now.timer_ms + WRITE_LEFT_EVERY_MS);
+            self.write_ended(cx);
+            self.timers.set(Timer::Record, cx.now.timer_ms + WRITE_LEFT_EVERY_MS);
         }
     }
 
-    fn write_left_again(&mut self, turn: &mut Turn<'_>) {
-        if self.has_unwritten_losses && (self.is_empty() || turn.knows_ended) {
-            self.write_ended(turn);
+    fn write_left_again(&mut self, cx: &mut StepContext<'_>) {
+        if self.has_unwritten_losses && (self.is_empty() || cx.knows_ended) {
+            self.write_ended(cx);
         }
     }
 
     /// Writes that the generation has ended, with the members that may join the next one.
-    fn write_ended(&mut self, turn: &mut Turn<'_>) {
+    fn write_ended(&mut self, cx: &mut StepContext<'_>) {
         self.has_unwritten_losses = false;
         let (record, value) = self.ended_record();
         let after = After::Generation { group_id: self.group_id.clone(), value };
-        turn.effects.push(Effect::Write { records: vec![record], after });
+        cx.effects.push(Effect::Write { records: vec![record], after });
     }
 
     /// The log took the record of a generation that has ended, or refused it: then it is written again in a while.
-    pub(crate) fn ended_written(&mut self, value: Bytes, taken: Result<(), GroupError>, turn: &Turn<'_>) {
+    pub(crate) fn ended_written(
+        &mut self,
+        value: Bytes,
+        taken: Result<(), GroupError>,
+        cx: &StepContext<'_>,
+    ) {
         match taken {
             Ok(()) => self.written = Some(value),
             Err(_) => {
                 self.has_unwritten_losses = true;
-                self.timers.set(Timer::Record, turn.now.timer_ms + WRITE_AGAIN_AFTER_MS);
+                self.timers.set(Timer::Record, cx.now.timer_ms + WRITE_AGAIN_AFTER_MS);
             }
         }
     }
 
-    fn form_generation(&mut self, turn: &mut Turn<'_>) {
+    fn form_generation(&mut self, cx: &mut StepContext<'_>) {
         self.protocol_name = self.members.preferred_protocol();
         self.subscribed_topics = self.compute_subscribed_topics();
-        self.transition(GroupPhase::CompletingRebalance, turn.now);
+        self.transition(GroupPhase::CompletingRebalance, cx.now);
         info!(
             group = self.group_id,
             generation = self.generation_id,
             members = self.members.len(),
             protocol = self.protocol_name,
-            "all joined"
+            "all members joined the new generation"
         );
         let ids: Vec<_> = self.members.ids().cloned().collect();
         for member_id in ids {
             let joined = self.joined(&member_id);
-            self.reply_join(&member_id, Ok(joined), turn);
-            self.restart_session(&member_id, turn.now);
+            self.reply_join(&member_id, Ok(joined), cx);
+            self.restart_session(&member_id, cx.now);
             self.members.update(&member_id, |member| member.is_new = false);
             self.pending_sync.insert(member_id);
         }
-        self.timers.set(Timer::Sync, turn.now.timer_ms + self.rebalance_timeout_ms());
+        self.timers.set(Timer::Sync, cx.now.timer_ms + self.rebalance_timeout_ms());
     }
 
     /// Members that joined but never asked for their assignment hold up nobody else.
-    fn sync_time_is_up(&mut self, turn: &mut Turn<'_>) {
+    fn sync_time_is_up(&mut self, cx: &mut StepContext<'_>) {
         let forming = matches!(self.phase, GroupPhase::CompletingRebalance | GroupPhase::Stable);
         if !forming || self.pending_sync.is_empty() {
             return;
         }
         for member_id in std::mem::take(&mut self.pending_sync) {
-            info!(group = self.group_id, member_id, "did not sync in time: removed");
-            self.remove(&member_id, turn);
+            info!(
+                group = self.group_id,
+                member_id, "removed a member that did not send SyncGroup within the rebalance timeout"
+            );
+            self.remove(&member_id, cx);
         }
-        self.prepare_rebalance(turn, "members did not sync in time");
+        self.prepare_rebalance(cx, "members did not send SyncGroup within the rebalance timeout");
     }
 
-    fn session_expired(&mut self, member_id: &str, turn: &mut Turn<'_>) {
+    fn session_expired(&mut self, member_id: &str, cx: &mut StepContext<'_>) {
         if self.pending_join.contains(member_id) {
-            self.remove(member_id, turn);
-            return self.maybe_complete_join(turn);
+            self.remove(member_id, cx);
+            return self.maybe_complete_join(cx);
         }
         let Some(member) = self.members.get(member_id) else { return };
         if member.has_satisfied_heartbeat() {
             return;
         }
-        info!(group = self.group_id, member_id, "session expired: removed");
-        self.remove(member_id, turn);
-        self.write_left(turn);
-        self.rebalance_or_complete(turn, "a member's session expired");
+        info!(group = self.group_id, member_id, "removed a member whose session expired");
+        self.remove(member_id, cx);
+        self.write_left(cx);
+        self.rebalance_or_complete(cx, "a member's session expired");
     }
 
     /// Forgets a member. What it waits for, on whatever connection, is answered.
-    pub(super) fn remove(&mut self, member_id: &str, turn: &mut Turn<'_>) {
+    pub(super) fn remove(&mut self, member_id: &str, cx: &mut StepContext<'_>) {
         if let Some(member) = self.members.remove(member_id) {
             if let Some(to) = member.awaiting_join {
-                turn.reply(to, Response::Join(refused(GroupError::UnknownMemberId, "")));
+                cx.reply(to, Response::Join(refused(GroupError::UnknownMemberId, "")));
             }
             if let Some(to) = member.awaiting_sync {
-                turn.reply(to, Response::Sync(Err(GroupError::UnknownMemberId)));
+                cx.reply(to, Response::Sync(Err(GroupError::UnknownMemberId)));
             }
             if let Some(instance_id) = &member.instance_id {
                 self.static_members.remove(instance_id);
@@ -258,7 +269,7 @@ impl GroupState {
     }
 
     /// Answers every waiting sync with an error, and takes the assignments back.
-    pub(super) fn end_syncs(&mut self, error: GroupError, turn: &mut Turn<'_>) {
+    pub(super) fn end_syncs(&mut self, error: GroupError, cx: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.ids().cloned().collect();
         for member_id in ids {
             let waiting = self.members.update(&member_id, |member| {
@@ -266,8 +277,8 @@ impl GroupState {
                 member.awaiting_sync.take()
             });
             if let Some(to) = waiting.flatten() {
-                turn.reply(to, Response::Sync(Err(error)));
-                self.restart_session(&member_id, turn.now);
+                cx.reply(to, Response::Sync(Err(error)));
+                self.restart_session(&member_id, cx.now);
             }
         }
     }

@@ -6,7 +6,7 @@ use aquifer_coordinator::ReplyId;
 use bytes::Bytes;
 use tracing::info;
 
-use super::{GroupState, Timer, Turn};
+use super::{GroupState, StepContext, Timer};
 use crate::{
     GroupError, GroupPhase, HeartbeatRequest, SyncRequest, Synced,
     event::{After, Effect, Response},
@@ -14,31 +14,31 @@ use crate::{
 
 impl GroupState {
     /// SyncGroup.
-    pub(crate) fn sync(&mut self, request: SyncRequest, reply: ReplyId, turn: &mut Turn<'_>) {
+    pub(crate) fn sync(&mut self, request: SyncRequest, reply: ReplyId, cx: &mut StepContext<'_>) {
         if let Err(error) = self.validate_sync(&request) {
-            return turn.reply(reply, Response::Sync(Err(error)));
+            return cx.reply(reply, Response::Sync(Err(error)));
         }
         let member_id = request.member_id.as_str();
         match self.phase {
             GroupPhase::PreparingRebalance => {
-                turn.reply(reply, Response::Sync(Err(GroupError::RebalanceInProgress)));
+                cx.reply(reply, Response::Sync(Err(GroupError::RebalanceInProgress)));
             }
             GroupPhase::CompletingRebalance => {
                 let before = self.members.update(member_id, |member| member.awaiting_sync.replace(reply));
                 // As with joins: an earlier sync that still waits is ended, so that its connection goes on.
                 if let Some(to) = before.flatten() {
-                    turn.reply(to, Response::Sync(Err(GroupError::RebalanceInProgress)));
+                    cx.reply(to, Response::Sync(Err(GroupError::RebalanceInProgress)));
                 }
                 self.has_synced(member_id);
                 if self.is_leader(member_id) {
-                    self.write_assignment(request.assignments, turn);
+                    self.write_assignment(request.assignments, cx);
                 }
             }
             GroupPhase::Stable => {
                 self.has_synced(member_id);
                 let member = self.members.get(member_id).expect("validated above");
                 let synced = self.synced(member.assignment.clone());
-                turn.reply(reply, Response::Sync(Ok(synced)));
+                cx.reply(reply, Response::Sync(Ok(synced)));
             }
             GroupPhase::Empty | GroupPhase::Dead => {
                 unreachable!("a validated member is in no empty or dead group")
@@ -53,15 +53,15 @@ impl GroupState {
         assignment: &BTreeMap<String, Bytes>,
         value: Bytes,
         taken: Result<(), GroupError>,
-        turn: &mut Turn<'_>,
+        cx: &mut StepContext<'_>,
     ) {
         assert!(
             self.phase == GroupPhase::CompletingRebalance && self.generation_id == generation_id,
             "the owner reports a write before it takes the next event"
         );
         if let Err(error) = taken {
-            self.end_syncs(error, turn);
-            return self.prepare_rebalance(turn, "the assignment could not be written");
+            self.end_syncs(error, cx);
+            return self.prepare_rebalance(cx, "the assignment could not be written");
         }
         self.written = Some(value);
         self.has_unwritten_losses = false;
@@ -73,11 +73,11 @@ impl GroupState {
                 member.awaiting_sync.take()
             });
             if let Some(to) = waiting.flatten() {
-                turn.reply(to, Response::Sync(Ok(self.synced(assigned))));
-                self.restart_session(&member_id, turn.now);
+                cx.reply(to, Response::Sync(Ok(self.synced(assigned))));
+                self.restart_session(&member_id, cx.now);
             }
         }
-        self.transition(GroupPhase::Stable, turn.now);
+        self.transition(GroupPhase::Stable, cx.now);
         info!(group = self.group_id, generation = self.generation_id, "the group is stable");
     }
 
@@ -85,13 +85,13 @@ impl GroupState {
     pub(crate) fn heartbeat(
         &mut self,
         request: &HeartbeatRequest,
-        turn: &Turn<'_>,
+        cx: &StepContext<'_>,
     ) -> Result<(), GroupError> {
         self.validate_member(&request.member_id, request.instance_id.as_deref())?;
         if request.generation_id != self.generation_id {
             return Err(GroupError::IllegalGeneration);
         }
-        self.restart_session(&request.member_id, turn.now);
+        self.restart_session(&request.member_id, cx.now);
         match self.phase {
             GroupPhase::PreparingRebalance => Err(GroupError::RebalanceInProgress),
             GroupPhase::CompletingRebalance | GroupPhase::Stable => Ok(()),
@@ -118,19 +118,19 @@ impl GroupState {
         }
     }
 
-    fn write_assignment(&mut self, assignments: Vec<(String, Bytes)>, turn: &mut Turn<'_>) {
+    fn write_assignment(&mut self, assignments: Vec<(String, Bytes)>, cx: &mut StepContext<'_>) {
         let assignment: BTreeMap<_, _> = assignments.into_iter().collect();
         info!(
             group = self.group_id,
             generation = self.generation_id,
             members = self.members.len(),
-            "assignment received from the leader"
+            "received the assignment from the group leader"
         );
         let (record, value) =
             self.record(|member| assignment.get(&member.member_id).cloned().unwrap_or_default());
         let group_id = self.group_id.clone();
         let after = After::Assignment { group_id, generation_id: self.generation_id, assignment, value };
-        turn.effects.push(Effect::Write { records: vec![record], after });
+        cx.effects.push(Effect::Write { records: vec![record], after });
     }
 
     fn synced(&self, assignment: Bytes) -> Synced {

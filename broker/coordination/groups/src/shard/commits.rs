@@ -7,7 +7,7 @@ use super::GroupShard;
 use crate::{
     CommitRequest, CommitResult, DeleteOffsetsRequest, FetchOffsetsRequest, FetchedOffset, GroupError,
     GroupPhase, TopicPartition,
-    event::{After, Effect, Response, Verdict},
+    event::{After, Effect, Response, WriteReply},
     offsets::{fetched, offset_record},
     schema::OffsetCommitValue,
 };
@@ -68,7 +68,7 @@ impl GroupShard {
         }
         let changes = committed.into_iter().map(|(partition, value)| (partition, Some(value))).collect();
         let refused = Response::Commit(Err(GroupError::CoordinatorNotAvailable));
-        let reply = Some(Box::new(Verdict { to: reply, accepted, refused }));
+        let reply = Some(Box::new(WriteReply { to: reply, accepted, refused }));
         effects.push(Effect::Write { records, after: After::Offsets { group_id, changes, reply } });
         None
     }
@@ -120,7 +120,7 @@ impl GroupShard {
         now: Now,
         effects: &mut Vec<Effect>,
     ) -> Result<(), GroupError> {
-        let known = self.turn(&request.group_id, now, effects, |group, _| {
+        let known = self.cx(&request.group_id, now, effects, |group, _| {
             let instance_id = request.instance_id.as_deref();
             group.state.validate_commit(
                 &request.member_id,
@@ -200,8 +200,8 @@ impl GroupShard {
             return Some(accepted);
         }
         let refused = Response::DeleteOffsets(Err(GroupError::CoordinatorNotAvailable));
-        let verdict = Verdict { to: reply, accepted, refused };
-        effects.push(forget_offsets(&request.group_id, deleted, Some(Box::new(verdict))));
+        let write_reply = WriteReply { to: reply, accepted, refused };
+        effects.push(forget_offsets(&request.group_id, deleted, Some(Box::new(write_reply))));
         None
     }
 }
@@ -210,7 +210,7 @@ impl GroupShard {
 pub(super) fn forget_offsets(
     group_id: &str,
     partitions: impl IntoIterator<Item = TopicPartition>,
-    reply: Option<Box<Verdict>>,
+    reply: Option<Box<WriteReply>>,
 ) -> Effect {
     let partitions: Vec<_> = partitions.into_iter().collect();
     let records = partitions.iter().map(|partition| offset_record(group_id, partition, None)).collect();

@@ -22,14 +22,14 @@ impl GroupShard {
             let nothing_left = expired.len() == group.offsets.len();
             let is_used = group.state.has_pending_members() || group.offsets.has_open();
             if nothing_left && group.state.is_empty() && !is_used {
-                tracing::info!(group = group_id, "the empty group has no offsets left: removed");
+                tracing::info!(group = group_id, "removed an empty group that has no committed offsets");
                 let tombstones = expired.iter().map(|partition| offset_record(group_id, partition, None));
                 let group_tombstone = LogRecord { key: group_key(group_id), value: None };
                 let records = tombstones.chain([group_tombstone]).collect();
                 let after = After::Deleted { group_id: group_id.clone(), reply: None };
                 effects.push(Effect::Write { records, after });
             } else if !expired.is_empty() {
-                tracing::debug!(group = group_id, offsets = expired.len(), "offsets expired");
+                tracing::debug!(group = group_id, offsets = expired.len(), "removed expired offsets");
                 effects.push(forget_offsets(group_id, expired, None));
             }
         }

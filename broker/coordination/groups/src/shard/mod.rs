@@ -17,8 +17,8 @@ use bytes::Bytes;
 
 use crate::{
     GroupConfig, GroupError, GroupPhase, JoinRefused, JoinRequest, LeaveRequest, MemberLeft,
-    event::{After, Effect, Query, Request, Response, Verdict, View},
-    group::{GroupState, Turn, group_key},
+    event::{After, Effect, Query, Request, Response, View, WriteReply},
+    group::{GroupState, StepContext, group_key},
     offsets::{Offsets, offset_record},
     schema::{GroupMetadataValue, Key, OffsetCommitValue},
 };
@@ -110,7 +110,7 @@ impl Shard for GroupShard {
         });
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         for group_id in ids {
-            self.turn(&group_id, now, &mut effects, |group, turn| group.state.loaded(turn));
+            self.cx(&group_id, now, &mut effects, |group, cx| group.state.loaded(cx));
         }
         effects
     }
@@ -139,14 +139,14 @@ impl Shard for GroupShard {
             }
             Request::Sync(request) => {
                 let group_id = request.group_id.clone();
-                let known = self.turn(&group_id, now, &mut effects, |group, turn| {
-                    group.state.sync(request, reply, turn);
+                let known = self.cx(&group_id, now, &mut effects, |group, cx| {
+                    group.state.sync(request, reply, cx);
                 });
                 known.is_none().then_some(Response::Sync(Err(GroupError::UnknownMemberId)))
             }
             Request::Heartbeat(request) => {
-                let beat = self.turn(&request.group_id, now, &mut effects, |group, turn| {
-                    group.state.heartbeat(&request, turn)
+                let beat = self.cx(&request.group_id, now, &mut effects, |group, cx| {
+                    group.state.heartbeat(&request, cx)
                 });
                 Some(Response::Heartbeat(beat.unwrap_or(Err(GroupError::UnknownMemberId))))
             }
@@ -194,19 +194,19 @@ impl Shard for GroupShard {
         let mut effects = Vec::new();
         match after {
             After::Generation { group_id, value } => {
-                self.turn(&group_id, now, &mut effects, |group, turn| {
-                    group.state.ended_written(value, taken, turn);
+                self.cx(&group_id, now, &mut effects, |group, cx| {
+                    group.state.ended_written(value, taken, cx);
                 });
             }
             After::Assignment { group_id, generation_id, assignment, value } => {
-                self.turn(&group_id, now, &mut effects, |group, turn| {
-                    group.state.assignment_written(generation_id, &assignment, value, taken, turn);
+                self.cx(&group_id, now, &mut effects, |group, cx| {
+                    group.state.assignment_written(generation_id, &assignment, value, taken, cx);
                 });
             }
             After::StaticMember(replaced) => {
                 let group_id = replaced.group_id.clone();
-                self.turn(&group_id, now, &mut effects, |group, turn| {
-                    group.state.static_member_written(*replaced, taken, turn);
+                self.cx(&group_id, now, &mut effects, |group, cx| {
+                    group.state.static_member_written(*replaced, taken, cx);
                 });
             }
             After::Offsets { group_id, changes, reply } => {
@@ -217,8 +217,8 @@ impl Shard for GroupShard {
                         offsets.change(partition, value, end_offset);
                     }
                 }
-                if let Some(verdict) = reply {
-                    let Verdict { to, accepted, refused } = *verdict;
+                if let Some(write_reply) = reply {
+                    let WriteReply { to, accepted, refused } = *write_reply;
                     effects
                         .push(Effect::Reply { to, response: if taken.is_ok() { accepted } else { refused } });
                 }
@@ -271,7 +271,7 @@ impl Shard for GroupShard {
             if at_ms > now.timer_ms {
                 break;
             }
-            self.turn(&group_id, now, &mut effects, |group, turn| group.state.tick(turn));
+            self.cx(&group_id, now, &mut effects, |group, cx| group.state.tick(cx));
         }
         effects
     }
@@ -312,7 +312,7 @@ impl GroupShard {
             return effects.push(Effect::Reply { to: reply, response: Response::Join(Err(refused)) });
         }
         self.group_or_new(&group_id, now);
-        self.turn(&group_id, now, effects, |group, turn| group.state.join(request, reply, uuid, turn));
+        self.cx(&group_id, now, effects, |group, cx| group.state.join(request, reply, uuid, cx));
         if !is_new {
             return;
         }
@@ -348,8 +348,8 @@ impl GroupShard {
                 })
                 .collect();
         }
-        let left = self
-            .turn(&request.group_id, now, effects, |group, turn| group.state.leave(request.members, turn));
+        let left =
+            self.cx(&request.group_id, now, effects, |group, cx| group.state.leave(request.members, cx));
         left.unwrap_or_default()
     }
 
@@ -370,16 +370,16 @@ impl GroupShard {
     }
 
     /// Runs one transition of a group and keeps its wake-up time.
-    fn turn<T>(
+    fn cx<T>(
         &mut self,
         group_id: &str,
         now: Now,
         effects: &mut Vec<Effect>,
-        transition: impl FnOnce(&mut Group, &mut Turn<'_>) -> T,
+        transition: impl FnOnce(&mut Group, &mut StepContext<'_>) -> T,
     ) -> Option<T> {
         let group = self.groups.get_mut(group_id)?;
         let knows_ended = self.level >= Level::TRANSACTIONS;
-        let result = transition(group, &mut Turn { config: &self.config, now, knows_ended, effects });
+        let result = transition(group, &mut StepContext { config: &self.config, now, knows_ended, effects });
         let wake_ms = group.state.timers.next_ms();
         if wake_ms != group.wake_ms {
             if let Some(before) = group.wake_ms {

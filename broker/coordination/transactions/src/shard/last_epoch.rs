@@ -21,7 +21,7 @@ fn at_epoch(protocol: Protocol, epoch: i16) -> (Scene, Producer) {
 fn time_out(scene: &mut Scene, producer: Producer) {
     scene.join(producer, 0).expect("joined");
     scene.advance(STALL_MS);
-    assert!(!scene.tell().remove(0).commit);
+    assert!(!scene.send_markers().remove(0).commit);
 }
 
 #[test]
@@ -93,7 +93,7 @@ proptest! {
                 _ => continue,
             };
             if scene.describe().is_some_and(|known| known.phase.is_ending()) {
-                scene.tell();
+                scene.send_markers();
             }
             producer = next.unwrap_or(producer);
             prop_assert!(producer.epoch <= LAST);

@@ -13,7 +13,7 @@ use aquifer_image::{Image, features::TRANSACTION_VERSION};
 
 use crate::{
     TransactionConfig, TransactionError,
-    event::{After, Answered, Effect, Ending, ListedTransaction, Query, Request, Response, View},
+    event::{After, Effect, Ending, ListedTransaction, ProducerOutcome, Query, Request, Response, View},
     schema,
     transaction::{Next, Phase, Protocol, Transaction},
 };
@@ -37,7 +37,7 @@ pub(crate) struct TransactionShard {
     /// Transactional ids whose partitions are to be told of an end, and were not handed out yet.
     endings: VecDeque<String>,
     /// Who waits for them.
-    teller: Option<ReplyId>,
+    marker_sender: Option<ReplyId>,
     /// What waits for the end of a transaction.
     waiting: WaitingRequests,
     /// When transactions are looked for that are open for too long, on the monotonic clock.
@@ -190,7 +190,7 @@ impl TransactionShard {
             written: VecDeque::new(),
             protocol: Protocol::One,
             endings: VecDeque::new(),
-            teller: None,
+            marker_sender: None,
             waiting: WaitingRequests::default(),
             next_abort_ms: i64::MAX,
             next_expiry_ms: i64::MAX,
@@ -222,19 +222,19 @@ impl TransactionShard {
                     ended.map_or_else(|e| (producer, Err(e)), |(now, next)| (now, Ok(next)));
                 change(id, reply, ended, |next| {
                     Response::End(next.map(|next| match next {
-                        Next::State(next) => Answered::Done(next.successor()),
-                        Next::Unchanged => Answered::Done(present),
-                        Next::NeedsId => Answered::NeedsId,
+                        Next::State(next) => ProducerOutcome::Done(next.successor()),
+                        Next::Unchanged => ProducerOutcome::Done(present),
+                        Next::NeedsId => ProducerOutcome::NeedsId,
                     }))
                 })
             }
             Request::Endings => {
                 // Who asked before does not wait any more.
-                self.teller = Some(reply);
+                self.marker_sender = Some(reply);
                 self.hand_out().into_iter().collect()
             }
-            Request::Told(ending) => self.told(ending, reply, now),
-            Request::TellAgain(ending) => {
+            Request::MarkersWritten(ending) => self.markers_written(ending, reply, now),
+            Request::RetryMarkers(ending) => {
                 if self.is_current(&ending) {
                     self.endings.push_back(ending.id);
                 }
@@ -293,15 +293,15 @@ impl TransactionShard {
         };
         change(id, reply, next, |next| {
             Response::Init(next.map(|next| match next {
-                Next::State(next) => Answered::Done(next.producer),
-                Next::Unchanged | Next::NeedsId => Answered::NeedsId,
+                Next::State(next) => ProducerOutcome::Done(next.producer),
+                Next::Unchanged | Next::NeedsId => ProducerOutcome::NeedsId,
             }))
         })
     }
 
-    /// Answers who tells partitions of ends, if there is something to tell.
+    /// Responds to the marker sender if any transaction needs markers.
     fn hand_out(&mut self) -> Option<Effect> {
-        let to = self.teller?;
+        let to = self.marker_sender?;
         let mut endings = Vec::new();
         while endings.len() < ENDINGS_AT_ONCE {
             let Some(id) = self.endings.pop_front() else { break };
@@ -317,7 +317,7 @@ impl TransactionShard {
         if endings.is_empty() {
             return None;
         }
-        self.teller = None;
+        self.marker_sender = None;
         Some(Effect::Reply { to, response: Response::Endings(endings) })
     }
 
@@ -328,7 +328,7 @@ impl TransactionShard {
             .is_some_and(|known| known.phase.is_ending() && known.producer == ending.producer)
     }
 
-    fn told(&mut self, ending: Ending, reply: ReplyId, now: Now) -> Vec<Effect> {
+    fn markers_written(&mut self, ending: Ending, reply: ReplyId, now: Now) -> Vec<Effect> {
         if !self.is_current(&ending) {
             return vec![Effect::Reply { to: reply, response: Response::Noted(Ok(())) }];
         }
@@ -343,7 +343,7 @@ impl TransactionShard {
                 id,
                 producer = known.producer.id,
                 timeout_ms = known.timeout_ms,
-                "aborting a transaction that is open for too long"
+                "aborting a transaction that exceeded its timeout"
             );
             write(id.clone(), known.fenced(self.protocol, now.wall_ms), None)
         };

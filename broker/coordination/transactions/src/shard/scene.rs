@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{TransactionShard, waiting::LIMIT_MS};
 use crate::{
     Partitions, Producer, Protocol, Transaction, TransactionConfig, TransactionError,
-    event::{After, Answered, Effect, Ending, Query, Request, Response, View},
+    event::{After, Effect, Ending, ProducerOutcome, Query, Request, Response, View},
 };
 
 pub(super) const ID: &str = "copy";
@@ -152,8 +152,8 @@ impl Scene {
         for new_id in [None, Some(self.next_id)] {
             match self.call(request(new_id)) {
                 Response::Init(answer) | Response::End(answer) => match answer? {
-                    Answered::Done(producer) => return Ok(producer),
-                    Answered::NeedsId => self.next_id += 1,
+                    ProducerOutcome::Done(producer) => return Ok(producer),
+                    ProducerOutcome::NeedsId => self.next_id += 1,
                 },
                 other => panic!("not a producer: {other:?}"),
             }
@@ -172,10 +172,10 @@ impl Scene {
     }
 
     /// Tells all partitions, as if each had answered.
-    pub(super) fn tell(&mut self) -> Vec<Ending> {
+    pub(super) fn send_markers(&mut self) -> Vec<Ending> {
         let endings = self.endings();
         for ending in &endings {
-            assert_eq!(self.call(Request::Told(ending.clone())), Response::Noted(Ok(())));
+            assert_eq!(self.call(Request::MarkersWritten(ending.clone())), Response::Noted(Ok(())));
         }
         endings
     }

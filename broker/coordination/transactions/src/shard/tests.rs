@@ -32,7 +32,7 @@ fn a_transaction_is_committed_when_all_its_partitions_know() {
         assert_eq!(phase(&scene), Phase::PrepareCommit);
         assert_eq!(scene.join(successor, 0), Err(ConcurrentTransactions));
         assert_eq!(scene.end(producer, true), Err(ConcurrentTransactions), "sent again");
-        let told = scene.tell().remove(0);
+        let told = scene.send_markers().remove(0);
         assert_eq!(
             (told.producer, told.commit, told.partitions),
             (successor, true, partitions("t", &[0, 1]))
@@ -42,7 +42,7 @@ fn a_transaction_is_committed_when_all_its_partitions_know() {
         assert_eq!(scene.end(producer, false), Err(InvalidState));
         assert_eq!(scene.join(successor, 0), Ok(()));
         assert_eq!(scene.end(successor, false), Ok(next(protocol, successor)));
-        assert!(!scene.tell().remove(0).commit);
+        assert!(!scene.send_markers().remove(0).commit);
         assert_eq!(phase(&scene), Phase::CompleteAbort);
     }
 }
@@ -58,7 +58,7 @@ fn an_end_is_handed_out_when_it_comes_and_again_after_a_restart() {
     assert!(matches!(scene.take(waiting), Some(Response::Endings(endings)) if endings[0].id == ID));
     assert!(scene.endings().is_empty(), "it was handed out");
     scene.restart();
-    assert_eq!(scene.tell().len(), 1);
+    assert_eq!(scene.send_markers().len(), 1);
     scene.restart();
     assert!(scene.endings().is_empty(), "all know");
 }
@@ -76,7 +76,7 @@ fn partitions_join_the_next_transaction_as_soon_as_all_know_of_the_one_before() 
         };
         let waiting = [scene.ask(join(1)), scene.ask(join(2)), scene.ask(join(1))];
         assert!(waiting.iter().all(|reply| scene.take(*reply).is_none()));
-        scene.tell();
+        scene.send_markers();
         for reply in waiting {
             assert_eq!(scene.take(reply), Some(Response::Join(Ok(()))));
         }
@@ -92,12 +92,12 @@ fn what_could_not_be_told_is_handed_out_again() {
     scene.end(producer, true).expect("committed");
     let ending = scene.endings().remove(0);
     scene.refuse_writes = true;
-    let refused = scene.ask(Request::Told(ending.clone()));
+    let refused = scene.ask(Request::MarkersWritten(ending.clone()));
     assert_eq!(scene.take(refused), Some(Response::Noted(Err(NotAvailable))));
     scene.refuse_writes = false;
-    scene.ask(Request::TellAgain(ending.clone()));
-    assert_eq!(scene.tell(), std::slice::from_ref(&ending));
-    scene.ask(Request::TellAgain(ending));
+    scene.ask(Request::RetryMarkers(ending.clone()));
+    assert_eq!(scene.send_markers(), std::slice::from_ref(&ending));
+    scene.ask(Request::RetryMarkers(ending));
     assert!(scene.endings().is_empty(), "all know by now");
 }
 
@@ -111,7 +111,7 @@ fn a_new_producer_fences_the_one_before_and_aborts_its_transaction() {
         assert_eq!(phase(&scene), Phase::PrepareAbort);
         assert!(scene.end(old, true).is_err());
         assert_eq!(scene.init(None), Err(ConcurrentTransactions));
-        let told = scene.tell().remove(0);
+        let told = scene.send_markers().remove(0);
         assert_eq!((told.producer.epoch, told.commit), (1, false), "the marker fences the partition too");
         let new = scene.init(None).expect("all know");
         assert_eq!(new, Producer { epoch: 2, ..old });
@@ -132,7 +132,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
         assert_eq!(phase(&scene), Phase::Ongoing);
         scene.advance(15_000);
         assert_eq!(phase(&scene), Phase::PrepareAbort);
-        scene.tell();
+        scene.send_markers();
         assert_eq!(scene.join(producer, 0), Err(ProducerFenced));
         assert_eq!(scene.end(producer, true), Err(ProducerFenced), "an error that applications survive");
         // Only with the second protocol the producer may go on (KIP-360).
@@ -166,7 +166,7 @@ fn a_producer_gets_a_new_id_when_its_epochs_are_used_up() {
     let next = scene.end(producer, true).expect("committed");
     assert!(next.id != producer.id && next.epoch == 0);
     assert_eq!(scene.join(next, 0), Err(ConcurrentTransactions));
-    assert_eq!(scene.tell()[0].producer, Producer { epoch: i16::MAX, ..producer }, "the old id ends");
+    assert_eq!(scene.send_markers()[0].producer, Producer { epoch: i16::MAX, ..producer }, "the old id ends");
     assert_eq!(scene.end(producer, true), Ok(next), "sent again");
     assert_eq!(scene.join(next, 0), Ok(()));
 
@@ -184,7 +184,7 @@ fn with_an_epoch_for_each_transaction_one_may_abort_before_anything_was_sent() {
     assert_eq!(scene.end(producer, true), Err(InvalidState));
     let next = scene.end(producer, false).expect("aborted");
     assert_eq!(next.epoch, 1);
-    assert!(scene.tell()[0].partitions.is_empty());
+    assert!(scene.send_markers()[0].partitions.is_empty());
     assert_eq!(scene.end(producer, false), Ok(next), "sent again");
     assert_eq!(scene.end(next, false).map(|next| next.epoch), Ok(2));
 
@@ -227,7 +227,7 @@ fn an_unused_transactional_id_is_forgotten_and_an_open_transaction_is_not() {
     scene.join(producer, 0).expect("joined");
     scene.advance(8 * DAY_MS);
     assert_eq!(phase(&scene), Phase::PrepareAbort, "its partitions were not told");
-    scene.tell();
+    scene.send_markers();
     scene.advance(8 * DAY_MS);
     assert_eq!(scene.describe(), None);
     scene.restart();
@@ -255,7 +255,7 @@ enum Step {
     GoOn,
     Join(i32),
     End(bool),
-    Tell,
+    SendMarkers,
     Pass(i64),
     Restart,
 }
@@ -266,7 +266,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::GoOn),
         4 => (0..3).prop_map(Step::Join),
         4 => any::<bool>().prop_map(Step::End),
-        4 => Just(Step::Tell),
+        4 => Just(Step::SendMarkers),
         1 => (0_i64..90_000).prop_map(Step::Pass),
         1 => Just(Step::Restart),
     ]
@@ -294,8 +294,8 @@ proptest! {
                         producer = next;
                     }
                 }
-                Step::Tell => {
-                    for ending in scene.tell() {
+                Step::SendMarkers => {
+                    for ending in scene.send_markers() {
                         prop_assert!(ending.producer.epoch >= last);
                         last = ending.producer.epoch;
                     }

@@ -128,7 +128,7 @@ fn new_acl(creation: &AclCreation) -> Result<Acl, Failure> {
         "Invalid permissionType"
     } else if !acl.principal.split_once(':').is_some_and(|(kind, name)| !kind.is_empty() && !name.is_empty())
     {
-        "Could not parse principal: it must be like User:alice"
+        "Could not parse principal: expected TYPE:NAME, such as User:alice"
     } else if acl.host.is_empty() {
         "Invalid empty host"
     } else if let Err(error) = acl.host.parse::<AclHost>() {

@@ -34,7 +34,7 @@ pub(super) enum Change {
 type Changes = Vec<(String, Change)>;
 
 /// How often a change of a list is made anew because somebody else has changed it meanwhile.
-const MOST_TRIES: usize = 100;
+const MAX_ATTEMPTS: usize = 100;
 
 pub(super) fn handle(call: Call) -> Answer {
     call.later(|call, request: AlterConfigsRequest| async move {
@@ -189,7 +189,7 @@ async fn carry_out(
 ) -> Result<(), Failure> {
     call.allow(Operation::AlterConfigs, describe_configs::accessed(*resource_type, name))?;
     let lists = lists(&changes);
-    for _ in 0..MOST_TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let image = call.context.image();
         let (resource, changes) = match *resource_type {
             TOPIC => {
@@ -222,7 +222,9 @@ async fn carry_out(
             }
         }
     }
-    let message = format!("Others changed the same lists {MOST_TRIES} times meanwhile: try again.");
+    let message = format!(
+        "The update conflicted {MAX_ATTEMPTS} times with concurrent changes to the same list configs. Retry the request."
+    );
     Err(Failure::new(Code::RequestTimedOut, message))
 }
 

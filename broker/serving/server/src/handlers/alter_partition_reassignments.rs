@@ -79,7 +79,7 @@ fn plan(
             let replicas = super::replicas(image, replicas)?;
             if !factor_may_change && replicas.len() != present {
                 let message = format!(
-                    "The replication factor would change from {present} to {}, which was not allowed.",
+                    "The replication factor would change from {present} to {}, but the request does not allow replication factor changes.",
                     replicas.len()
                 );
                 return Err(Failure::new(Code::InvalidReplicationFactor, message));

@@ -65,14 +65,14 @@ pub(super) fn alter(
         count += usize::from(level.is_some() && !known.contains_key(logger));
         if count > known.len().max(MAX_LOGGERS) {
             return Err(invalid(format!(
-                "At most {MAX_LOGGERS} loggers can have a level. Delete some first."
+                "At most {MAX_LOGGERS} loggers can have a log level. Delete the level of another logger first."
             )));
         }
         levels.push((logger, level));
     }
     for (logger, level) in levels.into_iter().filter(|_| !validate_only) {
         let to = level.map_or_else(|| "its level at startup".to_owned(), |level| level.to_string());
-        warn!(logger, to, "a client changes a log level");
+        warn!(logger, to, "changing a log level at the request of a client");
         loggers.set(logger, level);
     }
     Ok(())

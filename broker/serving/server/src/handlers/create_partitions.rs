@@ -61,7 +61,7 @@ async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) ->
     let wrong = |message: String| Err(Failure::new(Code::InvalidPartitions, message));
     if *topic.name == *OFFSETS_TOPIC {
         return wrong(format!(
-            "The partitions of {OFFSETS_TOPIC} cannot be changed: most groups would look for their offsets in another one."
+            "The partition count of {OFFSETS_TOPIC} cannot be changed, because most groups would map to a partition that does not contain their offsets."
         ));
     }
     if asked.count == present {
@@ -100,7 +100,7 @@ async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) ->
                 match replicas.len() == factor {
                     true => Ok(replicas),
                     false => Err(assigned(&format!(
-                        "An assignment names {} replica(s), but the topic's other partitions have {factor}.",
+                        "The assignment lists {} replica(s), but the topic's existing partitions have {factor}.",
                         replicas.len()
                     ))),
                 }

@@ -134,8 +134,8 @@ fn resolve(call: &Call, asked: &CreatableTopic) -> Result<NewTopic, Failure> {
     if !asked.assignments.is_empty() {
         if asked.num_partitions != -1 || asked.replication_factor != -1 {
             return Err(invalid(
-                "Both partition count and manual assignments, or replication factor and manual assignments, \
-                 were given; with assignments both must be -1.",
+                "A manual partition assignment cannot be combined with a partition count or a replication factor. \
+                 Set both to -1.",
             ));
         }
         return assigned(call, asked, topic);
@@ -159,7 +159,8 @@ fn assigned(call: &Call, asked: &CreatableTopic, mut topic: NewTopic) -> Result<
         let replicas = super::replicas(&image, &assignment.broker_ids)?;
         if *factor.get_or_insert(replicas.len()) != replicas.len() {
             return Err(wrong(
-                "The manual partition assignment has different replication factors.".to_owned(),
+                "All partitions in a manual partition assignment must have the same number of replicas."
+                    .to_owned(),
             ));
         }
         if assigned.insert(index, replicas).is_some() {

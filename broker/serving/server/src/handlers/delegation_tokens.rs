@@ -76,7 +76,10 @@ async fn issue(
     let types = request.renewers.iter().map(|renewer| &renewer.principal_type);
     let of_owner = request.owner_principal_type.as_ref().filter(|_| owner != requester);
     if types.chain(of_owner).any(|kind| **kind != *USER) {
-        return Err(Failure::new(Code::InvalidPrincipalType, "Only users can have delegation tokens."));
+        return Err(Failure::new(
+            Code::InvalidPrincipalType,
+            "Delegation tokens support only principals of type User.",
+        ));
     }
     let (tokens, services) = (&call.context.tokens, &call.context.services);
     let secret = secret(call)?;
@@ -102,7 +105,10 @@ async fn issue(
     // A deletion that was committed just before the token has not seen it.
     if before.into_iter().zip(after).any(|(before, after)| before && !after) {
         services.metadata.propose(AlterTokens { changes: vec![TokenChange::Remove { id }] }).await?;
-        return Err(Failure::new(Code::DelegationTokenRequestNotAllowed, "The user has been deleted."));
+        return Err(Failure::new(
+            Code::DelegationTokenRequestNotAllowed,
+            "The owner or requester of the delegation token has been deleted.",
+        ));
     }
     Ok((id, token, hmac))
 }
@@ -144,13 +150,13 @@ async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i
         || call.context.services.authorizer.keeps_acls() && call.may(Operation::Alter, Resource::Cluster);
     let is_own = token.owner == caller || token.renewers.iter().any(|renewer| renewer == caller);
     if !(is_own || lifetime_ms < 0 && may_revoke()) {
-        let message = "Only the owner of a delegation token and its renewers can change it.";
+        let message = "Only the owner and the renewers of a delegation token can renew or expire it.";
         return Err(Failure::new(Code::DelegationTokenOwnerMismatch, message));
     }
     let (change, until_ms) = match lifetime_ms {
         ..0 => (TokenChange::Remove { id }, now_ms),
         _ if has_ended(token, now_ms) => {
-            return Err(Failure::new(Code::DelegationTokenExpired, "The delegation token has ended."));
+            return Err(Failure::new(Code::DelegationTokenExpired, "The delegation token has expired."));
         }
         _ => {
             let until_ms = now_ms.saturating_add(lifetime_ms).min(token.latest_ms);
@@ -166,7 +172,7 @@ fn find(secret: &TokenSecret, image: &Image, hmac: &[u8]) -> Result<(String, Arc
     let mut tokens = image.security().tokens.iter();
     let found = in_place(|| tokens.find(|(id, _)| secret.is_of(id, hmac)));
     let found = found.map(|(id, token)| (id.clone(), token.clone()));
-    found.ok_or_else(|| Failure::new(Code::DelegationTokenNotFound, "There is no such delegation token."))
+    found.ok_or_else(|| Failure::new(Code::DelegationTokenNotFound, "The delegation token does not exist."))
 }
 
 pub(super) fn describe(call: Call) -> Answer {
@@ -230,7 +236,7 @@ fn limited(asked_ms: i64, most_ms: i64) -> i64 {
 
 /// Goes on only if the caller proved who it is, by more than a token.
 fn allow_requests(call: &Call) -> Result<(), Failure> {
-    let message = "Delegation token requests are not allowed without a login, nor after a login by a token.";
+    let message = "Delegation token requests are not allowed on unauthenticated connections or on connections authenticated with a delegation token.";
     match call.peer.may_have_tokens() {
         true => Ok(()),
         false => Err(Failure::new(Code::DelegationTokenRequestNotAllowed, message)),

@@ -40,7 +40,7 @@ pub(super) fn handle(call: Call) -> Answer {
 async fn delete(call: &Call, topic: &str, index: i32, offset: i64) -> Result<i64, Failure> {
     call.allow(Operation::Delete, Resource::Topic(topic))?;
     if view::is_internal(topic) {
-        let message = format!("records of the internal topic {topic} are not deleted by clients");
+        let message = format!("Cannot delete records of internal topic {topic}.");
         return Err(Failure::new(Code::InvalidTopicException, message));
     }
     let partition = call.context.services.partitions.get_by_name(topic, index)?;

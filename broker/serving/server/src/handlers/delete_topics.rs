@@ -45,7 +45,7 @@ pub(super) fn handle(call: Call) -> Answer {
             let deleted = match (occurrences.next(&key(&asked)), topic) {
                 (Occurrence::Only, Ok(id)) => delete(&call, id).await,
                 (Occurrence::Only, Err(failure)) => Err(failure),
-                (Occurrence::First, _) => Err(invalid("The topic is named more than once.")),
+                (Occurrence::First, _) => Err(invalid("The topic appears more than once in the request.")),
                 (Occurrence::Again, _) => continue,
             };
             let code = deleted.as_ref().map_or_else(|failure| failure.code, |()| NONE);

@@ -32,17 +32,17 @@ const LISTED_WHILE_SET: [&str; 3] = [
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 
-/// What one request wants to see.
+/// The optional parts of the response that a request includes.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct Include {
     synonyms: bool,
     documentation: bool,
 }
 
 pub(super) fn handle(call: Call) -> Answer {
     call.now(|call, request: DescribeConfigsRequest| {
-        let wanted =
-            Wanted { synonyms: request.include_synonyms, documentation: request.include_documentation };
+        let include =
+            Include { synonyms: request.include_synonyms, documentation: request.include_documentation };
         // "1" and "01" are one broker, whose configs come once.
         let name = |asked: &DescribeConfigsResource| match asked.resource_name.parse::<i32>() {
             Ok(id) if matches!(asked.resource_type, BROKER | BROKER_LOGGER) => {
@@ -55,7 +55,7 @@ pub(super) fn handle(call: Call) -> Answer {
                 let result = DescribeConfigsResult::default()
                     .with_resource_type(resource.resource_type)
                     .with_resource_name(resource.resource_name.clone());
-                match describe(call, &resource, wanted) {
+                match describe(call, &resource, include) {
                     Ok(configs) => result.with_configs(configs).with_error_message(None),
                     Err(failure) => result.with_error_code(failure.code).with_error_message(failure.text()),
                 }
@@ -68,15 +68,15 @@ pub(super) fn handle(call: Call) -> Answer {
 fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
-    wanted: Wanted,
+    include: Include,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
     let image = call.context.image();
     call.allow(Operation::DescribeConfigs, accessed(resource.resource_type, &resource.resource_name))?;
     let mut configs = match resource.resource_type {
-        TOPIC => topic(call, &image, &resource.resource_name, wanted)?,
+        TOPIC => topic(call, &image, &resource.resource_name, include)?,
         BROKER => match broker(call, &resource.resource_name)? {
-            Some(node) => broker_configs(call, &image, node, wanted),
-            None => default_broker_configs(call, &image, wanted),
+            Some(node) => broker_configs(call, &image, node, include),
+            None => default_broker_configs(call, &image, include),
         },
         BROKER_LOGGER => super::broker_loggers::describe(call, &resource.resource_name)?,
         // None can be set.
@@ -102,7 +102,7 @@ pub(crate) fn accessed(resource_type: i8, name: &str) -> Resource<'_> {
 /// The answer to a resource type that has no configs here.
 pub(crate) fn unsupported(resource_type: i8) -> Failure {
     invalid(format!(
-        "Unsupported resource type {resource_type}: this broker has configs of topics, brokers and broker loggers."
+        "Unsupported resource type {resource_type}: only topics, brokers and broker loggers have configs."
     ))
 }
 
@@ -136,7 +136,7 @@ fn topic(
     call: &Call,
     image: &Image,
     name: &str,
-    wanted: Wanted,
+    include: Include,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
     check_topic_name(name).map_err(|error| Failure::new(Code::InvalidTopicException, error.to_string()))?;
     let topic = image.topic_by_name(name).ok_or_else(unknown_partition)?;
@@ -148,10 +148,10 @@ fn topic(
             let effective = sources.describe(definition);
             let from = effective.described_source();
             let mut line = line(definition.option.name, Some(effective.value), from);
-            if wanted.synonyms {
+            if include.synonyms {
                 line.synonyms = effective.synonyms.into_iter().map(|value| synonym(value, false)).collect();
             }
-            documented(call, line, &definition.option, wanted)
+            documented(call, line, &definition.option, include)
         })
         .collect())
 }
@@ -161,7 +161,7 @@ fn broker_configs(
     call: &Call,
     image: &Image,
     node: NodeId,
-    wanted: Wanted,
+    include: Include,
 ) -> Vec<DescribeConfigsResourceResult> {
     let config = &call.context.config;
     let sources = ConfigSources::new(image, node, &config.options, None);
@@ -175,7 +175,7 @@ fn broker_configs(
         })
         .collect();
     let options = config.broker_options.iter().chain(&dynamic);
-    let mut lines: Vec<_> = options.map(|option| broker_option(call, option, &sources, wanted)).collect();
+    let mut lines: Vec<_> = options.map(|option| broker_option(call, option, &sources, include)).collect();
     let is_unset = |line: &DescribeConfigsResourceResult| line.config_source == source(ConfigSource::Default);
     lines.retain(|line| !(is_unset(line) && LISTED_WHILE_SET.contains(&line.name.as_str())));
     lines.sort_by(|a, b| a.name.cmp(&b.name));
@@ -186,7 +186,7 @@ fn broker_option(
     call: &Call,
     option: &BrokerOption,
     sources: &ConfigSources<'_>,
-    wanted: Wanted,
+    include: Include,
 ) -> DescribeConfigsResourceResult {
     // Options such as `log.retention.{ms,minutes,hours}` are listed together.
     let synonyms = match Definition::given_by(&option.name) {
@@ -198,10 +198,10 @@ fn broker_option(
     let mut line = line(&option.name, value.filter(|_| !option.spec.is_secret()), from);
     line.is_sensitive = option.spec.is_secret();
     line.read_only = option.spec.update == Update::ReadOnly;
-    if wanted.synonyms {
+    if include.synonyms {
         line.synonyms = synonyms.into_iter().map(|value| synonym(value, line.is_sensitive)).collect();
     }
-    documented(call, line, &option.spec, wanted)
+    documented(call, line, &option.spec, include)
 }
 
 /// What was set for an option, the strongest first, and its default.
@@ -214,7 +214,11 @@ fn considered(option: &BrokerOption, sources: &ConfigSources<'_>) -> Vec<Synonym
     all.map(|(value, source)| SynonymValue { name: name(), value: value.to_owned(), source }).collect()
 }
 
-fn default_broker_configs(call: &Call, image: &Image, wanted: Wanted) -> Vec<DescribeConfigsResourceResult> {
+fn default_broker_configs(
+    call: &Call,
+    image: &Image,
+    include: Include,
+) -> Vec<DescribeConfigsResourceResult> {
     let configs = image.configs(&ConfigResource::Broker(None)).into_iter().flatten();
     // What an earlier release knew and this one does not is not in force.
     let known = configs.filter_map(|(name, value)| Some((name, value, find_broker_option(call, name)?)));
@@ -222,11 +226,11 @@ fn default_broker_configs(call: &Call, image: &Image, wanted: Wanted) -> Vec<Des
         let source = ConfigSource::DefaultBroker;
         let mut line = line(name, Some(value.clone()).filter(|_| !spec.is_secret()), source);
         line.is_sensitive = spec.is_secret();
-        if wanted.synonyms {
+        if include.synonyms {
             let value = SynonymValue { name: name.clone(), value: value.clone(), source };
             line.synonyms.push(synonym(value, line.is_sensitive));
         }
-        documented(call, line, &spec, wanted)
+        documented(call, line, &spec, include)
     });
     lines.collect()
 }
@@ -248,13 +252,13 @@ fn documented(
     call: &Call,
     line: DescribeConfigsResourceResult,
     spec: &Spec,
-    wanted: Wanted,
+    include: Include,
 ) -> DescribeConfigsResourceResult {
     const TYPES_FROM: i16 = 3;
     if call.version < TYPES_FROM {
         return line;
     }
-    let doc = wanted.documentation.then(|| view::text(spec.documentation()));
+    let doc = include.documentation.then(|| view::text(spec.documentation()));
     line.with_config_type(spec.kind.kafka_type() as i8).with_documentation(doc)
 }
 

@@ -77,7 +77,7 @@ async fn producers(
 }
 
 fn unanswered(leader: NodeId, reason: &str) -> Failure {
-    let message = format!("Broker {leader} leads the partition and did not return its producers: {reason}");
+    let message = format!("Could not get the producers from the partition leader, broker {leader}: {reason}");
     Failure::new(Code::NotLeaderOrFollower, message)
 }
 

@@ -37,8 +37,8 @@ pub(super) fn handle(call: Call) -> Answer {
             Some(topics) => {
                 for asked in topics {
                     let of_one = asked.partitions.iter().map(|index| {
-                        let wish = plan(&image, &asked.topic, *index, preferred);
-                        (*index, wish.inspect(|wish| moves.push(wish.clone())))
+                        let election = plan(&image, &asked.topic, *index, preferred);
+                        (*index, election.inspect(|election| moves.push(election.clone())))
                     });
                     let of_one: Vec<_> = of_one.collect();
                     planned.push((view::topic_name(&asked.topic), of_one));
@@ -50,7 +50,9 @@ pub(super) fn handle(call: Call) -> Answer {
                     let of_one = image.partitions_of(topic.id).filter_map(|(index, _)| {
                         match plan(&image, &topic.name, index, preferred) {
                             Err(failure) if failure.code == Code::ElectionNotNeeded.code() => None,
-                            wish => Some((index, wish.inspect(|wish| moves.push(wish.clone())))),
+                            election => {
+                                Some((index, election.inspect(|election| moves.push(election.clone()))))
+                            }
                         }
                     });
                     let of_one: Vec<_> = of_one.collect();
@@ -77,7 +79,7 @@ pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
     })
 }
 
-/// What is wished for each partition of a topic, or why it cannot be.
+/// The planned move, or the error, for each partition of a topic.
 type Planned = (TopicName, Vec<(i32, Result<MovePartition, Failure>)>);
 
 async fn elect(
@@ -88,17 +90,17 @@ async fn elect(
 ) -> ElectLeadersResponse {
     let done = super::move_partitions(call, moves.clone()).await;
     let image = if done.is_ok() { elected(call, &moves, limit).await } else { call.context.image() };
-    let outcome = |wish: MovePartition| {
+    let outcome = |election: MovePartition| {
         done.clone()?;
-        if leads(&image, &wish) {
+        if leads(&image, &election) {
             return Ok(());
         }
-        let message = "The former leader has not handed over yet; it goes on to.";
+        let message = "The previous leader has not completed the handover yet. The handover continues in the background.";
         Err(Failure::new(Code::RequestTimedOut, message))
     };
     let results = planned.into_iter().map(|(topic, partitions)| {
-        let partitions = partitions.into_iter().map(|(index, wish)| {
-            let result = result(index, wish.and_then(&outcome));
+        let partitions = partitions.into_iter().map(|(index, election)| {
+            let result = result(index, election.and_then(&outcome));
             if result.error_code != Code::ElectionNotNeeded.code() {
                 call.audit(result.error_code, || (format!("partition:{}-{index}", &*topic.0), String::new()));
             }
@@ -113,15 +115,15 @@ async fn elect(
 /// Waits until everybody leads who shall, for `limit` at most; what the metadata say then.
 async fn elected(call: &Call, moves: &[MovePartition], limit: Duration) -> Arc<Image> {
     let mut changes = call.context.services.metadata.changes();
-    let all = changes.wait_for(|image| moves.iter().all(|wish| leads(image, wish)));
+    let all = changes.wait_for(|image| moves.iter().all(|election| leads(image, election)));
     // Whoever is late is named in the response.
     let _ = timeout(limit, all).await;
     call.context.image()
 }
 
 /// Whether a partition is led by whom it shall; one that was deleted is of no concern.
-fn leads(image: &Image, wish: &MovePartition) -> bool {
-    image.partition(wish.topic, wish.index).is_none_or(|partition| partition.leader == wish.to)
+fn leads(image: &Image, election: &MovePartition) -> bool {
+    image.partition(election.topic, election.index).is_none_or(|partition| partition.leader == election.to)
 }
 
 fn plan(image: &Image, name: &str, index: i32, preferred: bool) -> Result<MovePartition, Failure> {
@@ -131,7 +133,7 @@ fn plan(image: &Image, name: &str, index: i32, preferred: bool) -> Result<MovePa
         let code =
             if preferred { Code::PreferredLeaderNotAvailable } else { Code::EligibleLeadersNotAvailable };
         let message = format!(
-            "Broker {dead} is dead and not taken over yet: `aquifer recover` says what that waits for."
+            "Broker {dead} is down and its takeover is not complete. Run `aquifer recover` to see what the takeover is waiting for."
         );
         return Err(Failure::new(code, message));
     }
@@ -140,7 +142,7 @@ fn plan(image: &Image, name: &str, index: i32, preferred: bool) -> Result<MovePa
         return Err(Failure::new(Code::ElectionNotNeeded, "Leader election not needed for topic partition."));
     }
     if !to.and_then(|to| image.broker(to)).is_some_and(Broker::takes_more) {
-        let message = "The preferred leader is not alive, or it is being drained or stopped.";
+        let message = "The preferred leader is down, being drained or shutting down.";
         return Err(Failure::new(Code::PreferredLeaderNotAvailable, message));
     }
     Ok(MovePartition { topic: topic.id, index, to, replicas: None })

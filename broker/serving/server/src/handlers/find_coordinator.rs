@@ -19,7 +19,7 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
 /// Where a coordinator is reached.
-struct Found {
+struct CoordinatorAddress {
     node: BrokerId,
     host: StrBytes,
     port: i32,
@@ -51,7 +51,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-fn single(found: Result<Found, Failure>, version: i16) -> FindCoordinatorResponse {
+fn single(found: Result<CoordinatorAddress, Failure>, version: i16) -> FindCoordinatorResponse {
     const MESSAGES_FROM: i16 = 1;
     let (response, message) = match found {
         Ok(found) => {
@@ -73,7 +73,7 @@ fn single(found: Result<Found, Failure>, version: i16) -> FindCoordinatorRespons
     if version >= MESSAGES_FROM { response.with_error_message(message) } else { response }
 }
 
-async fn find(call: &Call, key_type: i8, key: &str) -> Result<Found, Failure> {
+async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress, Failure> {
     let name = match key_type {
         GROUP => {
             call.allow(Operation::Describe, Resource::Group(key))?;
@@ -84,7 +84,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<Found, Failure> {
             call.transactions()?;
             TRANSACTIONS_TOPIC
         }
-        other => return Err(invalid(format!("Coordinators of type {other} are not served here."))),
+        other => return Err(invalid(format!("Coordinator key type {other} is not supported."))),
     };
     let context = &call.context;
     if context.image().topic_by_name(name).is_none() {
@@ -98,7 +98,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<Found, Failure> {
     let partition = image.partition(topic.id, index).ok_or_else(missing)?;
     let broker = view::live_leader(&image, partition).ok_or_else(missing)?;
     let endpoint = broker.endpoint(&call.peer.listener).ok_or_else(missing)?;
-    Ok(Found {
+    Ok(CoordinatorAddress {
         node: view::broker_id(broker.node),
         host: view::text(&*endpoint.host),
         port: i32::from(endpoint.port),

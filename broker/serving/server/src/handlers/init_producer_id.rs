@@ -44,7 +44,7 @@ async fn init(call: &Call, request: &InitProducerIdRequest) -> Result<Producer, 
         return match call.context.services.transactions.producer_id().await {
             Ok(id) => Ok(Producer { id, epoch: 0 }),
             Err(reason) => {
-                tracing::info!(reason, "the quorum gave no producer ids");
+                tracing::info!(reason, "could not allocate producer ids from the metadata quorum");
                 // What idempotent producers retry.
                 Err(Code::CoordinatorLoadInProgress.code())
             }

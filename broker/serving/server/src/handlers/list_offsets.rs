@@ -35,8 +35,8 @@ pub(super) fn handle(mut call: Call) -> Answer {
                 topic.partitions.iter().map(|asked| asked.partition_index).collect();
             for asked in topic.partitions {
                 let look = match occurrences.next(&asked.partition_index) {
-                    Occurrence::Only => Look::new(&call, &topic.name, &asked, asked_version),
-                    Occurrence::First => Err(invalid("The partition is named more than once.")),
+                    Occurrence::Only => OffsetLookup::new(&call, &topic.name, &asked, asked_version),
+                    Occurrence::First => Err(invalid("The partition appears more than once in the request.")),
                     Occurrence::Again => continue,
                 };
                 looks.push((topics.len(), asked.partition_index, look));
@@ -73,17 +73,18 @@ fn spec(timestamp: i64, version: i16) -> Option<OffsetSpec> {
     OffsetSpec::from_kafka(timestamp).filter(|_| version >= since)
 }
 
-/// What is looked for in a partition.
-struct Look {
+/// The offset to find in one partition.
+struct OffsetLookup {
     partition: Arc<Partition>,
     spec: OffsetSpec,
     leader_epoch: Option<i32>,
 }
 
-impl Look {
+impl OffsetLookup {
     fn new(call: &Call, topic: &str, asked: &ListOffsetsPartition, version: i16) -> Result<Self, Failure> {
         let spec = spec(asked.timestamp, version).ok_or_else(|| {
-            let message = format!("{} has no meaning in version {version}", asked.timestamp);
+            let message =
+                format!("Timestamp {} is not supported in ListOffsets version {version}.", asked.timestamp);
             Failure::new(Code::UnsupportedVersion, message)
         })?;
         let partition = call.partition(topic, asked.partition_index, Operation::Describe)?;

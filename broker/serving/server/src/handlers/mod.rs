@@ -145,11 +145,11 @@ fn find_partition<'a>(
 fn replicas(image: &Image, ids: &[BrokerId]) -> Result<Vec<NodeId>, Failure> {
     let wrong = |message: String| Failure::new(Code::InvalidReplicaAssignment, message);
     if ids.is_empty() {
-        return Err(wrong("The replicas of a partition cannot be an empty list.".to_owned()));
+        return Err(wrong("The replica list of a partition cannot be empty.".to_owned()));
     }
     let distinct: BTreeSet<_> = ids.iter().collect();
     if distinct.len() != ids.len() {
-        return Err(wrong("The replicas name a broker twice.".to_owned()));
+        return Err(wrong("The replica list contains the same broker twice.".to_owned()));
     }
     let known = |id: &BrokerId| {
         let node = NodeId::from_kafka(id.0).filter(|node| image.broker(*node).is_some());

@@ -26,10 +26,10 @@ const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
 /// Which entities are asked for, by the kind of a part.
-type Filter = BTreeMap<&'static str, Wanted>;
+type Filter = BTreeMap<&'static str, EntityMatch>;
 
-/// What a part of an entity has to be.
-enum Wanted {
+/// How a filter matches one component of a quota entity.
+enum EntityMatch {
     /// This one, or the default.
     One(Named),
     /// Any; it has to be there.
@@ -61,10 +61,10 @@ fn filter(components: &[ComponentData]) -> Result<Filter, Failure> {
             return Err(Failure::new(Code::UnsupportedVersion, format!("Unsupported entity type {kind}")));
         };
         let wanted = match (component.match_type, &component._match) {
-            (0, Some(name)) => Wanted::One(Named::Name(name.to_string())),
+            (0, Some(name)) => EntityMatch::One(Named::Name(name.to_string())),
             (0, None) => return Err(invalid("An exact match needs a match string.")),
-            (1, None) => Wanted::One(Named::Default),
-            (2, None) => Wanted::Any,
+            (1, None) => EntityMatch::One(Named::Default),
+            (2, None) => EntityMatch::Any,
             (1 | 2, Some(_)) => return Err(invalid("Only an exact match takes a match string.")),
             (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
         };
@@ -85,10 +85,10 @@ fn parts(entity: &QuotaEntity) -> impl Iterator<Item = (&'static str, &Named)> {
 
 /// `strict`: an entity with more parts does not fit.
 fn fits(entity: &QuotaEntity, filter: &Filter, strict: bool) -> bool {
-    let has = |(kind, wanted): (&&str, &Wanted)| {
+    let has = |(kind, wanted): (&&str, &EntityMatch)| {
         parts(entity).any(|(has, name)| match wanted {
-            Wanted::One(one) => has == *kind && name == one,
-            Wanted::Any => has == *kind,
+            EntityMatch::One(one) => has == *kind && name == one,
+            EntityMatch::Any => has == *kind,
         })
     };
     filter.iter().all(has) && (!strict || parts(entity).count() == filter.len())
@@ -120,7 +120,7 @@ pub(super) fn alter(call: Call) -> Answer {
         for entry in &request.entries {
             checked.push(change(entry).and_then(|change| {
                 if changes.contains_key(&change.entity) {
-                    return Err(invalid("The same entity appears more than once."));
+                    return Err(invalid("The same entity appears more than once in the request."));
                 }
                 changes.insert(change.entity.clone(), change);
                 Ok(())
@@ -196,10 +196,10 @@ fn change(entry: &asked::EntryData) -> Result<QuotaChange, Failure> {
         QuotaEntity { user: None, client_id: None, ip: Some(Named::Name(name)) }
             if name.parse::<IpAddr>().is_err() =>
         {
-            return Err(invalid(format!("{name} is not an IP address. Names of hosts are not looked up.")));
+            return Err(invalid(format!("{name} is not an IP address. Host names are not resolved.")));
         }
         QuotaEntity { user: None, client_id: None, .. } | QuotaEntity { ip: None, .. } => {}
-        _ => return Err(invalid("An ip cannot be combined with a user or a client-id.")),
+        _ => return Err(invalid("An ip entity cannot be combined with a user or client-id entity.")),
     }
     let mut values = BTreeMap::new();
     for operation in &entry.ops {

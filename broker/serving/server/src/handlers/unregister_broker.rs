@@ -59,7 +59,7 @@ async fn removed(call: &Call, node: NodeId) -> Result<(), Failure> {
         return Ok(());
     }
     let left = call.context.image().left_of(node);
-    let reason = left.first().map_or("the controller has not removed it yet", String::as_str);
+    let reason = left.first().map_or("the active controller has not removed the broker yet", String::as_str);
     let message = format!(
         "Broker {node} is still being decommissioned: {reason}. Follow the progress with `aquifer node decommission {node}`, or cancel with \
          `aquifer node resume {node}`."

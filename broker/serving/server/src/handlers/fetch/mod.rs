@@ -10,7 +10,7 @@ use aquifer_access::Quota;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use tokio::time::{Instant, timeout_at};
 
-use self::read::{Limits, Pass};
+use self::read::{Limits, ReadPass};
 use crate::dispatch::{Answer, Call, Refusal};
 use crate::login::NotLoggedIn;
 use crate::reply::Reply;
@@ -68,7 +68,7 @@ async fn answer(
     let deadline = Instant::now() + wait;
     let mut woken = false;
     loop {
-        let pass = Pass::read(call, &fetching.wanted, limits).await;
+        let pass = ReadPass::read(call, &fetching.wanted, limits).await;
         // What was deleted during the wait is told at once.
         let settled = pass.settled || (woken && pass.unknown);
         let enough = pass.bytes >= limits.min_bytes || settled || fetching.wanted.is_empty();
@@ -84,7 +84,7 @@ async fn answer(
             return Err(Refusal::Close(gone.to_string()));
         }
         if late {
-            let pass = Pass::read(call, &fetching.wanted, limits).await;
+            let pass = ReadPass::read(call, &fetching.wanted, limits).await;
             return respond(call, fetching, pass);
         }
         woken = true;
@@ -92,7 +92,7 @@ async fn answer(
 }
 
 /// Sends what was read, unless others of the same quota have used it up meanwhile.
-fn respond(call: &Call, fetching: &Fetching, pass: Pass) -> Result<Reply, Refusal> {
+fn respond(call: &Call, fetching: &Fetching, pass: ReadPass) -> Result<Reply, Refusal> {
     match call.context.quotas.spend(Quota::Fetched, call.client(), pass.bytes as f64) {
         Ok(pause) => {
             call.throttle(pause);

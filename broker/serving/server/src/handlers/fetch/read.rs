@@ -40,7 +40,7 @@ impl Limits {
 
 /// A partition that is not served, and who leads it if that is why.
 #[derive(Clone, Debug)]
-pub(super) struct Refused {
+pub(super) struct PartitionFailure {
     pub(super) failure: Failure,
     pub(super) leader: Option<(NodeId, i32)>,
     /// The high watermark, which an offset out of range is told with.
@@ -48,13 +48,13 @@ pub(super) struct Refused {
     pub(super) log_start_offset: i64,
 }
 
-impl From<Failure> for Refused {
+impl From<Failure> for PartitionFailure {
     fn from(failure: Failure) -> Self {
         Self { failure, leader: None, high_watermark: -1, log_start_offset: -1 }
     }
 }
 
-impl Refused {
+impl PartitionFailure {
     /// Whether there is no such partition.
     fn is_unknown(&self) -> bool {
         [Code::UnknownTopicOrPartition.code(), Code::UnknownTopicId.code()].contains(&self.failure.code)
@@ -62,10 +62,10 @@ impl Refused {
 }
 
 /// What one partition gives.
-pub(super) type Outcome = Result<ReadResult, Refused>;
+pub(super) type Outcome = Result<ReadResult, PartitionFailure>;
 
 /// The outcome of all partitions, in the order in which they were wanted.
-pub(super) struct Pass {
+pub(super) struct ReadPass {
     pub(super) outcomes: Vec<Outcome>,
     /// Bytes of records.
     pub(super) bytes: usize,
@@ -79,7 +79,7 @@ pub(super) struct Pass {
     partitions: Vec<Option<Arc<Partition>>>,
 }
 
-impl Pass {
+impl ReadPass {
     /// What memory holds, and what the store gives within a moment. What comes later is in memory for the next fetch: a store that is
     /// away keeps back only what it has.
     pub(super) async fn read(call: &Call, wanted: &[Wanted], limits: Limits) -> Self {
@@ -135,7 +135,8 @@ impl Pass {
                 Ok(result) => result.diverging_epoch.is_some(),
                 Err(refused) => !refused.is_unknown(),
             });
-        let unknown = outcomes.iter().flat_map(|outcome| outcome.as_ref().err()).any(Refused::is_unknown);
+        let unknown =
+            outcomes.iter().flat_map(|outcome| outcome.as_ref().err()).any(PartitionFailure::is_unknown);
         cold.shrink(bytes - cached_bytes);
         Self { outcomes, bytes, settled, unknown, claims: [cached, cold], partitions }
     }
@@ -181,23 +182,23 @@ struct Reading {
     /// Of what is still to be read: what is told if that takes too long.
     outcomes: Vec<Outcome>,
     /// What memory does not hold.
-    cold: Vec<ToRead>,
+    cold: Vec<PendingRead>,
     /// What only a store has that is away. It comes last, so that it takes neither room nor turns from what the spool has.
-    stalled: Vec<ToRead>,
+    stalled: Vec<PendingRead>,
     /// What is out of range: nothing is read, but the metadata quorum is asked whether this node leads.
-    out_of_range: Vec<ToRead>,
+    out_of_range: Vec<PendingRead>,
 }
 
 /// The position among the outcomes, the partition, and what to read.
-type ToRead = (usize, Arc<Partition>, ReadRequest);
+type PendingRead = (usize, Arc<Partition>, ReadRequest);
 
-async fn read((position, partition, request): ToRead) -> (usize, Outcome) {
+async fn read((position, partition, request): PendingRead) -> (usize, Outcome) {
     let result = partition.read(&request).await;
     (position, result.map_err(|error| refused(&partition, &error)))
 }
 
 impl Reading {
-    fn warm(&mut self, wanted: &Wanted, found: Result<Arc<Partition>, Refused>) {
+    fn warm(&mut self, wanted: &Wanted, found: Result<Arc<Partition>, PartitionFailure>) {
         let partition = match found {
             Ok(partition) => partition,
             Err(refused) => return self.outcomes.push(Err(refused)),
@@ -234,7 +235,7 @@ impl Reading {
     }
 
     /// A partition has records that memory does not hold: what they may take is set aside, for all cold reads go on at once.
-    fn set_aside(&mut self, (position, partition, request): ToRead) {
+    fn set_aside(&mut self, (position, partition, request): PendingRead) {
         let max_bytes = request.max_bytes.min(self.left).min(self.cold_left);
         let request = ReadRequest { max_bytes, min_one_batch: self.nothing_yet, ..request };
         self.cold_left -= max_bytes;
@@ -260,7 +261,7 @@ impl Reading {
     async fn finish(mut self, until: Instant) -> (Vec<Outcome>, bool) {
         let asked =
             stream::iter(self.out_of_range).map(read).buffer_unordered(COLD_READS).collect::<Vec<_>>();
-        let has_room = |(_, _, request): &ToRead| request.max_bytes > 0 || request.min_one_batch;
+        let has_room = |(_, _, request): &PendingRead| request.max_bytes > 0 || request.min_one_batch;
         let cold = stream::iter(self.cold.into_iter().filter(has_room)).map(read);
         let given = async {
             let (mut cold, mut given) = (pin!(cold.buffer_unordered(COLD_READS)), Vec::new());
@@ -292,7 +293,7 @@ fn nothing(partition: &Partition, read_committed: bool) -> ReadResult {
     }
 }
 
-fn find(call: &Call, wanted: &Wanted) -> Result<Arc<Partition>, Refused> {
+fn find(call: &Call, wanted: &Wanted) -> Result<Arc<Partition>, PartitionFailure> {
     let partitions = &call.context.services.partitions;
     // Each pass asks again: rights may have gone since the session began.
     let found = match &wanted.topic {
@@ -310,11 +311,11 @@ fn find(call: &Call, wanted: &Wanted) -> Result<Arc<Partition>, Refused> {
             LookupError::NotLeader { leader: Some(leader), leader_epoch } => Some((*leader, leader_epoch.0)),
             _ => None,
         };
-        Refused { leader, ..Failure::from(error).into() }
+        PartitionFailure { leader, ..Failure::from(error).into() }
     })
 }
 
-fn refused(partition: &Partition, error: &ReadError) -> Refused {
+fn refused(partition: &Partition, error: &ReadError) -> PartitionFailure {
     let (high_watermark, log_start_offset) = match error {
         ReadError::OutOfRange { high_watermark, log_start_offset, .. } => {
             (*high_watermark, *log_start_offset)
@@ -324,5 +325,5 @@ fn refused(partition: &Partition, error: &ReadError) -> Refused {
     // Who knows an older leader is told of this one.
     let fenced = matches!(error, ReadError::Epoch(EpochError::Fenced { .. }));
     let leader = fenced.then(|| partition.leader());
-    Refused { failure: error.into(), leader, high_watermark, log_start_offset }
+    PartitionFailure { failure: error.into(), leader, high_watermark, log_start_offset }
 }

@@ -8,7 +8,7 @@ use aquifer_types::NodeId;
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError as Code;
 
-use super::read::{Outcome, Pass, Refused};
+use super::read::{Outcome, PartitionFailure, ReadPass};
 use crate::dispatch::{Call, Refusal};
 use crate::errors::NONE;
 use crate::reply::{Reply, ReplyBuilder};
@@ -43,9 +43,9 @@ fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, Refusal> {
 }
 
 /// The answer with the outcomes of a pass, in the order of `fetching`.
-pub(super) fn respond(call: &Call, fetching: &Fetching, pass: Pass) -> Result<Reply, Refusal> {
+pub(super) fn respond(call: &Call, fetching: &Fetching, pass: ReadPass) -> Result<Reply, Refusal> {
     pass.count_sent();
-    let Pass { outcomes, bytes, claims, .. } = pass;
+    let ReadPass { outcomes, bytes, claims, .. } = pass;
     let tellings: Vec<_> = fetching.wanted.iter().zip(&outcomes).map(telling).collect();
     let news = if fetching.session == 0 {
         vec![true; tellings.len()]
@@ -163,7 +163,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn refused(&mut self, index: i32, refused: &Refused, leaders: &mut BTreeSet<NodeId>) {
+    fn refused(&mut self, index: i32, refused: &PartitionFailure, leaders: &mut BTreeSet<NodeId>) {
         let offsets = [refused.high_watermark, -1, refused.log_start_offset];
         self.fixed(index, refused.failure.code, offsets, None);
         self.length(0);
@@ -235,7 +235,7 @@ impl<'a> Writer<'a> {
         self.reply.finish().ok_or_else(|| Refusal::Encode {
             api,
             version,
-            reason: "it does not fit a frame".to_owned(),
+            reason: "the response exceeds the maximum frame size".to_owned(),
         })
     }
 }

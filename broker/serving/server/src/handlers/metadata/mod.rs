@@ -1,6 +1,6 @@
 //! Metadata: brokers, topics and leaders; creates topics on demand where both sides want it.
 
-mod whole;
+mod all_topics;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::dispatch::{Answer, Call};
 use crate::errors::NONE;
 use crate::view;
 
-pub(crate) use self::whole::Whole;
+pub(crate) use self::all_topics::AllTopicsCache;
 
 /// From here on a topic may be asked for by its id.
 const IDS_FROM: i16 = 12;
@@ -53,7 +53,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
         let bytes = partitions * PARTITION_BYTES;
         let mut memory = match kept {
             Some(_) if wants_all(&call, &request) && call.is_unlimited() => {
-                return whole::reply(&call, request, bytes).await;
+                return all_topics::reply(&call, request, bytes).await;
             }
             Some(_) => call.context.requests.claim_reply(bytes).await,
             None => Claim::default(),
@@ -176,7 +176,7 @@ async fn one(
         Err(failure) => {
             // What a client retries; the creation itself may have been a race that another one won.
             if failure.code != Code::ThrottlingQuotaExceeded.code() {
-                info!(topic = %name.0, reason = %failure.message, "could not create a topic on demand");
+                info!(topic = %name.0, reason = %failure.message, "could not create a topic automatically");
             }
             let retriable = failure.code == Code::InvalidTopicException.code();
             let code = if retriable { Code::InvalidTopicException } else { Code::LeaderNotAvailable };

@@ -1,7 +1,7 @@
-//! Tells partitions that a transaction has ended, until each of them knows.
+//! Sends the markers of ended transactions to their partitions, and retries until every partition has its marker.
 //!
-//! An owner hands out what has ended once that is durable, so that nobody is told of an end that may be forgotten. A new owner begins with
-//! what its log says was not told.
+//! An owner task hands out a transaction only after its commit or abort is durable, so no marker reports a decision that could be lost.
+//! A new owner starts with the transactions that its log shows as incomplete.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,26 +20,26 @@ use crate::{
     Partitions, TRANSACTIONS_TOPIC,
     calls::Calls,
     event::{Ending, Request, Response},
-    leader::End,
+    marker_writer::MarkerRequest,
 };
 
-/// Pauses before partitions are told again: each is twice the one before, up to the longest.
+/// Bounds of the exponential back-off between attempts to send markers.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// How long nothing is asked after there was no owner.
+/// Pause before the next query when the partition has no owner task.
 const OWNER_PAUSE: Duration = Duration::from_millis(50);
-/// How long the quorum is asked whether a topic is gone.
+/// Time limit for confirming with the metadata quorum that a topic was deleted.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 
-/// Tells of the endings of all partitions of `__transaction_state` that this node leads.
+/// Sends the markers of ended transactions for all partitions of `__transaction_state` that this node leads.
 #[derive(Debug, Clone)]
-pub(crate) struct Teller {
+pub(crate) struct MarkerSender {
     pub(crate) calls: Calls,
     pub(crate) metadata: MetadataClient,
     pub(crate) partitions: aquifer_partition::Partitions,
 }
 
-impl Teller {
+impl MarkerSender {
     /// Runs until `tasks` stops.
     pub(crate) fn start(self, tasks: &TaskGroup) {
         let stopping = tasks.stopping().clone();
@@ -51,24 +51,24 @@ impl Teller {
 
     async fn run(&self) {
         let mut changes = self.partitions.changes();
-        let mut telling = FuturesUnordered::new();
+        let mut in_progress = FuturesUnordered::new();
         let mut served = BTreeSet::new();
         loop {
             for index in self.calls.owners.0.led() {
                 if served.insert(index) {
-                    telling.push(self.follow(index));
+                    in_progress.push(self.follow(index));
                 }
             }
             tokio::select! {
-                Some(index) = telling.next() => { served.remove(&index); }
+                Some(index) = in_progress.next() => { served.remove(&index); }
                 changed = changes.changed() => if changed.is_err() { return },
             }
         }
     }
 
-    /// Tells of the endings of one partition while this node leads it.
+    /// Sends the markers for one partition of `__transaction_state` while this node leads it.
     async fn follow(&self, index: i32) -> i32 {
-        let mut telling = FuturesUnordered::new();
+        let mut in_progress = FuturesUnordered::new();
         while self.calls.owners.0.led().any(|led| led == index) {
             // Read before the question: a later coordinator may have ended the transaction already.
             let endings = match self.partitions.get_by_name(TRANSACTIONS_TOPIC, index) {
@@ -79,7 +79,7 @@ impl Teller {
                     let answer = loop {
                         tokio::select! {
                             answer = &mut asked => break answer,
-                            Some(()) = telling.next() => {}
+                            Some(()) = in_progress.next() => {}
                         }
                     };
                     answer.ok().map(|endings| (endings, epoch))
@@ -87,38 +87,39 @@ impl Teller {
                 Err(_) => None,
             };
             if let Some((Response::Endings(endings), epoch)) = endings {
-                telling.extend(endings.into_iter().map(|ending| self.tell(index, epoch, ending)));
+                in_progress.extend(endings.into_iter().map(|ending| self.send_markers(index, epoch, ending)));
             } else {
-                // The next owner hands all of them out again. Told by both, a partition might take the second word for the end of a
+                // The next owner hands out all these transactions again. If both sent markers, the second marker might end a
                 // later transaction.
-                telling.clear();
+                in_progress.clear();
                 sleep(OWNER_PAUSE).await;
             }
         }
         index
     }
 
-    /// Tells all partitions of a transaction, then its owner that they know.
-    async fn tell(&self, index: i32, coordinator_epoch: i32, ending: Ending) {
+    /// Sends markers to all partitions of a transaction, then reports the result to its owner.
+    async fn send_markers(&self, index: i32, coordinator_epoch: i32, ending: Ending) {
         let mut left = ending.partitions.clone();
         let mut pause = SHORTEST_PAUSE;
         let mut fenced = false;
         while !left.is_empty() && !fenced {
-            let told = join_all(self.by_leader(&mut left).await.into_iter().map(|(node, partitions)| {
+            let sent = join_all(self.by_leader(&mut left).await.into_iter().map(|(node, partitions)| {
                 let Ending { producer, commit, protocol, .. } = ending;
-                self.calls.end(node, End { producer, coordinator_epoch, commit, protocol, partitions })
+                self.calls
+                    .end(node, MarkerRequest { producer, coordinator_epoch, commit, protocol, partitions })
             }));
-            for told in told.await {
-                fenced |= told.fenced;
-                remove(&mut left, &told.known);
+            for results in sent.await {
+                fenced |= results.fenced;
+                remove(&mut left, &results.known);
             }
             if !left.is_empty() {
                 sleep(pause).await;
                 pause = (pause * 2).min(LONGEST_PAUSE);
             }
         }
-        let request = if fenced { Request::TellAgain(ending) } else { Request::Told(ending) };
-        // Without an owner the next one begins anew.
+        let request = if fenced { Request::RetryMarkers(ending) } else { Request::MarkersWritten(ending) };
+        // If the owner is gone, its successor starts over.
         while let Ok(Response::Noted(Err(_))) =
             self.calls.owners.0.ask_partition(index, request.clone()).await
         {
@@ -127,9 +128,9 @@ impl Teller {
         }
     }
 
-    /// The partitions by who leads them. Those that were deleted need not be told; those without a leader wait.
+    /// Groups the partitions by leader. Deleted partitions are dropped from `left`; those without a leader wait for the next attempt.
     async fn by_leader(&self, left: &mut Partitions) -> BTreeMap<NodeId, Partitions> {
-        // A topic that was made anew may have fewer partitions.
+        // A recreated topic may have fewer partitions.
         let is_there = |topic: &str, index: i32| {
             let image = self.metadata.image();
             image.topic_by_name(topic).is_some_and(|topic| image.partition(topic.id, index).is_some())
@@ -141,10 +142,7 @@ impl Teller {
                 let before = indexes.len();
                 indexes.retain(|index| is_there(topic, *index));
                 if indexes.len() < before {
-                    info!(
-                        topic,
-                        "partitions were deleted before the end of a transaction with records in them"
-                    );
+                    info!(topic, "skipping transaction markers for partitions that were deleted");
                 }
                 !indexes.is_empty()
             });

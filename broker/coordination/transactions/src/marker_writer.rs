@@ -1,4 +1,4 @@
-//! The end of a transaction, written to partitions that this node leads.
+//! Writes transaction markers to the partitions that this node leads.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use crate::{
 /// Markers of one request that are written at once: they share the log's syncs.
 const MARKERS_AT_ONCE: usize = 256;
 
-/// What partitions are told of the end of a transaction.
+/// The markers of one transaction for the partitions of one leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct End {
+pub(crate) struct MarkerRequest {
     pub(crate) producer: Producer,
     /// Epoch of the coordinator: partitions refuse one that was replaced.
     pub(crate) coordinator_epoch: i32,
@@ -28,16 +28,16 @@ pub(crate) struct End {
     pub(crate) partitions: Partitions,
 }
 
-/// What became of the markers.
+/// The result of a [`MarkerRequest`].
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Told {
-    /// Partitions that know, or have nothing left to know. The others are to be told again.
+pub(crate) struct MarkerResults {
+    /// Partitions that have the marker or no longer need it. The others must be retried.
     pub(crate) known: Partitions,
     /// Whether the coordinator was replaced.
     pub(crate) fenced: bool,
 }
 
-/// What became of one marker.
+/// The result for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Known,
@@ -48,16 +48,16 @@ enum Outcome {
 
 /// Writes markers to the partitions of this node.
 #[derive(Debug, Clone)]
-pub(crate) struct Leader {
+pub(crate) struct MarkerWriter {
     pub(crate) partitions: aquifer_partition::Partitions,
     /// The only writer of `__consumer_offsets`.
     pub(crate) offsets: Arc<dyn OffsetsLog>,
 }
 
-impl Leader {
+impl MarkerWriter {
     /// Writes all markers, and returns when each is durable or refused.
-    pub(crate) async fn end(&self, end: End) -> Told {
-        let End { producer, coordinator_epoch, commit, protocol, partitions } = end;
+    pub(crate) async fn end(&self, end: MarkerRequest) -> MarkerResults {
+        let MarkerRequest { producer, coordinator_epoch, commit, protocol, partitions } = end;
         let marker =
             EndMarker { producer_id: producer.id, producer_epoch: producer.epoch, coordinator_epoch, commit };
         let each = partitions
@@ -68,14 +68,14 @@ impl Leader {
             (topic, index, outcome)
         });
         let mut outcomes = stream::iter(outcomes).buffer_unordered(MARKERS_AT_ONCE);
-        let mut told = Told::default();
+        let mut results = MarkerResults::default();
         while let Some((topic, index, outcome)) = outcomes.next().await {
-            told.fenced |= outcome == Outcome::Fenced;
+            results.fenced |= outcome == Outcome::Fenced;
             if outcome == Outcome::Known {
-                told.known.entry(topic).or_default().insert(index);
+                results.known.entry(topic).or_default().insert(index);
             }
         }
-        told
+        results
     }
 
     async fn end_one(&self, topic: &str, index: i32, marker: EndMarker, protocol: Protocol) -> Outcome {
@@ -84,7 +84,7 @@ impl Leader {
             return match self.offsets.end_transaction(index, marker, version).await {
                 Ok(()) => Outcome::Known,
                 Err(Refusal::CoordinatorFenced) => Outcome::Fenced,
-                Err(Refusal::ProducerFenced) => went_on(topic, index),
+                Err(Refusal::ProducerFenced) => newer_epoch(topic, index),
                 Err(
                     Refusal::NotCoordinator
                     | Refusal::LoadInProgress
@@ -97,7 +97,7 @@ impl Leader {
             Ok(partition) => match partition.end_transaction(marker, version).await {
                 Ok(()) => Outcome::Known,
                 Err(EndError::Refused(AppendError::CoordinatorFenced { .. })) => Outcome::Fenced,
-                Err(EndError::Refused(AppendError::InvalidProducerEpoch { .. })) => went_on(topic, index),
+                Err(EndError::Refused(AppendError::InvalidProducerEpoch { .. })) => newer_epoch(topic, index),
                 Err(EndError::Refused(_) | EndError::Unsettled(_)) => Outcome::NotYet,
             },
             // The coordinator finds out whether it is gone for good.
@@ -114,7 +114,7 @@ impl Leader {
 }
 
 /// The partition has a later epoch of the producer, which is there only after the transaction has ended.
-fn went_on(topic: &str, index: i32) -> Outcome {
-    warn!(topic, index, "a partition has gone on without the end of a transaction");
+fn newer_epoch(topic: &str, index: i32) -> Outcome {
+    warn!(topic, index, "skipping a transaction marker: the partition already has a newer producer epoch");
     Outcome::Known
 }

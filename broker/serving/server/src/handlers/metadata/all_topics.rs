@@ -12,13 +12,13 @@ use crate::budget::Common;
 use crate::dispatch::{Call, Refusal};
 use crate::reply::Reply;
 
-/// The newest answer, for as long as it is on its way to somebody.
+/// The newest response, kept only while it is being sent to a client.
 #[derive(Debug, Default)]
-pub(crate) struct Whole(Mutex<Option<(Question, Weak<Body>)>>);
+pub(crate) struct AllTopicsCache(Mutex<Option<(CacheKey, Weak<Body>)>>);
 
-/// What an answer depends on.
+/// Everything that the response depends on.
 #[derive(Debug, PartialEq, Eq)]
-struct Question {
+struct CacheKey {
     changed: Changed,
     listener: Arc<str>,
     version: i16,
@@ -40,7 +40,7 @@ impl AsRef<[u8]> for Part {
     }
 }
 
-impl Question {
+impl CacheKey {
     fn of(call: &Call, request: &MetadataRequest) -> Self {
         Self {
             changed: call.context.image().changed(),
@@ -61,15 +61,15 @@ pub(super) async fn reply(
     bytes: usize,
 ) -> Result<Reply, Refusal> {
     // Whoever asks meanwhile waits for this answer, and mostly takes it.
-    let mut newest = call.context.whole_metadata.0.lock().await;
-    let question = Question::of(call, &request);
+    let mut newest = call.context.all_topics_metadata.0.lock().await;
+    let question = CacheKey::of(call, &request);
     let known = newest.as_ref().filter(|(asked, _)| *asked == question);
     let body = match known.and_then(|(_, body)| body.upgrade()) {
         Some(body) => body,
         None => {
             let mut memory = call.context.requests.claim_reply(bytes).await;
             // What changes from here on may be in the answer already: then the next one is made anew for nothing.
-            let question = Question::of(call, &request);
+            let question = CacheKey::of(call, &request);
             let bytes = call.body(&super::answer(call, request).await)?;
             memory.shrink(bytes.len());
             let body = Arc::new(Body { bytes, memory: memory.common() });
