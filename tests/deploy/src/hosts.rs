@@ -1,4 +1,5 @@
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use aquifer_services::{Artifact, Process};
 use crate::playbook::connections;
 
 /// From the start of a host to its first answer by ssh.
-const BOOT_LIMIT: Duration = Duration::from_secs(60);
+const BOOT_LIMIT: Duration = Duration::from_secs(300);
+const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_millis(100);
 /// In the test's own network namespace, so that it meets no other.
 const NETWORK: &str = "10.77.0";
@@ -119,7 +121,7 @@ const SSH_OPTIONS: &[&str] = &[
     "-oStrictHostKeyChecking=no",
     "-oUserKnownHostsFile=/dev/null",
     "-oLogLevel=ERROR",
-    "-oConnectTimeout=2",
+    "-oConnectTimeout=30",
 ];
 
 impl Host {
@@ -175,7 +177,8 @@ impl Host {
 
     fn start(&mut self) {
         let root = self.lay_disk();
-        let group = Path::new(CGROUPS).join(format!("aquifer-deploy-h{}", self.number));
+        let group =
+            cgroup(self.dir.parent().expect("the test's directory")).join(format!("h{}", self.number));
         fs::create_dir_all(&group).expect("a cgroup");
         // In a cgroup, a process and a mount namespace of its own, where nspawn takes this group for the root of all.
         let mut command = Command::new("sh");
@@ -274,11 +277,21 @@ impl Drop for Hosts {
             host.process = None;
         }
         let _ = fs::remove_dir_all(connections(&self.dir));
-        // Children before parents; those whose processes are still being reaped stay behind, empty.
-        let _ = Command::new("find")
-            .args([CGROUPS, "-depth", "-type", "d", "-path", "*/aquifer-deploy-h*", "-delete"])
-            .output();
+        // A cgroup can be removed only after the kernel has reaped its processes.
+        let (group, deadline) = (cgroup(&self.dir), tokio::time::Instant::now() + CLEANUP_LIMIT);
+        while group.exists() && tokio::time::Instant::now() < deadline {
+            let _ = Command::new("find").arg(&group).args(["-depth", "-type", "d", "-delete"]).output();
+            #[expect(clippy::disallowed_methods, reason = "a destructor cannot await")]
+            std::thread::sleep(ASK_EVERY);
+        }
     }
+}
+
+/// The parent cgroup of a test's hosts. All tests see the same hierarchy, and two hosts in the same cgroup would stop each
+/// other's services. The process id cannot tell tests apart, because it is 1 in each test's namespace.
+fn cgroup(test_dir: &Path) -> PathBuf {
+    let number = fs::metadata(test_dir).expect("the test's directory exists").ino();
+    Path::new(CGROUPS).join(format!("aquifer-deploy-{number}"))
 }
 
 /// Runs a command of the test's own that must succeed.

@@ -104,6 +104,9 @@ fn ansible(program: &str, scratch: &Path) -> Command {
         .current_dir(bare_metal())
         .env("PATH", format!("{}:{path}", programs.display()))
         .env("ANSIBLE_CONFIG", bare_metal().join("ansible.cfg"))
+        // By default Ansible polls its workers every millisecond, which takes CPU time from the hosts.
+        .env("ANSIBLE_INTERNAL_POLL_INTERVAL", "0.01")
+        .env("ANSIBLE_TIMEOUT", "60")
         .env("ANSIBLE_HOME", scratch.join("ansible"))
         .env("ANSIBLE_SSH_CONTROL_PATH_DIR", connections(scratch));
     command
