@@ -13,12 +13,14 @@
 //!
 //! The short form runs in CI. `AQUIFER_FAULTS=full` asks for the full one: `tests/run faults --full`.
 
+mod cgroup;
 mod cluster_fault;
 mod disk;
 mod faulty;
 mod history;
 mod host_cluster;
 mod hostile;
+mod latency;
 mod load;
 mod network;
 mod scale;
@@ -26,12 +28,14 @@ mod steady;
 mod trio;
 mod write_log;
 
+pub use cgroup::Cgroup;
 pub use cluster_fault::{ClusterFault, Faults};
 pub use disk::{Failing, FailingDisk, SmallDisk};
 pub use faulty::{FalseClock, NO_SPOOL, OFFLOADING, away, memory_mib, settled, until_metric};
 pub use history::{Expected, History, Kept, Loss};
 pub use host_cluster::{HostCluster, Role};
 pub use hostile::{Hostile, fetch, framed};
+pub use latency::Latency;
 pub use load::{Load, read};
 pub use network::{Network, Place};
 pub use scale::{Scale, asked, measured, rounds};

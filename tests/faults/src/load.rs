@@ -4,7 +4,7 @@ use std::time::Duration;
 use aquifer_harness::{Script, run_script};
 use tokio::time::Instant;
 
-use crate::{Expected, History, Kept};
+use crate::{Expected, History, Kept, Scale};
 
 /// How long a script may need for what it is told, faults included.
 const LIMIT: Duration = Duration::from_secs(600);
@@ -131,7 +131,9 @@ pub async fn read(
 ) -> u64 {
     let (partitions, size, out) = (partitions.to_string(), size.to_string(), out.display().to_string());
     let arguments = [&[bootstrap, topic, &partitions, &size, &out], settings].concat();
-    let said = run_script("read.py", &arguments, "read", LIMIT).await.expect("the clients are installed");
+    // The full form reads up to 90 GB. The script fails by itself if it stops receiving records.
+    let limit = Scale::chosen().of(LIMIT, LIMIT * 12);
+    let said = run_script("read.py", &arguments, "read", limit).await.expect("the clients are installed");
     let count = said[0].strip_prefix("read ").and_then(|count| count.parse().ok());
     count.unwrap_or_else(|| panic!("read.py said {said:?}"))
 }

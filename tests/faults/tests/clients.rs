@@ -1,11 +1,12 @@
 //! Clients that misbehave by the thousand: others go on, and memory stays in its budget.
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_faults::{Hostile, Kept, Load, Scale, fetch, framed, measured, memory_mib, read};
-use aquifer_harness::{LIMIT, Node, run_script};
+use aquifer_faults::{
+    Cgroup, Hostile, Kept, Latency, Load, Scale, fetch, framed, measured, memory_mib, read,
+};
+use aquifer_harness::{LIMIT, Node};
 use aquifer_services::skip;
 use tokio::time::sleep;
 
@@ -16,10 +17,8 @@ const MAX_REQUEST: usize = 100 << 20;
 /// Of a Produce request, as far as its client came; enough for the node to claim memory for all of it.
 const BEGUN: usize = 70_000;
 
-async fn latency(node: &Node, topic: &str, seconds: u64) -> Option<String> {
-    let arguments = [&node.bootstrap(), topic, &seconds.to_string(), "200"];
-    let said = run_script("latency.py", &arguments, "latency", LIMIT).await?;
-    Some(said[0].replace("latency ", ""))
+async fn latency(node: &Node, topic: &str, seconds: u64) -> Option<Latency> {
+    Latency::measure(&node.bootstrap(), topic, seconds).await
 }
 
 /// A Produce request (version 9) of `size` bytes of which little was sent.
@@ -69,16 +68,18 @@ async fn thousands_of_clients_that_misbehave_are_hardly_noticed() {
     read(&node.bootstrap(), "data", 1, 40_000, &dir.path().join("again"), &[]).await;
     node.stop().await;
     measured(&format!(
-        "clients: ack p50 p99, read p50 p99 in ms, and records: {without} alone, {with} beside {count} that misbehave; \
+        "clients: {without} alone; {with} beside {count} that misbehave; \
          memory {rest} MiB before, {now} MiB with them, {most} MiB at most"
     ));
     assert!(most <= MEMORY_MIB, "the node held {most} MiB");
+    with.assert_close_to(without);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_that_stop_in_the_middle_hold_up_nobody() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let Some(mut node) = filled(dir.path(), &[]).await else { return };
+    let control = latency(&node, "control", 3).await.expect("the clients are there");
     let mut hostile = Hostile::against(node.port());
     // Any two of these would take all memory that there is for requests, and each stays for a second.
     let count = Scale::chosen().of(300, 1_000);
@@ -93,6 +94,7 @@ async fn requests_that_stop_in_the_middle_hold_up_nobody() {
     node.stop().await;
     let count = 2 * count + 200;
     measured(&format!("clients: {said} beside {count} requests that trickle in; memory {most} MiB at most"));
+    said.assert_close_to(control);
     assert!(most <= MEMORY_MIB, "the node held {most} MiB");
 }
 
@@ -125,7 +127,7 @@ async fn metadata_that_nobody_reads_stays_in_its_memory() {
     let (_, most) = memory_mib(node.id());
     drop(hostile);
     node.stop().await;
-    let said = said.unwrap_or_default();
+    let said = said.map(|latency| latency.to_string()).unwrap_or_default();
     measured(&format!(
         "clients: {said} beside {count} that ask for 13 MB of metadata and read nothing; memory {before} MiB before, {most} MiB at most"
     ));
@@ -136,6 +138,7 @@ async fn metadata_that_nobody_reads_stays_in_its_memory() {
 async fn replies_that_nobody_takes_hold_up_nobody() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let Some(mut node) = filled(dir.path(), &[]).await else { return };
+    let control = latency(&node, "control", 3).await.expect("the clients are there");
     let mut hostile = Hostile::against(node.port());
     let much = fetch("data", 0, 0, Duration::ZERO, [1, 50 << 20]);
     hostile.trickle(300, &much, false).await;
@@ -145,6 +148,7 @@ async fn replies_that_nobody_takes_hold_up_nobody() {
     drop(hostile);
     node.stop().await;
     measured(&format!("clients: {said} beside 300 that read one byte a second; memory {most} MiB at most"));
+    said.assert_close_to(control);
     assert!(most <= MEMORY_MIB, "the node held {most} MiB");
 }
 
@@ -174,44 +178,6 @@ async fn a_request_of_every_size_limit_is_answered_or_closed() {
     ));
 }
 
-/// A memory control group of cgroup v1, removed when it is dropped.
-struct MemoryGroup(std::path::PathBuf);
-
-impl MemoryGroup {
-    fn make(limit: u64) -> Option<Self> {
-        let root = Path::new("/sys/fs/cgroup/memory");
-        if !root.join("memory.limit_in_bytes").exists() {
-            skip("a memory limit needs the memory controller of cgroup v1");
-            return None;
-        }
-        let path = root.join(format!("aquifer-faults-{}", std::process::id()));
-        let made = fs::create_dir_all(&path)
-            .and_then(|()| fs::write(path.join("memory.limit_in_bytes"), limit.to_string()));
-        if let Err(error) = made {
-            skip(&format!("a memory limit needs root: {error}"));
-            return None;
-        }
-        Some(Self(path))
-    }
-
-    fn number(&self, name: &str) -> u64 {
-        let text = fs::read_to_string(self.0.join(name)).expect("the kernel tells it");
-        text.trim().parse().expect("a number")
-    }
-
-    fn killed(&self) -> bool {
-        let text = fs::read_to_string(self.0.join("memory.oom_control")).expect("the kernel tells it");
-        text.lines().any(|line| line.strip_prefix("oom_kill ").is_some_and(|count| count != "0"))
-    }
-}
-
-impl Drop for MemoryGroup {
-    fn drop(&mut self) {
-        // Its processes are gone by now; if not, the kernel keeps it.
-        let _ = fs::remove_dir(&self.0);
-    }
-}
-
 /// Records that the producers of these loads know to be acknowledged.
 async fn acknowledged(loads: &mut [Load]) -> u64 {
     let mut sum = 0;
@@ -230,7 +196,12 @@ async fn rate(loads: &mut [Load], time: Duration) -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overload_in_512_mib_kills_nothing() {
-    let Some(group) = MemoryGroup::make(512 << 20) else { return };
+    let group = match Cgroup::with_memory_limit(512 << 20) {
+        Ok(group) => group,
+        Err(error) => {
+            return skip(&format!("a memory limit needs root and a cgroup memory controller: {error}"));
+        }
+    };
     let dir = tempfile::tempdir().expect("a temporary directory");
     // It finds the limit by itself, and fits its budgets.
     let settings = [
@@ -239,8 +210,7 @@ async fn overload_in_512_mib_kills_nothing() {
         ("store.delete.delay.ms", "10000"),
     ];
     let mut node = Node::prepare(dir.path(), &settings);
-    let procs = group.0.join("cgroup.procs").display().to_string();
-    node.start_through(&["sh", "-c", &format!("echo $$ > {procs} && exec \"$0\" \"$@\"")]);
+    group.confine(&mut node);
     node.start_again().await;
     let bootstrap = node.bootstrap();
     let mut loads = Vec::new();
@@ -261,9 +231,9 @@ async fn overload_in_512_mib_kills_nothing() {
     }
     let lasts = Scale::chosen().seconds(10, 600);
     let overloaded = rate(&mut loads, lasts).await;
-    assert!(node.ended().is_none() && !group.killed(), "out of memory:\n{}", node.log());
+    assert!(node.ended().is_none() && group.oom_kills() == 0, "out of memory:\n{}", node.log());
     let (_, most) = memory_mib(node.id());
-    let limit_met = group.number("memory.failcnt");
+    let limit_met = group.memory_limit_hits();
     drop(hostile);
     // A disk may get slower in the meantime: the best is that of before or after.
     let best = rate(&mut loads, alone).await.max(best);

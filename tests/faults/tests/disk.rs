@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aquifer_faults::{Failing, FailingDisk, Kept, Load, NO_SPOOL, SmallDisk, measured, settled};
+use aquifer_faults::{Cgroup, Failing, FailingDisk, Kept, Load, NO_SPOOL, SmallDisk, measured, settled};
 use aquifer_harness::{LIMIT, Node, http_get, run_script};
 use aquifer_services::skip;
 use tokio::time::{Instant, sleep};
@@ -293,29 +293,27 @@ fn damage(dir: &Path, marker: &[u8]) {
 async fn a_disk_a_hundred_times_slower_costs_time_only() {
     /// Of a device that does thousands.
     const WRITES_PER_SECOND: u32 = 20;
-    let limits = Path::new("/sys/fs/cgroup/blkio");
     let disk = match SmallDisk::mount(120 * MIB) {
-        Ok(disk) if limits.join("blkio.throttle.write_iops_device").exists() => disk,
-        Ok(_) => return skip("a slow disk needs the blkio controller of cgroup v1"),
+        Ok(disk) => disk,
         Err(error) => return skip(&format!("a small disk needs root and loop devices: {error}")),
     };
-    let group = Group::make(limits);
+    let group = match Cgroup::with_io_controller() {
+        Ok(group) => group,
+        Err(error) => return skip(&format!("a slow disk needs root and a cgroup I/O controller: {error}")),
+    };
     let dir = temporary();
     let wal = disk.path().join("wal").display().to_string();
     let mut node = Node::prepare(dir.path(), &[("wal.dir", &wal), ("wal.size", "64MiB")]);
-    let procs = group.0.join("cgroup.procs").display().to_string();
-    node.start_through(&["sh", "-c", &format!("echo $$ > {procs} && exec \"$0\" \"$@\"")]);
+    group.confine(&mut node);
     node.start_again().await;
     let options = ["burst=20"];
     let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "slow", &options).await else { return };
     load.run(500).await;
-    let rule = format!("{} {WRITES_PER_SECOND}", disk.device());
-    fs::write(group.0.join("blkio.throttle.write_iops_device"), rule).expect("a rule of the kernel");
+    group.limit_writes(&disk.device(), Some(WRITES_PER_SECOND));
     let start = Instant::now();
     load.run(1_000).await;
     let slow = start.elapsed();
-    fs::write(group.0.join("blkio.throttle.write_iops_device"), format!("{} 0", disk.device()))
-        .expect("as above");
+    group.limit_writes(&disk.device(), None);
     load.run(500).await;
     load.stop().await;
     node.kill();
@@ -326,22 +324,4 @@ async fn a_disk_a_hundred_times_slower_costs_time_only() {
         "disk with {WRITES_PER_SECOND} writes a second: 1 000 records acknowledged in {:.1} s, nothing failed",
         slow.as_secs_f64()
     ));
-}
-
-/// A control group of cgroup v1, removed when it is dropped.
-struct Group(PathBuf);
-
-impl Group {
-    fn make(controller: &Path) -> Self {
-        let path = controller.join(format!("aquifer-faults-{}", std::process::id()));
-        fs::create_dir_all(&path).expect("a group can be made");
-        Self(path)
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        // Its processes are gone by now; if not, the kernel keeps it.
-        let _ = fs::remove_dir(&self.0);
-    }
 }

@@ -1,6 +1,7 @@
 //! The object store is away for long: producers, consumers, restarts and takeovers go on, and afterwards the store has everything.
 //!
-//! The full form of `a_silent_store…` lasts 30 minutes at 50 MB/s with the default sizes. `AQUIFER_OUTAGE_MINUTES` and
+//! The full form of `a_silent_store…` lasts 30 minutes at 50 MB/s with the default sizes, or at the rate that the disk has
+//! space for. `AQUIFER_OUTAGE_MINUTES` and
 //! `AQUIFER_OUTAGE_MB_PER_S` ask for other numbers; `AQUIFER_TEST_KEEP` keeps the nodes' files.
 
 use std::env;
@@ -16,8 +17,10 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const MB: u64 = 1_000_000;
-/// What a node may hold in memory.
-const MEMORY_BYTES: u64 = 500 * MB;
+/// The memory limit of a node with the [`SMALL`] budgets.
+const SMALL_MEMORY_BYTES: u64 = 500 * MB;
+/// The memory for which the default budgets are designed; see the option `memory.limit.bytes`.
+const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
 const PARTITIONS: u64 = 6;
 /// The largest record, in bytes; they are of all sizes below.
 const SIZE: u64 = 60_000;
@@ -136,25 +139,31 @@ impl Plan {
         LIMIT + self.lasts * 2
     }
 
-    /// False, and a note that the test was skipped, if the disk of `dir` is too small.
-    fn fits(self, dir: &Path) -> bool {
-        // Three copies, and a tenth more: a node that starts again takes only half of what is free then. Beside them the WALs, the
-        // mirrors, and the store with two minutes from before.
-        let logs = if self.sizes == DEFAULTS { 14_000 } else { 3_000 };
-        let needed = (self.mb_per_s * (self.lasts.as_secs() * 33 / 10 + 120) + logs) * MB;
-        let told = Command::new("stat").args(["-f", "-c", "%a %S"]).arg(dir).output().expect("stat runs");
-        let told = String::from_utf8_lossy(&told.stdout).into_owned();
-        let free: u64 = told.split_whitespace().map(|word| word.parse::<u64>().expect("a number")).product();
-        if free < needed {
-            let (lasts, rate, [needed, free]) =
-                (self.lasts, self.mb_per_s, [needed, free].map(|b| b / MB / 1_000));
-            skip(&format!(
-                "an outage of {lasts:?} at {rate} MB/s needs {needed} GB in {}, and {free} are free: set TMPDIR, or ask for less with \
-                 AQUIFER_OUTAGE_MINUTES and AQUIFER_OUTAGE_MB_PER_S",
-                env::temp_dir().display()
-            ));
+    /// Lowers the rate of the full form if the disk of `dir` is too small for it, and reports that as a skip. Returns `None`
+    /// if the test cannot run at all.
+    fn fitted_to_disk(self, dir: &Path) -> Option<Self> {
+        let is_full = self.sizes == DEFAULTS;
+        let logs_mb = if is_full { 14_000 } else { 3_000 };
+        // Three spool replicas and a margin of a tenth, because a restarted node uses only half of the free space. The
+        // store also has two minutes of records from before the outage.
+        let seconds = self.lasts.as_secs() * 33 / 10 + 120;
+        let output = Command::new("stat").args(["-f", "-c", "%a %S"]).arg(dir).output().expect("stat runs");
+        let output = String::from_utf8_lossy(&output.stdout).into_owned();
+        let free: u64 =
+            output.split_whitespace().map(|word| word.parse::<u64>().expect("a number")).product();
+        let (free_mb, needed_mb) = (free / MB, self.mb_per_s * seconds + logs_mb);
+        if free_mb >= needed_mb {
+            return Some(self);
         }
-        free >= needed
+        let shortage =
+            format!("needs {needed_mb} MB in {} (TMPDIR), which has {free_mb} MB free", dir.display());
+        let mb_per_s = (free_mb * 4 / 5).saturating_sub(logs_mb) / seconds;
+        if !is_full || mb_per_s == 0 {
+            skip(&format!("the outage {shortage}"));
+            return None;
+        }
+        skip(&format!("the full rate of {} MB/s {shortage}; ran at {mb_per_s} MB/s", self.mb_per_s));
+        Some(Self { mb_per_s, ..self })
     }
 }
 
@@ -351,9 +360,7 @@ async fn spool_empties(node: &Node) {
 async fn three_nodes_go_on(mut store: Store, plan: Plan) {
     let temporary = temporary();
     let (dir, name) = (temporary.path(), store.name());
-    if !plan.fits(dir) {
-        return;
-    }
+    let Some(plan) = plan.fitted_to_disk(dir) else { return };
     let Some(mut site) = Site::start(dir, &store, plan).await else { return };
     let bootstrap = site.trio.bootstrap();
     if plan.compares {
@@ -403,7 +410,8 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
          the store had (error, ms): {:?}",
         refused.expect("the clients are there")
     ));
-    assert!(peaks.iter().all(|mib| mib << 20 <= MEMORY_BYTES), "the nodes took {peaks:?} MiB");
+    let memory = if plan.sizes == DEFAULTS { DEFAULT_MEMORY_BYTES } else { SMALL_MEMORY_BYTES };
+    assert!(peaks.iter().all(|mib| mib << 20 <= memory), "the nodes took {peaks:?} MiB");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_faults::{
-    FalseClock, Hostile, Kept, Load, NO_SPOOL, OFFLOADING, Scale, away, fetch, measured, read, settled,
+    FalseClock, Hostile, Kept, Latency, Load, NO_SPOOL, OFFLOADING, Scale, away, fetch, measured, read,
+    settled,
 };
 use aquifer_harness::{Node, run_script};
 use aquifer_services::{Fault, Minio, Proxy, or_skip};
@@ -280,6 +281,7 @@ async fn readers_of_a_store_that_is_away_hold_up_nobody_at_the_tail() {
     cold.run(1_500).await;
     cold.stop().await;
     settled(&site.node, LIMIT).await;
+    let control = Latency::measure(&bootstrap, "control", 3).await.expect("the clients are there");
     away(&site.proxy);
     let mut readers = Hostile::against(site.node.port());
     for partition in 0..3 {
@@ -287,12 +289,11 @@ async fn readers_of_a_store_that_is_away_hold_up_nobody_at_the_tail() {
         let much = fetch("cold", partition, 0, Duration::ZERO, [1, 50 << 20]).repeat(30);
         readers.send_and_sleep(10, &much).await;
     }
-    let said = run_script("latency.py", &[&bootstrap, "tail", "3", "100"], "latency", LIMIT)
-        .await
-        .expect("the clients are there");
+    let tail = Latency::measure(&bootstrap, "tail", 3).await.expect("the clients are there");
     site.proxy.heal();
     drop(readers);
     cold.check(dir.path(), Kept::All).await;
     site.node.stop().await;
-    measured(&format!("store away, 30 consumers that wait for it: at the tail {}", said[0]));
+    measured(&format!("store away, 30 consumers that wait for it: at the tail {tail}; control: {control}"));
+    tail.assert_close_to(control);
 }
