@@ -15,7 +15,7 @@ from confluent_kafka import OFFSET_END, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from talk import check, say, until
-from topics import create_topics
+from topics import create_topics, when_served
 
 
 def write(bootstrap, topic, count, size, *configs):
@@ -33,7 +33,7 @@ def write(bootstrap, topic, count, size, *configs):
 def await_start(bootstrap, topic, offset):
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused"})
     place = TopicPartition(topic, 0)
-    until(lambda: consumer.get_watermark_offsets(place, timeout=60)[0] >= int(offset),
+    until(lambda: when_served(lambda: consumer.get_watermark_offsets(place, timeout=60))[0] >= int(offset),
           lambda: f"a log start of {offset}, it is {consumer.get_watermark_offsets(place, timeout=60)}")
     say("start", consumer.get_watermark_offsets(place, timeout=60)[0])
 

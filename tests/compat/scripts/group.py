@@ -8,11 +8,11 @@ import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from talk import check, say, told, until
-from topics import create_topics
+from topics import create_topics, when_served
 
 BOOTSTRAP, TOPIC, GROUP, STRATEGY = sys.argv[1:]
 PARTITIONS = 6
@@ -47,7 +47,8 @@ class Member(threading.Thread):
         consumer.subscribe([TOPIC], on_assign=self.assigned, on_revoke=self.revoked, on_lost=self.lost)
         uncommitted = 0
         while not self.leaving.is_set():
-            for message in consumer.consume(100, 0.1):
+            batch = consumer.consume(100, 0.1)
+            for message in batch:
                 if message.error() is not None:
                     if message.error().name() == "_FATAL":
                         errors.append((self.name_, str(message.error())))
@@ -56,7 +57,7 @@ class Member(threading.Thread):
                 seen.setdefault(place, []).append(message.value())
                 self.processed += 1
                 uncommitted += 1
-            if uncommitted >= 50:
+            if uncommitted >= 50 or (uncommitted and not batch):
                 try:
                     consumer.commit(asynchronous=False)
                     uncommitted = 0
@@ -137,16 +138,7 @@ def progress(members, what):
 def committed():
     partitions = [TopicPartition(TOPIC, partition) for partition in range(PARTITIONS)]
     request = [ConsumerGroupTopicPartitions(GROUP, partitions)]
-
-    def asked():
-        try:
-            return admin.list_consumer_group_offsets(request)[GROUP].result(60)
-        except KafkaException as error:
-            # A coordinator that has just started says so; the client's administrator does not try again.
-            check(error.args[0].name() in ("COORDINATOR_LOAD_IN_PROGRESS", "NOT_COORDINATOR"), error)
-            return None
-
-    answer = until(asked, "the committed offsets")
+    answer = when_served(lambda: admin.list_consumer_group_offsets(request)[GROUP].result(60))
     return {partition.partition: partition.offset for partition in answer.topic_partitions}
 
 
@@ -179,6 +171,8 @@ for place, value in source.acknowledged.items():
 ends = {}
 for partition, offset in seen:
     ends[partition] = max(ends.get(partition, 0), offset + 1)
+# Each member that leaves starts a rebalance, in which the last commit of the next member can be rejected.
+until(lambda: committed() == ends, lambda: f"committed {committed()}, processed to {ends}")
 for member in members:
     member.leave()
 check(not errors, errors)

@@ -3,7 +3,8 @@
 moves.py BOOTSTRAP TOPIC PARTITIONS [PAUSE]
 Sends a record every PAUSE seconds, or 0.0005.
 Says "going" and goes on until it is told "enough"; told "more", it says so once more was acknowledged in every partition, and
-told "rebalances" how often the group of its two consumers has been rebalanced since "going". No
+told "rebalances" how often the group of its two consumers has been rebalanced since "going".
+"latency" is answered with the highest produce latency since it was last requested. No
 client may see an error; every acknowledged record is read once,
 in its partition's order, and the offsets have no holes.
 """
@@ -23,6 +24,7 @@ acknowledged = {}
 grown = [0] * PARTITIONS
 read = {}
 errors = []
+latencies = []
 # Partitions of each consumer of the group, as often as it was given some.
 assignments = []
 enough = threading.Event()
@@ -35,6 +37,15 @@ def delivered(error, message):
     else:
         acknowledged[message.value()] = (message.partition(), message.offset())
         grown[message.partition()] += 1
+        latencies.append(message.latency())
+
+
+def highest_latency():
+    """The highest produce latency since the previous call, in seconds."""
+    count = len(latencies)
+    highest = max(latencies[:count], default=0)
+    del latencies[:count]
+    return highest
 
 
 def produce():
@@ -75,7 +86,7 @@ until(
 )
 say("going")
 settled = len(assignments)
-until_enough(lambda: list(grown), lambda: len(assignments) - settled, errors)
+until_enough(lambda: list(grown), lambda: len(assignments) - settled, errors, highest_latency)
 enough.set()
 threads[0].join(90)
 until(lambda: len(read) >= len(acknowledged), lambda: f"{len(read)} of {len(acknowledged)} were read")

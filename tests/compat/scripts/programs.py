@@ -16,7 +16,7 @@ import threading
 from confluent_kafka import Consumer, TopicPartition
 
 from talk import check, say, until, until_enough
-from topics import create_topics
+from topics import create_topics, when_served
 
 BOOTSTRAP, PARTITIONS, JAVA = sys.argv[1], int(sys.argv[2]), sys.argv[3:]
 PAUSE_S = 0.002
@@ -80,7 +80,8 @@ class Program:
             say("lost", line)
         check(sorted(self.read) == list(range(sent)), self.topic, "has lost a record or has one twice")
         log = Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": "none"})
-        ends = [log.get_watermark_offsets(TopicPartition(self.topic, index), 60)[1] for index in range(PARTITIONS)]
+        places = [TopicPartition(self.topic, index) for index in range(PARTITIONS)]
+        ends = [when_served(lambda: log.get_watermark_offsets(place, 60))[1] for place in places]
         log.close()
         check(ends == self.grown, self.topic, "ends at", ends, "and was read up to", self.grown)
 

@@ -13,7 +13,7 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, To
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from talk import check, say, until
-from topics import create_topics
+from topics import create_topics, when_served
 
 ACTION, BOOTSTRAP = sys.argv[1:]
 COMPRESSIONS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -81,7 +81,7 @@ def records(topic, partition):
                          "auto.offset.reset": "error", "enable.partition.eof": True, "check.crcs": True})
     place = TopicPartition(topic, partition)
     until(lambda: leads(topic, partition), f"{topic}-{partition} has no leader")
-    low, high = consumer.get_watermark_offsets(place, timeout=60)
+    low, high = when_served(lambda: consumer.get_watermark_offsets(place, timeout=60))
     consumer.assign([TopicPartition(topic, partition, low)])
     found, newest = [], {}
     while (message := consumer.poll(60)) is not None:
@@ -111,8 +111,8 @@ def read():
         entries = next(iter(admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, topic)]).values()))
         found[f"configs of {topic}"] = {name: entries.result(60)[name].value for name in config}
     for group in GROUPS:
-        asked = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
-        places = next(iter(asked.values())).result(60).topic_partitions
+        request = [ConsumerGroupTopicPartitions(group)]
+        places = when_served(lambda: admin.list_consumer_group_offsets(request)[group].result(60)).topic_partitions
         found[f"offsets of {group}"] = sorted([p.topic, p.partition, p.offset, p.metadata] for p in places)
     found["topics"] = sorted(name for name in admin.list_topics(timeout=60).topics if not name.startswith("__"))
     say("found", json.dumps(found))

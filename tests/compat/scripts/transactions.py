@@ -17,7 +17,7 @@ GROUP = "readers"
 
 
 def transactional(name):
-    producer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": name, "transaction.timeout.ms": 60_000})
+    producer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": name, "transaction.timeout.ms": 600_000})
     producer.init_transactions(60)
     return producer
 

@@ -9,6 +9,7 @@
 mod application;
 pub mod archive;
 mod java;
+mod latency;
 mod secured;
 
 pub use application::Application;
@@ -17,4 +18,5 @@ pub use aquifer_harness::{
     released, run_script, script,
 };
 pub use java::{JavaTools, ToolOutput};
+pub use latency::LatencyControl;
 pub use secured::Secured;

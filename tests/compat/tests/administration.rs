@@ -25,7 +25,7 @@ const AT_ONCE: [(&str, &str); 4] = [
 
 #[tokio::test]
 async fn retention_by_size_removes_objects_from_the_store() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -54,7 +54,7 @@ async fn retention_by_size_removes_objects_from_the_store() {
 
 #[tokio::test]
 async fn retention_by_time_and_topic_deletion_empty_the_store() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -84,7 +84,7 @@ async fn retention_by_time_and_topic_deletion_empty_the_store() {
 
 #[tokio::test]
 async fn deleted_records_take_their_objects_along() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -16,7 +16,7 @@ const SECRETS: [(&str, &str); 3] = [
 
 #[tokio::test]
 async fn a_bundle_has_everything_of_a_running_node_but_its_secrets() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -66,7 +66,7 @@ fn collect(dir: &Path, words: &[&str]) -> (String, String) {
 
 #[tokio::test]
 async fn the_log_is_found_and_what_is_not_found_is_said() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

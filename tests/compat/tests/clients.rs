@@ -297,7 +297,7 @@ async fn kcat_and_kafkas_tools_work_with_the_file_store() {
 
 #[tokio::test]
 async fn kcat_and_kafkas_tools_work_with_minio() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(minio) = or_skip(Minio::start().await) else { return };
@@ -313,7 +313,7 @@ async fn kcat_and_kafkas_tools_work_with_minio() {
 
 #[tokio::test]
 async fn kcat_and_kafkas_tools_work_with_hdfs() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(hdfs) = or_skip(Hdfs::start(3).await) else { return };

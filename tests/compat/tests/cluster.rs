@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, JavaTools, Script, Target, run_script};
+use aquifer_compat::{Cluster, JavaTools, LatencyControl, Script, Target, run_script};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
@@ -28,7 +28,7 @@ fn plan(of: impl Fn(usize) -> String) -> String {
 
 #[tokio::test]
 async fn partitions_move_by_kafkas_tools_and_no_client_notices() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         // It starts Aquifer's own cluster.
         return;
     }
@@ -42,41 +42,52 @@ async fn partitions_move_by_kafkas_tools_and_no_client_notices() {
         return;
     };
     script.expect("going", LIMIT).await;
+    let control = LatencyControl::measure(&mut script).await;
 
     let file = dir.path().join("plan.json");
     let name = file.to_str().expect("a path of letters");
     for round in 0..3 {
         // Each partition to the next node, and in the end to where it began.
         fs::write(&file, plan(|index| ((index + round + 1) % 3 + 1).to_string())).expect("written");
-        let mut reassign = async |action: &str| {
-            let all = ["--bootstrap-server", &bootstrap, "--reassignment-json-file", name, action];
-            tools.run(REASSIGN, &all).await.ok()
-        };
-        let said = reassign("--execute").await;
+        let all = ["--bootstrap-server", &bootstrap, "--reassignment-json-file", name, "--execute"];
+        let said = tools.run(REASSIGN, &all).await.ok();
         assert!(said.contains("Successfully started partition reassignments"), "{said}");
-        let deadline = tokio::time::Instant::now() + LIMIT;
-        loop {
-            let said = reassign("--verify").await;
-            if said.matches("is completed").count() == PARTITIONS {
-                break;
-            }
-            assert!(tokio::time::Instant::now() < deadline, "round {round}: {said}");
-        }
+        until_reassigned(&mut tools, &bootstrap, name).await;
     }
 
     // A leader among the new replicas stays, until the preferred one is elected.
     fs::write(&file, plan(|_| "1,2,3".to_owned())).expect("written");
     let all = ["--bootstrap-server", &bootstrap, "--reassignment-json-file", name, "--execute"];
     tools.run(REASSIGN, &all).await.ok();
+    until_reassigned(&mut tools, &bootstrap, name).await;
     let all = ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
     let said = tools.run(ELECT, &all).await.ok();
     assert!(said.contains("Successfully completed leader election (PREFERRED)"), "{said}");
 
     the_cluster_is_shown(&mut tools, &bootstrap).await;
     a_cancelled_reassignment_leaves_no_trace(&cluster, &mut tools, &file).await;
+    control.assert_unnoticed(&mut script).await;
     script.tell("enough").await;
     script.finish(LIMIT).await;
     cluster.stop().await;
+}
+
+/// Runs `kafka-reassign-partitions.sh` until its output has `phrase` once for each partition. The tool queries any
+/// broker, and that broker may not have applied the latest change yet.
+async fn until_reported(tools: &mut JavaTools, bootstrap: &str, action: &[&str], phrase: &str) {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    loop {
+        let said = tools.run(REASSIGN, &[&["--bootstrap-server", bootstrap], action].concat()).await.ok();
+        if said.matches(phrase).count() == PARTITIONS {
+            return;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{action:?}: {said}");
+    }
+}
+
+async fn until_reassigned(tools: &mut JavaTools, bootstrap: &str, plan_file: &str) {
+    until_reported(tools, bootstrap, &["--reassignment-json-file", plan_file, "--verify"], "is completed")
+        .await;
 }
 
 /// To a node that is drained no partition goes: it waits until it is cancelled.
@@ -85,20 +96,18 @@ async fn a_cancelled_reassignment_leaves_no_trace(cluster: &Cluster, tools: &mut
     assert_eq!(code, 0, "{said}");
     let bootstrap = cluster.bootstrap();
     let name = file.to_str().expect("a path of letters");
-    let mut reassign = async |action: &[&str]| {
+    let reassign = async |tools: &mut JavaTools, action: &[&str]| {
         tools.run(REASSIGN, &[&["--bootstrap-server", &bootstrap], action].concat()).await.ok()
     };
     let before = fs::read_to_string(file).expect("the last plan");
     fs::write(file, plan(|_| "3".to_owned())).expect("written");
-    reassign(&["--reassignment-json-file", name, "--execute"]).await;
-    let said = reassign(&["--list"]).await;
-    assert_eq!(said.matches("removing: 1,2.").count(), PARTITIONS, "{said}");
-    let said = reassign(&["--reassignment-json-file", name, "--cancel"]).await;
+    reassign(tools, &["--reassignment-json-file", name, "--execute"]).await;
+    until_reported(tools, &bootstrap, &["--list"], "removing: 1,2.").await;
+    let said = reassign(tools, &["--reassignment-json-file", name, "--cancel"]).await;
     assert!(said.contains("Successfully cancelled partition reassignments"), "{said}");
-    assert!(reassign(&["--list"]).await.contains("No partition reassignments found."));
     fs::write(file, before).expect("written");
-    let said = reassign(&["--reassignment-json-file", name, "--verify"]).await;
-    assert_eq!(said.matches("is completed").count(), PARTITIONS, "{said}");
+    until_reassigned(tools, &bootstrap, name).await;
+    assert!(reassign(tools, &["--list"]).await.contains("No partition reassignments found."));
 }
 
 /// Tools that ask for what a cluster has, or has not.
@@ -122,7 +131,7 @@ async fn the_cluster_is_shown(tools: &mut JavaTools, bootstrap: &str) {
 
 #[tokio::test]
 async fn kafkas_tools_query_a_follower_change_a_log_level_and_unregister_a_broker() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(mut tools) = JavaTools::start().await else { return };
@@ -164,7 +173,7 @@ async fn kafkas_tools_query_a_follower_change_a_log_level_and_unregister_a_broke
 /// mirrors' windows are under such a load, must hold it and not refuse it.
 #[tokio::test]
 async fn a_producer_at_full_speed_keeps_its_order_without_idempotence() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -2,11 +2,13 @@
 
 use std::path::Path;
 use std::process::Stdio;
+use std::time::UNIX_EPOCH;
 
 use aquifer_compat::{LIMIT, Node, Target, aquifer};
 use aquifer_services::{Artifact, free_port, or_skip};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
+use tokio::time::Instant;
 
 /// What a command said.
 struct Said {
@@ -20,11 +22,12 @@ struct Line {
     bootstrap: String,
     /// Further words of each command.
     more: Vec<String>,
+    target: Target,
 }
 
 impl Line {
-    fn to(bootstrap: &str) -> Self {
-        Self { bootstrap: bootstrap.to_owned(), more: Vec::new() }
+    fn to(target: Target, bootstrap: &str) -> Self {
+        Self { bootstrap: bootstrap.to_owned(), more: Vec::new(), target }
     }
 
     async fn run(&self, words: &[&str], input: &str) -> Said {
@@ -51,7 +54,26 @@ impl Line {
 
     /// Whether a command that works says that it changed something.
     async fn changes(&self, words: &[&str]) -> bool {
-        self.json(words).await["changed"].as_bool().expect("it says so")
+        let changed = self.json(words).await["changed"].as_bool().expect("it says so");
+        if changed {
+            self.until_applied().await;
+        }
+        changed
+    }
+
+    /// Apache Kafka acknowledges a metadata change before its broker has applied it. The broker applies changes in order, so
+    /// this makes one more change and waits until that is visible.
+    async fn until_applied(&self) {
+        if !self.target.is_kafka() {
+            return;
+        }
+        let marker = UNIX_EPOCH.elapsed().expect("the clock is set").as_micros().to_string();
+        self.json(&["config", "alter", "broker", "1", "--set", &format!("log.flush.interval.ms={marker}")])
+            .await;
+        let deadline = Instant::now() + LIMIT;
+        while !self.run(&["config", "describe", "broker", "1", "--all"], "").await.out.contains(&marker) {
+            assert!(Instant::now() < deadline, "Kafka's broker does not apply a change");
+        }
     }
 
     /// What a command says that fails.
@@ -71,7 +93,7 @@ const OPEN: [(&str, &str); 2] = [
 async fn all_commands(target: Target) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start_as(target, dir.path(), &OPEN).await;
-    let line = Line::to(&node.bootstrap());
+    let line = Line::to(target, &node.bootstrap());
     topics(&line).await;
     records(&line).await;
     imperfect_input(&line).await;
@@ -98,7 +120,7 @@ async fn commands_do_what_they_say() {
 
 #[tokio::test]
 async fn commands_do_the_same_to_kafka() {
-    if !Target::chosen().is_kafka() && or_skip(Artifact::Kafka.find()).is_some() {
+    if !Target::chosen().skip_if_kafka() && or_skip(Artifact::Kafka.find()).is_some() {
         all_commands(Target::Kafka).await;
     }
 }
@@ -154,7 +176,7 @@ async fn records(line: &Line) {
 
 async fn imperfect_input(line: &Line) {
     // An address as it is copied from `advertised.listeners`.
-    let line = Line::to(&format!("PLAINTEXT://{}", line.bootstrap));
+    let line = Line::to(line.target, &format!("PLAINTEXT://{}", line.bootstrap));
     assert!(line.changes(&["topic", "create", "input", "--partitions", "1"]).await);
     let said = line
         .run(&["produce", "input", "--key-separator", ","], "\u{feff}a,1\r\nb,2\r\nbroken\r\nc,3\r\n")
@@ -232,6 +254,7 @@ async fn rights(line: &Line) {
     let create = ["user", "create", "ann", "--password-file", "-"];
     let said = line.run(&create, "ann-secret\n").await;
     assert_eq!(said.out, "created user 'ann'\n", "{}", said.err);
+    line.until_applied().await;
     let users = line.json(&["user", "list"]).await;
     assert_eq!(users, json!([{ "user": "ann", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"] }]));
     assert!(line.changes(&["user", "delete", "ann"]).await);
@@ -241,7 +264,7 @@ async fn rights(line: &Line) {
 /// A user made by the command line logs in with it.
 #[tokio::test]
 async fn a_new_user_logs_in_by_a_file_for_kafkas_tools() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -256,7 +279,7 @@ async fn a_new_user_logs_in_by_a_file_for_kafkas_tools() {
     ];
     node.configure(&[&OPEN[..], &settings].concat());
     node.start_again().await;
-    let open = Line::to(&node.bootstrap());
+    let open = Line::to(Target::Aquifer, &node.bootstrap());
     let said = open.run(&["user", "create", "ann", "--password-file", "-"], "ann-secret").await;
     assert_eq!(said.code, Some(0), "{}", said.err);
     assert!(
@@ -269,6 +292,7 @@ async fn a_new_user_logs_in_by_a_file_for_kafkas_tools() {
     let ann = |password: &str| Line {
         bootstrap: secured.clone(),
         more: vec!["--command-config".to_owned(), login(dir.path(), password)],
+        target: Target::Aquifer,
     };
     let listed = ann("ann-secret").json(&["topic", "list"]).await;
     assert_eq!((listed.as_array().expect("a list").len(), &listed[0]["name"]), (1, &json!("seen")));

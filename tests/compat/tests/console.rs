@@ -48,7 +48,7 @@ async fn walk(dir: &Path, url: &str, login: &[&str]) -> Option<Vec<String>> {
 
 #[tokio::test]
 async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
-    if Target::chosen().is_kafka() || or_skip(Artifact::Browser.find()).is_none() {
+    if Target::chosen().skip_if_kafka() || or_skip(Artifact::Browser.find()).is_none() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -85,7 +85,7 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
 
 #[tokio::test]
 async fn users_sign_in_with_their_kafka_password_and_change_what_they_may() {
-    if Target::chosen().is_kafka() || or_skip(Artifact::Browser.find()).is_none() {
+    if Target::chosen().skip_if_kafka() || or_skip(Artifact::Browser.find()).is_none() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

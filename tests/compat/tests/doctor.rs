@@ -33,7 +33,7 @@ fn of<'a>(told: &'a Value, subject: &str) -> Vec<(&'a str, &'a str)> {
 
 #[tokio::test]
 async fn what_is_in_a_nodes_way_is_told_before_it_starts() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -79,7 +79,7 @@ fn installed(dir: &Path, config: &Path) -> (PathBuf, String) {
 
 #[tokio::test]
 async fn root_has_the_units_user_look_at_the_store() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     if Command::new("id").arg("-u").output().expect("it runs").stdout != b"0\n" {

@@ -53,7 +53,7 @@ async fn static_members_keep_their_partitions_and_fence_impostors() {
 /// A client that closes says it once, and its coordinator may have moved since it looked for it.
 #[tokio::test]
 async fn who_says_to_any_broker_that_it_leaves_has_left() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         // There only the coordinator listens.
         return;
     }

@@ -14,7 +14,7 @@ fn parts(answer: &str) -> (&str, &str) {
 
 #[tokio::test]
 async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -57,7 +57,7 @@ async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() 
 
 #[tokio::test]
 async fn the_port_asks_for_a_password_over_tls_where_it_is_told_to() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -43,7 +43,7 @@ fn text_of(path: &Path) -> &str {
 
 #[tokio::test]
 async fn every_tool_reports_a_lost_quorum_first() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -89,7 +89,7 @@ async fn every_tool_reports_a_lost_quorum_first() {
 
 #[tokio::test]
 async fn a_missing_or_empty_store_is_reported_although_nothing_is_written() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

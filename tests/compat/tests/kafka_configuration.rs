@@ -37,7 +37,7 @@ log.retention.check.interval.ms=300000
 
 #[tokio::test]
 async fn kafkas_own_file_and_four_lines_make_a_node() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, Script, Target, aquifer, java_program, kcat};
+use aquifer_compat::{Cluster, LatencyControl, Script, Target, aquifer, java_program, kcat};
 use aquifer_services::free_ports;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -11,7 +11,11 @@ const PARTITIONS: usize = 6;
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// librdkafka's, Java's and kcat's clients, each with producers and consumers that go on and on.
-struct Clients(Vec<Script>);
+struct Clients {
+    /// The first one is `moves.py`.
+    scripts: Vec<Script>,
+    control: LatencyControl,
+}
 
 impl Clients {
     async fn going(cluster: &Cluster) -> Option<Self> {
@@ -20,23 +24,26 @@ impl Clients {
         let (bootstrap, partitions) = (cluster.bootstrap(), PARTITIONS.to_string());
         let mut programs = vec![bootstrap.as_str(), &partitions];
         programs.extend(java.iter().map(String::as_str));
-        let mut clients = Self(vec![
+        let mut scripts = vec![
             Script::start("moves.py", &[&bootstrap, "events", &partitions]).await?,
             Script::start("programs.py", &programs).await?,
-        ]);
-        clients.hear("going").await;
-        Some(clients)
+        ];
+        for script in &mut scripts {
+            script.expect("going", LIMIT).await;
+        }
+        let control = LatencyControl::measure(&mut scripts[0]).await;
+        Some(Self { scripts, control })
     }
 
     async fn tell(&mut self, word: &str) {
-        for script in &mut self.0 {
+        for script in &mut self.scripts {
             script.tell(word).await;
         }
     }
 
     async fn hear(&mut self, word: &str) -> Vec<String> {
         let mut answers = Vec::new();
-        for script in &mut self.0 {
+        for script in &mut self.scripts {
             answers.push(script.expect(word, LIMIT).await);
         }
         answers
@@ -48,14 +55,16 @@ impl Clients {
         self.hear("more").await;
     }
 
-    /// The groups have gone on as they were, and all that was sent was read once; gives the connections that were lost.
+    /// Checks that no group was rebalanced, no record was delayed for long, and every record was read once.
+    /// Returns the connections that were lost.
     async fn well(mut self, cluster: &Cluster) -> Vec<String> {
         self.tell("rebalances").await;
         let rebalances = self.hear("rebalances").await;
         assert_eq!(rebalances, ["0", "0"], "{}", cluster.logged("rebalance"));
+        self.control.assert_unnoticed(&mut self.scripts[0]).await;
         self.tell("enough").await;
         let mut said = Vec::new();
-        for script in self.0 {
+        for script in self.scripts {
             said.extend(script.finish(LIMIT).await);
         }
         said.retain(|line| line.starts_with("lost"));
@@ -77,7 +86,19 @@ async fn until_safe(cluster: &Cluster, via: u16, node: u16) {
     }
 }
 
-/// What `aquifer cluster status` says.
+/// Waits until `aquifer cluster status` finds no problem, and returns its last report.
+async fn settled_status(cluster: &Cluster) -> serde_json::Value {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    loop {
+        let report = status(cluster).await;
+        if report["well"] == true || tokio::time::Instant::now() >= deadline {
+            return report;
+        }
+        tokio::time::sleep(LOOK_AGAIN).await;
+    }
+}
+
+/// The output of `aquifer cluster status`.
 async fn status(cluster: &Cluster) -> serde_json::Value {
     let mut command = tokio::process::Command::new(aquifer());
     command.args(["cluster", "status", "--format", "json", "--bootstrap-server", &cluster.bootstrap()]);
@@ -88,7 +109,7 @@ async fn status(cluster: &Cluster) -> serde_json::Value {
 
 #[tokio::test]
 async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         // It starts Aquifer's own cluster.
         return;
     }
@@ -110,7 +131,7 @@ async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
 
 #[tokio::test]
 async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -123,7 +144,7 @@ async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices(
     let report = cluster.describe(3, 2).await;
     assert_eq!((report["state"].as_str(), report["leads"].as_u64()), (Some("drained"), Some(0)), "{report}");
     clients.more().await;
-    let status = status(&cluster).await;
+    let status = settled_status(&cluster).await;
     let node = &status["nodes"][1];
     assert_eq!(
         (node["leaving"].as_str(), status["well"].as_bool()),
@@ -161,7 +182,7 @@ async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices(
 
 #[tokio::test]
 async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -201,7 +222,7 @@ async fn ended(command: &mut tokio::process::Command) -> (Option<i32>, String) {
 
 #[tokio::test]
 async fn a_controller_that_is_no_broker_ends_when_it_is_decommissioned_and_is_back_when_it_is_resumed() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -42,7 +42,7 @@ async fn start(dir: &Path, kdc: &Kdc) -> Secured {
 
 #[tokio::test]
 async fn clients_of_other_makers_log_in_by_each_mechanism() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(programs) = or_skip(Artifact::Logins.find()) else { return };

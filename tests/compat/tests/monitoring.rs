@@ -60,7 +60,7 @@ fn commit_to_beginning(bootstrap: &str, topic: &str) {
 /// Dashboards that a site has for Kafka's exporters find what they ask for.
 #[tokio::test]
 async fn metrics_have_the_names_of_exporters_for_kafka() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -104,7 +104,7 @@ async fn metrics_have_the_names_of_exporters_for_kafka() {
 /// Whoever coordinates a group asks the leaders of all partitions that it reads.
 #[tokio::test]
 async fn lag_counts_partitions_of_all_nodes() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -140,7 +140,7 @@ async fn lag_counts_partitions_of_all_nodes() {
 
 #[tokio::test]
 async fn each_panel_shows_something_of_a_running_node() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(program) = or_skip(Artifact::Prometheus.find()) else { return };

@@ -36,7 +36,7 @@ fn assert_says(output: &str, words: &[&str]) {
 
 #[tokio::test]
 async fn a_bad_option_names_option_value_and_remedy() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = temporary();
@@ -61,7 +61,7 @@ async fn a_bad_option_names_option_value_and_remedy() {
 
 #[test]
 fn a_configuration_is_checked_without_a_start() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = temporary();
@@ -101,7 +101,7 @@ fn a_configuration_is_checked_without_a_start() {
 
 #[tokio::test]
 async fn without_io_uring_the_remedy_is_named_and_works() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(python) = or_skip(Artifact::Python.find()) else { return };
@@ -128,7 +128,7 @@ async fn without_io_uring_the_remedy_is_named_and_works() {
 
 #[tokio::test]
 async fn a_port_in_use_is_named() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = temporary();
@@ -143,7 +143,7 @@ async fn a_port_in_use_is_named() {
 
 #[tokio::test]
 async fn a_store_of_another_cluster_is_refused() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let (first, second) = (temporary(), temporary());
@@ -164,7 +164,7 @@ async fn a_store_of_another_cluster_is_refused() {
 
 #[tokio::test]
 async fn a_first_start_waits_for_its_store_and_says_so() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = temporary();
@@ -197,7 +197,7 @@ async fn a_first_start_waits_for_its_store_and_says_so() {
 
 #[tokio::test]
 async fn metadata_of_another_cluster_is_refused() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = temporary();
@@ -209,7 +209,7 @@ async fn metadata_of_another_cluster_is_refused() {
 
 #[tokio::test]
 async fn a_wal_frame_damaged_in_the_middle_is_told_with_its_place() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = temporary();
@@ -242,7 +242,7 @@ fn damage(dir: &Path, marker: &[u8]) -> PathBuf {
 
 #[tokio::test]
 async fn a_truncated_object_fails_its_readers_only_and_is_named() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = temporary();
@@ -327,7 +327,7 @@ fn run(command: &mut Command) -> Result<(), String> {
 
 #[tokio::test]
 async fn a_full_disk_at_start_is_told_with_its_directory() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let disk = match SmallDisk::mount() {

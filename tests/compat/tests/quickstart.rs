@@ -95,7 +95,7 @@ impl Quickstart {
 
 #[tokio::test]
 async fn the_demo_verifies_its_records_and_says_so_twice_in_one_directory() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -115,7 +115,7 @@ async fn the_demo_verifies_its_records_and_says_so_twice_in_one_directory() {
 
 #[tokio::test]
 async fn what_it_tells_to_try_works_and_a_stop_leaves_nothing_in_the_wal() {
-    if Target::chosen().is_kafka() || kcat().is_none() {
+    if Target::chosen().skip_if_kafka() || kcat().is_none() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -148,7 +148,7 @@ async fn beside(dir: &Path, words: &[&str]) -> String {
 
 #[tokio::test]
 async fn aquifers_own_commands_work_as_told_and_find_the_node_by_themselves() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -173,7 +173,7 @@ async fn aquifers_own_commands_work_as_told_and_find_the_node_by_themselves() {
 #[tokio::test]
 async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
     let Some(mut tools) = JavaTools::start().await.filter(|_| kcat().is_some()) else { return };
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -216,7 +216,7 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
 
 #[tokio::test]
 async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_stop_at_once() {
-    if Target::chosen().is_kafka() || kcat().is_none() {
+    if Target::chosen().skip_if_kafka() || kcat().is_none() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -263,7 +263,7 @@ async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_s
 
 #[tokio::test]
 async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -286,7 +286,7 @@ async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is
 /// The others wait for it: without a look at all of them nothing would be told for minutes.
 #[tokio::test]
 async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -304,7 +304,7 @@ async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason(
 
 #[tokio::test]
 async fn files_of_another_cluster_are_refused_with_both_names() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -326,7 +326,7 @@ async fn files_of_another_cluster_are_refused_with_both_names() {
 
 #[tokio::test]
 async fn a_quickstart_runs_on_a_real_object_store() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(minio) = or_skip(Minio::start().await) else { return };

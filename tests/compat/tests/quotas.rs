@@ -10,7 +10,7 @@ const WINDOWS: [(&str, &str); 2] = [("quota.window.num", "1"), ("controller.quot
 
 #[tokio::test]
 async fn clients_keep_to_the_quotas_that_kafkas_tool_sets() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(mut tools) = JavaTools::start().await else { return };

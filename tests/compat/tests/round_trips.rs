@@ -48,7 +48,7 @@ async fn everything_written_comes_back_on_the_file_store() {
 
 #[tokio::test]
 async fn everything_written_comes_back_on_minio() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(minio) = or_skip(Minio::start().await) else { return };
@@ -64,7 +64,7 @@ async fn everything_written_comes_back_on_minio() {
 
 #[tokio::test]
 async fn everything_written_comes_back_on_hdfs() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(hdfs) = or_skip(Hdfs::start(3).await) else { return };

@@ -8,7 +8,7 @@ use aquifer_services::{Kdc, free_port, or_skip, skip};
 
 #[tokio::test]
 async fn users_log_in_and_do_what_acls_allow() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -52,7 +52,7 @@ async fn users_log_in_and_do_what_acls_allow() {
 
 #[tokio::test]
 async fn the_first_user_comes_with_the_cluster_and_others_from_a_file() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -107,7 +107,7 @@ async fn the_first_user_comes_with_the_cluster_and_others_from_a_file() {
 
 #[test]
 fn a_check_opens_keystores_and_says_what_is_wrong_with_each() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -147,7 +147,7 @@ fn a_check_opens_keystores_and_says_what_is_wrong_with_each() {
 
 #[tokio::test]
 async fn clients_come_in_by_tls_whatever_the_keystore() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -194,7 +194,7 @@ async fn clients_come_in_by_tls_whatever_the_keystore() {
 
 #[tokio::test]
 async fn an_identity_providers_users_log_in_by_their_tokens() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -240,7 +240,7 @@ async fn an_identity_providers_users_log_in_by_their_tokens() {
 
 #[tokio::test]
 async fn users_of_kerberos_log_in_by_their_tickets() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(kdc) = or_skip(Kdc::start().await) else { return };
@@ -296,7 +296,7 @@ async fn users_of_kerberos_log_in_by_their_tickets() {
 
 #[tokio::test]
 async fn delegation_tokens_log_in_for_their_owner_until_they_end() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(mut java) = JavaTools::start().await else { return };

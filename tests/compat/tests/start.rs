@@ -28,7 +28,7 @@ async fn brokers_told_first(port: u16) -> i32 {
 /// librdkafka's administrative calls wait for a minute after they were told of a cluster without brokers.
 #[tokio::test]
 async fn a_node_that_answers_knows_itself() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

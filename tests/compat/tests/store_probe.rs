@@ -38,7 +38,7 @@ fn assert_usable(output: &Output) {
 
 #[tokio::test]
 async fn a_directory_and_minio_are_probed_and_a_bad_store_is_an_exit_code() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -100,7 +100,7 @@ const KEYS: &str = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentit
 
 #[tokio::test]
 async fn minio_is_found_by_the_variables_that_aws_tools_share() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(minio) = or_skip(Minio::start().await) else { return };
@@ -120,7 +120,7 @@ async fn minio_is_found_by_the_variables_that_aws_tools_share() {
 
 #[tokio::test]
 async fn temporary_keys_are_shown_with_their_token() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let (endpoint, requests) = strict_service();
@@ -155,7 +155,7 @@ async fn temporary_keys_are_shown_with_their_token() {
 
 #[tokio::test]
 async fn hdfs_with_kerberos_is_probed_by_keytab_and_by_ticket_and_serves_a_node() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let Some(kdc) = or_skip(Kdc::start().await) else { return };

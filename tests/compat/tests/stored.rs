@@ -79,7 +79,7 @@ fn grown(release: &str, found: &Value, expected: &Value) {
 
 #[tokio::test]
 async fn a_node_that_an_earlier_release_left_goes_on() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     if let Some(release) = release_to_store() {
@@ -115,7 +115,7 @@ async fn a_node_that_an_earlier_release_left_goes_on() {
 
 #[tokio::test]
 async fn a_cluster_that_an_earlier_release_left_goes_on() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     if let Some(release) = release_to_store() {

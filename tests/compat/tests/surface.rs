@@ -81,7 +81,7 @@ async fn surface() -> Surface {
 
 #[tokio::test]
 async fn what_an_earlier_release_offers_is_still_there() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("stored");

@@ -17,7 +17,7 @@ fn rounds() -> u16 {
 
 #[tokio::test]
 async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_lost() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         // It starts Aquifer's own cluster.
         return;
     }
@@ -41,6 +41,8 @@ async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_l
         script.tell("more").await;
         script.expect("more", LIMIT).await;
         if hangs {
+            // If the node leads no partition, the clients continue before it is fenced.
+            cluster.until_fenced(node % NODES + 1, node).await;
             // A zombie: what it acknowledges now would be lost.
             cluster.thaw(node);
             cluster.until_ended(node).await;
@@ -55,7 +57,7 @@ async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_l
 /// Of one node only the metadata and the store are left, round after round.
 #[tokio::test]
 async fn a_killed_node_without_a_durable_disk_leaves_nothing_acknowledged_behind() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         // It starts Aquifer's own cluster.
         return;
     }
@@ -117,7 +119,7 @@ async fn lose_two_disks(cluster: &mut Cluster) -> Command {
 
 #[tokio::test]
 async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         // It starts Aquifer's own cluster.
         return;
     }

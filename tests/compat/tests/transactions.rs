@@ -141,7 +141,7 @@ async fn the_transactions_tool_lists_describes_and_aborts() {
 
 #[tokio::test]
 async fn a_transaction_that_nobody_ends_is_counted_found_and_aborted() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

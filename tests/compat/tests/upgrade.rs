@@ -10,8 +10,8 @@ const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
 const NODES: u16 = 3;
 const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
-/// Until one of the upgraded nodes was asked.
-const MOST_QUESTIONS: usize = 50;
+/// The newest `aquifer.version` that the released binary supports.
+const RELEASED_LEVEL: u16 = 5;
 
 /// The same command with another binary.
 fn with(binary: &Path, command: &Command) -> Command {
@@ -34,27 +34,36 @@ async fn more(clients: &mut Script) {
     clients.expect("more", LIMIT).await;
 }
 
-/// The level in force and the highest that upgraded nodes support, as Kafka's tool shows them. It asks any node; one of the old
-/// release knows no levels.
-async fn level(tools: &mut JavaTools, bootstrap: &str) -> (String, String) {
-    let mut said = String::new();
-    for _ in 0..MOST_QUESTIONS {
-        said = tools.run(FEATURES, &["--bootstrap-server", bootstrap, "describe"]).await.ok();
-        if said.contains("aquifer.version") {
-            break;
-        }
-    }
+/// The finalized level and the highest supported level, as `kafka-features.sh` shows them. The tool queries any node.
+async fn levels(tools: &mut JavaTools, bootstrap: &str) -> (u16, u16) {
+    let said = tools.run(FEATURES, &["--bootstrap-server", bootstrap, "describe"]).await.ok();
     let line = said.lines().find(|line| line.contains("aquifer.version")).unwrap_or_else(|| panic!("{said}"));
     let value = |name: &str| {
-        let (_, rest) = line.split_once(name).unwrap_or_else(|| panic!("{name}: {said}"));
-        rest.split_whitespace().next().unwrap_or_default().to_owned()
+        let number = line.split_once(name).and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
+        number.unwrap_or_else(|| panic!("{name}: {said}"))
     };
     (value("FinalizedVersionLevel:"), value("SupportedMaxVersion:"))
 }
 
+/// Queries the levels until they are as `wanted`.
+async fn until_levels(
+    tools: &mut JavaTools,
+    bootstrap: &str,
+    wanted: impl Fn(u16, u16) -> bool,
+) -> (u16, u16) {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    loop {
+        let (finalized, supported) = levels(tools, bootstrap).await;
+        if wanted(finalized, supported) {
+            return (finalized, supported);
+        }
+        assert!(tokio::time::Instant::now() < deadline, "level {finalized}, supported up to {supported}");
+    }
+}
+
 #[tokio::test]
 async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
-    if Target::chosen().is_kafka() {
+    if Target::chosen().skip_if_kafka() {
         // It starts Aquifer's own cluster.
         return;
     }
@@ -76,23 +85,24 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     replace(&mut cluster, 2, &new, &mut clients).await;
 
     let first = bootstrap.split(',').next().expect("an address").to_owned();
-    let (present, newest) = level(&mut tools, &first).await;
-    assert_eq!(present, "1", "nobody has raised it");
+    let (present, newest) = until_levels(&mut tools, &first, |_, supported| supported > RELEASED_LEVEL).await;
+    assert_eq!(present, RELEASED_LEVEL, "an upgrade does not raise the level");
     let asked = format!("aquifer.version={newest}");
     let raise = ["--bootstrap-server", &first, "upgrade", "--feature", &asked];
     let said = tools.run(FEATURES, &raise).await.failed();
-    assert!(said.contains("Broker 3 only supports versions 1 to 1"), "{said}");
+    assert!(said.contains(&format!("Broker 3 only supports versions 1 to {RELEASED_LEVEL}")), "{said}");
     replace(&mut cluster, 3, &new, &mut clients).await;
     tools.run(FEATURES, &[&raise[..], &["--dry-run"]].concat()).await.ok();
-    assert_eq!(level(&mut tools, &first).await.0, "1", "it was only asked");
+    assert_eq!(levels(&mut tools, &first).await.0, RELEASED_LEVEL, "a dry run changes nothing");
     tools.run(FEATURES, &raise).await.ok();
-    assert_eq!(level(&mut tools, &first).await.0, newest);
+    until_levels(&mut tools, &first, |finalized, _| finalized == newest).await;
     more(&mut clients).await;
 
     // Now there is no way back.
     let command = cluster.terminate(3).await;
     cluster.launch(3, &with(&old, &command));
     let said = cluster.until_ended(3).await;
+    // This is the released binary's text.
     assert!(said.contains("written by a later release of aquifer"), "{said}");
     cluster.start_again(3, &command).await;
     more(&mut clients).await;

@@ -6,7 +6,7 @@ import threading
 import time
 
 LIMIT_S = 120
-# For what the test does between two words.
+# For a wait that lasts through all the faults of a test.
 LONGEST_S = 600
 
 _told = queue.Queue()
@@ -29,8 +29,8 @@ def say(*words):
     print(*words, flush=True)
 
 
-def told(limit=LIMIT_S):
-    """The next line from the test; it must come."""
+def told(limit=None):
+    """Returns the next line from the test. The test has its own time limits, and kills the script when it fails."""
     word = _told.get(timeout=limit)
     if word is None:
         raise SystemExit("the test has gone")
@@ -61,9 +61,15 @@ def check(condition, *words):
         raise SystemExit("CHECK FAILED: " + " ".join(str(word) for word in words))
 
 
-def until_enough(grown, rebalances, errors):
-    """Answers the test until it says "enough": "more" when every partition has grown, "rebalances" with their number."""
-    while (word := told(LONGEST_S)) != "enough":
+def until_enough(grown, rebalances, errors, latency=None):
+    """Answers the test until it sends "enough".
+
+    "more" is answered when every partition has grown. "rebalances" and "latency" are answered with those functions' results.
+    """
+    while (word := told()) != "enough":
+        if word == "latency":
+            say("latency", latency())
+            continue
         if word == "rebalances":
             say("rebalances", rebalances())
             continue

@@ -7,6 +7,8 @@ use aquifer_services::skip;
 
 /// Set, to the test's directory, inside the namespaces.
 const INSIDE: &str = "AQUIFER_TEST_INSIDE";
+/// The file by which the inner test shows that it ran.
+const STARTED: &str = "started";
 const NAMESPACES: &[&str] = &["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
 /// Runs the test `name` of this program again in namespaces of its own, which the kernel takes down with it however it ends:
@@ -17,7 +19,9 @@ const NAMESPACES: &[&str] = &["--net", "--mount", "--pid", "--fork", "--kill-chi
 /// If the test fails inside.
 pub fn in_own_namespaces(name: &str, parent: &Path) -> Option<PathBuf> {
     if let Some(dir) = env::var_os(INSIDE) {
-        return Some(dir.into());
+        let dir = PathBuf::from(dir);
+        fs::write(dir.join(STARTED), "").expect("the test's directory is writable");
+        return Some(dir);
     }
     let probe =
         Command::new("unshare").args(NAMESPACES).args(["mount", "-t", "tmpfs", "none", "/mnt"]).output();
@@ -41,6 +45,8 @@ pub fn in_own_namespaces(name: &str, parent: &Path) -> Option<PathBuf> {
         .status()
         .expect("setpriv starts");
     assert!(status.success(), "{name} failed in its namespaces: {status}");
+    // The test harness also exits with success if no test has that name.
+    assert!(dir.0.join(STARTED).exists(), "there is no test named {name}");
     None
 }
 

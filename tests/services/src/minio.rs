@@ -17,7 +17,7 @@ const READY: Duration = Duration::from_secs(60);
 const CERTIFICATES: &str = "certificates";
 /// What a server with TLS answers to a request in the clear.
 const SPEAKS_TLS: u16 = 400;
-/// Another process may take the port between our look and MinIO's bind.
+/// A failed start of an external service is not a result of the test, so the start is attempted this many times.
 const STARTS: usize = 3;
 
 /// A MinIO server with one drive.
@@ -76,7 +76,9 @@ impl Minio {
             let port = free_port();
             match start(&program, directory.path(), (address, port), tls).await {
                 Ok(process) => return Ok(Self { process, program, address, port, tls, directory }),
-                Err(ServiceError::Ended { .. }) if starts < STARTS => starts += 1,
+                Err(ServiceError::Ended { .. } | ServiceError::NotReady { .. }) if starts < STARTS => {
+                    starts += 1;
+                }
                 Err(error) => return Err(error),
             }
         }

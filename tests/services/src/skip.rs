@@ -5,10 +5,10 @@ use std::thread;
 
 use crate::ServiceError;
 
-/// The service, or None after the test was reported as skipped because it is not installed.
+/// Returns the service. If it is not installed, reports a skip and returns `None`.
 ///
 /// # Panics
-/// If it is installed and did not start: that is a failure of the test.
+/// If the service is installed but did not start.
 pub fn or_skip<T>(started: Result<T, ServiceError>) -> Option<T> {
     match started {
         Ok(service) => Some(service),
@@ -20,15 +20,15 @@ pub fn or_skip<T>(started: Result<T, ServiceError>) -> Option<T> {
     }
 }
 
-/// Reports the running test as skipped: a line on standard error, and one in the file that
-/// `$AQUIFER_SKIP_LOG` names, where CI counts them.
-#[expect(clippy::print_stderr, reason = "a test's way to tell a person")]
+/// Reports the running test as skipped, on standard error and in the file `$AQUIFER_SKIP_LOG`.
+/// `tests/run` counts the lines of that file, and fails unless `tests/allowed-skips.txt` lists each of them.
+#[expect(clippy::print_stderr, reason = "the output of a test")]
 pub fn skip(reason: &str) {
     let test = thread::current().name().unwrap_or("a test").to_owned();
     let line = format!("SKIPPED: {test}: {reason}\n");
     eprint!("{line}");
     let Some(path) = env::var_os("AQUIFER_SKIP_LOG") else { return };
-    // One write in append mode: lines of tests that run side by side do not mix.
+    // One write in append mode: lines of concurrent tests do not interleave.
     let written = OpenOptions::new()
         .create(true)
         .append(true)

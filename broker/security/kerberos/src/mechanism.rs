@@ -131,7 +131,6 @@ impl Mechanism for Gssapi {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
     use std::process::Command;
 
     use super::*;
@@ -150,9 +149,7 @@ mod tests {
             return;
         }
         if let Err(error) = Gss::load() {
-            writeln!(std::io::stderr(), "skipped: MIT's Kerberos library is missing: {error}")
-                .expect("written");
-            return;
+            return aquifer_services::skip(&format!("the MIT Kerberos library is missing: {error}"));
         }
         let dir = tempfile::tempdir().expect("a directory");
         let (config, keytab) = (dir.path().join("krb5.conf"), dir.path().join("kafka.keytab"));

@@ -12,7 +12,7 @@ use crate::support::{Lab, commit, get, hand_lead_to, leader_of, set, single, unt
 struct Small(tempfile::TempDir);
 
 impl Small {
-    /// `None`, and a line that says so, where mounting is not allowed.
+    /// Reports a skip and returns `None` if mounting is not allowed.
     fn mount(megabytes: u64) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let size = format!("size={megabytes}m");
@@ -21,7 +21,7 @@ impl Small {
         if mount.is_ok_and(|output| output.status.success()) {
             return Some(Self(dir));
         }
-        eprintln!("SKIPPED: this test mounts a tmpfs, which needs root");
+        aquifer_services::skip("mounting a tmpfs needs root");
         None
     }
 

@@ -1,10 +1,6 @@
 //! The quorum as its users see it: members on real directories, in one process and in one that is killed.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stderr,
-    reason = "a test: what fails here fails the test, and what is skipped says so"
-)]
+#![expect(clippy::unwrap_used, reason = "a failure here fails the test")]
 
 mod disk_full;
 mod killed;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::process::Command;
 
 /// A driver needs a few seconds. A client that cannot get past an offset never exits.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(180);
 const JAVA_OPTIONS: [&str; 4] = [
     "-Xmx128m",
     "-XX:+UseSerialGC",

@@ -39,7 +39,9 @@ impl HaHdfs {
         let mut starts = 1;
         loop {
             match Self::start_once(datanodes).await {
-                Err(ServiceError::Ended { .. }) if starts < STARTS => starts += 1,
+                Err(ServiceError::Ended { .. } | ServiceError::NotReady { .. }) if starts < STARTS => {
+                    starts += 1;
+                }
                 result => return result,
             }
         }

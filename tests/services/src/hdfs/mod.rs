@@ -13,6 +13,7 @@ pub use ha::HaHdfs;
 
 /// Three DataNodes are ready in nine seconds when the machine is idle.
 const READY: Duration = Duration::from_secs(180);
+/// A failed start of an external service is not a result of the test, so the start is attempted this many times.
 const STARTS: usize = 3;
 
 /// An HDFS cluster on loopback: a NameNode and some DataNodes.
@@ -55,7 +56,9 @@ impl Hdfs {
         let mut starts = 1;
         loop {
             match Self::start_once(datanodes, kerberos).await {
-                Err(ServiceError::Ended { .. }) if starts < STARTS => starts += 1,
+                Err(ServiceError::Ended { .. } | ServiceError::NotReady { .. }) if starts < STARTS => {
+                    starts += 1;
+                }
                 result => return result,
             }
         }
