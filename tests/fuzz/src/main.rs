@@ -1,4 +1,4 @@
-//! The long run: `cargo run --profile fast -p aquifer-fuzz -- --inputs 100000000`.
+//! The long run: `cargo run --release -p aquifer-fuzz -- --inputs 100000000`.
 #![expect(clippy::print_stdout, reason = "a command says what it found")]
 
 use std::process::ExitCode;

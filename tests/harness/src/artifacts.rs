@@ -38,10 +38,10 @@ pub fn aquifer() -> PathBuf {
     }
     let target = env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target"), PathBuf::from);
-    let path = target.join("fast/aquifer");
+    let path = target.join("optimized/aquifer");
     assert!(
         path.is_file(),
-        "no binary to test: run `cargo build --profile fast -p aquifer-node` or set AQUIFER_BIN ({} is not there)",
+        "no binary to test: run `tests/run binaries` or set AQUIFER_BIN ({} does not exist)",
         path.display()
     );
     path
@@ -76,7 +76,7 @@ fn java(classes: &str, program: &str) -> Vec<String> {
     words.chain([log_configuration(), program.to_owned()]).collect()
 }
 
-/// The `aquifer` binary of the release whose clusters can be upgraded; `None` if the test is to be skipped for want of it.
+/// The `aquifer` binary of the newest release. Returns `None` and reports a skip if it is not installed.
 #[must_use]
 pub fn released() -> Option<PathBuf> {
     or_skip(Artifact::Released.find())

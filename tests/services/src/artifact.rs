@@ -10,7 +10,7 @@ const HDFS: &str = "hdfs/3.4.3";
 const KAFKA: &str = "kafka/4.3.1";
 const BROWSER: &str = "browser/complete-1.65.2-4.14.1";
 const APPLICATIONS: &str = "applications/4.3.1";
-const RELEASED: &str = "released/26b5416/aquifer";
+const RELEASED: &str = "released/e404473/aquifer";
 /// Where Debian puts it, by architecture.
 const FAKETIME: [&str; 2] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",

@@ -14,8 +14,8 @@ use crate::BenchError;
 
 /// The variable that names a binary.
 const NAMED: &str = "AQUIFER_BIN";
-/// Profiles worth measuring, the best first.
-const PROFILES: [&str; 2] = ["release", "fast"];
+/// The directories under `target` that contain optimized builds.
+const PROFILES: [&str; 2] = ["release", "optimized"];
 /// For a start or a stop on a machine that is busy.
 const LIMIT: Duration = Duration::from_secs(120);
 /// Between two looks at a starting node: start times are tenths of seconds.

@@ -1,0 +1,185 @@
+//! CI cannot be passed by luck: no test is retried, every skip is counted, and `tests/run` reports every failure.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+use aquifer_house::{expect_none, files, root, rust_files};
+
+#[test]
+fn no_test_is_retried() {
+    let mut offences = Vec::new();
+    let is_gate = |path: &str| [".config/", ".ci/", "tests/run"].iter().any(|start| path.starts_with(start));
+    for file in files().iter().filter(|file| is_gate(&file.path)) {
+        for (number, line) in (1..).zip(file.text.lines()) {
+            if line.replace("--retries 0 ", "").to_lowercase().contains("retries") {
+                offences.push(format!("{}:{number}: {}", file.path, line.trim()));
+            }
+        }
+    }
+    expect_none(
+        "a flaky test is a bug in the product or in the test; fix it instead of retrying it",
+        &offences,
+    );
+}
+
+#[test]
+fn skips_are_reported_only_by_the_function_that_counts_them() {
+    let mut offences = Vec::new();
+    let exempt = ["tests/services/src/skip.rs", "tests/house/tests/gates.rs"];
+    for file in rust_files().iter().filter(|file| !exempt.contains(&file.path.as_str())) {
+        for (number, line) in (1..).zip(file.text.lines()) {
+            let prints = line.contains("println!") || line.contains("stderr()");
+            if prints && line.to_lowercase().contains("\"skip") {
+                offences.push(format!("{}:{number}: {}", file.path, line.trim()));
+            }
+        }
+    }
+    expect_none("call aquifer_services::skip instead", &offences);
+}
+
+/// Stands in for every program that `tests/run` calls. It logs its command line, fails if that contains `$FAIL`, and
+/// otherwise writes the files that the real program would write.
+const STUB: &str = r#"#!/usr/bin/env bash
+line="$(basename "$0") $*"
+echo "$line" >>commands
+failure=
+[[ -z $FAIL || $line != *"$FAIL"* ]] || failure='<failure type="test failure"/>'
+case $line in
+  *optimized.toml*) mkdir -p target/debug && cp "$0" target/debug/aquifer && cp "$0" target/debug/aquifer-sim ;;
+  "cargo nextest run --profile "*)
+    mkdir -p "target/nextest/$4"
+    printf '%s\n' '<testcase name="first"/>' '<testcase name="second">' "$failure" >"target/nextest/$4/junit.xml"
+    [ -z "$SKIP" ] || echo "SKIPPED: $SKIP" >>"$AQUIFER_SKIP_LOG" ;;
+  *--list-planted) echo lying-disk ;;
+  *--until-found*) echo "seed 7 failed: a record was lost" ;;
+esac
+[ -z "$failure" ]
+"#;
+
+/// A directory with the real scripts, and stubs for the programs that they call.
+struct Sandbox(PathBuf);
+
+struct Run {
+    code: Option<i32>,
+    /// With single spaces between words.
+    summary: String,
+    commands: String,
+}
+
+impl Sandbox {
+    fn new(name: &str) -> Self {
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gates-{name}"));
+        let _ = fs::remove_dir_all(&dir);
+        for directory in ["tests/services", "cache/tools/bin"] {
+            fs::create_dir_all(dir.join(directory)).expect("created");
+        }
+        for file in ["tests/run", "tests/run-part", "tests/allowed-skips.txt"] {
+            std::os::unix::fs::symlink(root().join(file), dir.join(file)).expect("linked");
+        }
+        let tools =
+            ["cargo", "cargo-nextest", "cargo-deny", "git"].map(|tool| format!("cache/tools/bin/{tool}"));
+        for file in
+            tools.iter().map(String::as_str).chain(["tests/services/install.sh", "tests/lint-scripts"])
+        {
+            fs::write(dir.join(file), STUB).expect("written");
+            fs::set_permissions(dir.join(file), fs::Permissions::from_mode(0o755)).expect("made executable");
+        }
+        Self(dir)
+    }
+
+    fn run(&self, arguments: &[&str], variables: &[(&str, &str)]) -> Run {
+        fs::write(self.0.join("commands"), "").expect("written");
+        let output = Command::new(self.0.join("tests/run"))
+            .args(arguments)
+            .env_clear()
+            .env("PATH", env::var_os("PATH").expect("PATH is set"))
+            .env("AQUIFER_TEST_CACHE", self.0.join("cache"))
+            .envs(variables.iter().copied())
+            .output()
+            .expect("tests/run starts");
+        let text = String::from_utf8_lossy(&output.stdout);
+        let (_, summary) = text.split_once("== summary").unwrap_or_default();
+        Run {
+            code: output.status.code(),
+            summary: summary.split_whitespace().collect::<Vec<_>>().join(" "),
+            commands: fs::read_to_string(self.0.join("commands")).expect("written"),
+        }
+    }
+}
+
+impl Run {
+    #[track_caller]
+    fn assert_ends_with(&self, code: i32, phrases: &[&str]) {
+        let complete = phrases.iter().all(|phrase| self.summary.contains(phrase));
+        assert!(self.code == Some(code) && complete, "{:?}: {}\n{}", self.code, self.summary, self.commands);
+    }
+}
+
+#[test]
+fn a_run_without_failures_passes_and_includes_the_released_binary() {
+    let run = Sandbox::new("passes").run(&[], &[]);
+    let phrases =
+        ["released passed", "deploy passed", "2 tests passed, 0 failed", "1 planted bugs", "0 skipped"];
+    run.assert_ends_with(0, &phrases);
+}
+
+#[test]
+fn a_failed_part_fails_the_run_and_the_other_parts_still_run() {
+    let sandbox = Sandbox::new("fails");
+    for (command, part) in [
+        ("cargo fmt", "lint"),
+        ("cargo clippy", "lint"),
+        ("check advisories", "lint"),
+        ("install.sh released", "released"),
+        ("lint-scripts", "scripts"),
+        ("-E not", "unit"),
+        ("-E package(aquifer-compat)", "compat"),
+        ("-E package(aquifer-faults)", "faults"),
+        ("--seeds 0..2000", "sim"),
+        ("--until-found", "sim"),
+    ] {
+        let run = sandbox.run(&[], &[("FAIL", command)]);
+        run.assert_ends_with(1, &[&format!("{part} FAILED"), "deploy passed"]);
+        assert!(run.summary.ends_with(&format!("FAILED: {part}")), "{}", run.summary);
+        assert!(run.commands.contains("cargo check"), "lint continues after a failed check");
+    }
+    sandbox
+        .run(&["unit"], &[("FAIL", "-E not")])
+        .assert_ends_with(1, &["1 tests passed, 1 failed failed: second"]);
+}
+
+#[test]
+fn suites_do_not_run_against_an_outdated_binary() {
+    let sandbox = Sandbox::new("outdated");
+    sandbox.run(&["binaries"], &[]).assert_ends_with(0, &["binaries passed"]);
+    let run = sandbox.run(&[], &[("FAIL", "optimized.toml")]);
+    run.assert_ends_with(1, &["binaries FAILED", "unit passed", "compat NOT RUN", "sim NOT RUN"]);
+}
+
+#[test]
+fn only_listed_skips_are_allowed() {
+    let sandbox = Sandbox::new("skips");
+    let listed = sandbox.run(&["unit"], &[("SKIP", "a_test: the test does not apply to Apache Kafka")]);
+    listed.assert_ends_with(0, &["1 skipped allowed: a_test"]);
+    let unlisted = sandbox.run(&["unit"], &[("SKIP", "a_test: MinIO is not installed")]);
+    unlisted.assert_ends_with(1, &["unit passed", "1 skipped NOT ALLOWED: a_test"]);
+}
+
+#[test]
+fn arguments_select_parts_tests_and_seeds() {
+    let sandbox = Sandbox::new("arguments");
+    let faults = sandbox.run(&["faults", "--full", "power_cuts"], &[]).commands;
+    assert!(faults.contains("--profile full") && faults.contains("and test(power_cuts)"), "{faults}");
+    assert!(sandbox.run(&["--full"], &[]).commands.contains("--seeds 0..20000"));
+    let sim = sandbox.run(&["sim", "5..9"], &[]).commands;
+    assert!(sim.contains("--seeds 5..9") && !sim.contains("nextest run"), "{sim}");
+    assert!(
+        sim.contains("--until-found --seeds 7..8") && !sim.contains("0..500"),
+        "the recorded seed: {sim}"
+    );
+    let stale = sandbox.run(&["sim"], &[("FAIL", "7..8")]);
+    assert!(stale.code == Some(0) && stale.commands.contains("0..500"), "{}", stale.commands);
+    assert_eq!(sandbox.run(&["unknown"], &[]).code, Some(2));
+}
