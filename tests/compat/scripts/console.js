@@ -59,9 +59,9 @@ async function point(page) {
   await page.waitForSelector('.line[d^="M"]', { state: "attached" });
   const { x, y, width, height } = await page.locator(".plot").first().boundingBox();
   await page.mouse.move(x + width * 0.99, y + height / 2);
-  assert.match(await page.textContent(".told"), /written [\d.]+ \S*B\/s/);
+  assert.match(await page.textContent(".tooltip"), /produced [\d.]+ \S*B\/s/);
   await page.mouse.move(0, 0);
-  assert.equal(await page.locator(".told").count(), 0);
+  assert.equal(await page.locator(".tooltip").count(), 0);
 }
 
 // What a person changes, by keyboard where that is how it is done.

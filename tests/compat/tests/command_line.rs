@@ -299,7 +299,10 @@ async fn a_new_user_logs_in_by_a_file_for_kafkas_tools() {
     let refused = ann("ann-secret").fails(&["topic", "delete", "seen"]).await;
     assert!(refused.contains("TOPIC_AUTHORIZATION_FAILED"), "{refused}");
     let refused = ann("guessed").fails(&["topic", "list"]).await;
-    assert!(refused.contains("refuses the login of 'ann'") && !refused.contains("guessed"), "{refused}");
+    assert!(
+        refused.contains("authentication failed for user 'ann'") && !refused.contains("guessed"),
+        "{refused}"
+    );
     node.stop().await;
 }
 

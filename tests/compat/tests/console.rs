@@ -76,7 +76,7 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
     let group: String = ATTACK.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let page =
         async || http_get(node.http_port(), &format!("/console/group?id={group}")).await.expect("a page");
-    while !page().await.contains("Lag; records behind: now 81, at most 81") {
+    while !page().await.contains("Lag; records: current 81, maximum 81") {
         assert!(tokio::time::Instant::now() < deadline, "{}", page().await);
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }

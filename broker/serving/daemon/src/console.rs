@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_console::{
-    Console, Entrance, History, Host, Lags, NodeChange, NodeReport, Point, SAMPLE_EVERY, shown,
+    AccessMode, Console, History, Host, Lags, NodeChange, NodeReport, Point, SAMPLE_EVERY, shown,
 };
 use aquifer_heartbeat::Port;
 use aquifer_image::{Endpoint, SecurityProtocol};
@@ -72,7 +72,7 @@ impl ConsoleHost {
         let open = |entrance| Console::new(entrance, self.clone(), self.clock.clone());
         open(entrance(listeners, endpoints)).unwrap_or_else(|error| {
             warn!(%error, "the web console has no way to the brokers");
-            open(Entrance::Closed(error.to_string())).expect("nothing is opened")
+            open(AccessMode::Closed(error.to_string())).expect("nothing is opened")
         })
     }
 
@@ -81,7 +81,7 @@ impl ConsoleHost {
         if let Some(port) = &port {
             let history = self.history.clone();
             port.listener.serve(&HISTORY, move |_: Caller, _: Bytes| {
-                let points = history.lock().told();
+                let points = history.lock().export();
                 async move { Ok(serde_json::to_vec(&points).expect("numbers always encode").into()) }
             });
             let lags = self.lags.clone();
@@ -234,7 +234,7 @@ fn actor(user: &str, address: &str) -> Actor {
 }
 
 /// The way to the brokers: the first listener where users log in with a password, or the first of all where none asks who clients are.
-fn entrance(listeners: &[Listener], endpoints: &[Endpoint]) -> Entrance {
+fn entrance(listeners: &[Listener], endpoints: &[Endpoint]) -> AccessMode {
     let ways = || listeners.iter().zip(endpoints);
     let mechanisms = |listener: &Listener| -> Vec<String> {
         let offered = listener.sasl.as_ref().map_or(&[][..], |sasl| &sasl.mechanisms);
@@ -242,18 +242,20 @@ fn entrance(listeners: &[Listener], endpoints: &[Endpoint]) -> Entrance {
         known.map(|name| (*name).to_owned()).collect()
     };
     if let Some((listener, endpoint)) = ways().find(|(listener, _)| !mechanisms(listener).is_empty()) {
-        return Entrance::Login { config: config(listener, endpoint), mechanisms: mechanisms(listener) };
+        return AccessMode::Login { config: config(listener, endpoint), mechanisms: mechanisms(listener) };
     }
     if listeners.is_empty() {
-        return Entrance::Closed("This node is a controller only. Open the console of a broker.".to_owned());
+        return AccessMode::Closed(
+            "This node is a controller only. Open the console of a broker.".to_owned(),
+        );
     }
     let asks_who = |listener: &Listener| {
         listener.sasl.is_some() || listener.tls.as_ref().is_some_and(|tls| tls.client_auth != "none")
     };
     // A private listener without logins is no way around those of the others.
     match ways().next().filter(|_| !listeners.iter().any(asks_who)) {
-        Some((listener, endpoint)) => Entrance::Open(config(listener, endpoint)),
-        None => Entrance::Closed(
+        Some((listener, endpoint)) => AccessMode::Open(config(listener, endpoint)),
+        None => AccessMode::Closed(
             "People sign in here with a password, which no listener takes: add SCRAM-SHA-512 to sasl.enabled.mechanisms, and make users \
              with `aquifer user create`."
                 .to_owned(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_console::{Console, Delay, Visitor};
+use aquifer_console::{Console, Delay, HttpPeer};
 use aquifer_runtime::PendingSlot;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -35,7 +35,7 @@ impl ConsolePort {
     pub(crate) async fn answer(
         &self,
         request: Request<Incoming>,
-        visitor: Visitor,
+        visitor: HttpPeer,
         slot: &PendingSlot,
     ) -> Response<Full<Bytes>> {
         let answered = timeout(ANSWER_LIMIT, self.answer_whole(request, visitor, slot)).await;
@@ -52,7 +52,7 @@ impl ConsolePort {
     async fn answer_whole(
         &self,
         request: Request<Incoming>,
-        visitor: Visitor,
+        visitor: HttpPeer,
         slot: &PendingSlot,
     ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use aquifer_audit::{Actor, Audit, Event};
-use aquifer_console::{Console, Visitor};
+use aquifer_console::{Console, HttpPeer};
 use aquifer_options::Secret;
 use aquifer_runtime::{CancellationToken, OnEnd, PendingConnections, PendingSlot, TaskGroup};
 use aquifer_tls::Tls;
@@ -171,7 +171,7 @@ impl HttpPort {
         match self.console.as_ref().filter(|_| Console::has(request.uri().path())) {
             Some(console) => {
                 let password = password.is_some().then_some(standing == Standing::Trusted);
-                let visitor = Visitor { address: from, encrypted: tls.is_some(), password };
+                let visitor = HttpPeer { address: from, encrypted: tls.is_some(), password };
                 console.answer(request, visitor, slot).await
             }
             None => respond(&request, &*self.health, standing),

@@ -101,7 +101,7 @@ impl<'a> Providers<'a> {
             };
             let (provider, class) = class.map_or(("NAME", "FileConfigProvider"), |class| (provider, class));
             let reason = format!(
-                "'{PROVIDERS}' does not list its provider; add {PROVIDERS}={provider} and {}={PACKAGE}.{class}",
+                "its provider is not listed in '{PROVIDERS}'; add {PROVIDERS}={provider} and {}={PACKAGE}.{class}",
                 ProviderOption::Class.name(provider)
             );
             return Err(ProviderError { placeholder: format!("${{{provider}:…}}"), reason });
@@ -143,7 +143,7 @@ impl<'a> Providers<'a> {
         if roots.any(|root| root.is_absolute() && path.starts_with(root)) {
             return Ok(path);
         }
-        Err(format!("the path is not below an absolute path of '{}'", option.name(provider)))
+        Err(format!("the path is not inside any of the absolute paths in '{}'", option.name(provider)))
     }
 
     fn variable(&self, provider: &str, path: &str, name: &str) -> Result<String, String> {

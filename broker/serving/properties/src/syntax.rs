@@ -49,7 +49,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Property>, SyntaxError> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         _ => return parse(&bytes.iter().copied().map(char::from).collect::<String>()),
     };
-    let reason = "the file is not in the encoding that its byte order mark announces";
+    let reason = "the file's encoding does not match its byte order mark";
     parse(&text.ok_or(SyntaxError { line: 1, reason })?)
 }
 
@@ -112,7 +112,7 @@ fn unescape(text: &str) -> Result<String, &'static str> {
         };
         units.extend_from_slice(letter.encode_utf16(&mut [0; 2]));
     }
-    String::from_utf16(&units).map_err(|_| "a \\u escape is one half of a surrogate pair")
+    String::from_utf16(&units).map_err(|_| "a \\u escape is an unpaired UTF-16 surrogate")
 }
 
 fn is_misread_utf8(entry: &str) -> bool {

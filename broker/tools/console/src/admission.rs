@@ -2,95 +2,91 @@ use std::net::IpAddr;
 
 use aquifer_kafka_client::ClientConfig;
 
-/// How people get to the cluster through the console.
+/// How the console authenticates its users and connects to the cluster.
 #[derive(Clone, Debug)]
-pub enum Entrance {
-    /// The cluster knows no logins: everybody may look, nobody can change anything.
+pub enum AccessMode {
+    /// The cluster has no authentication: the console is read-only and has no sign-in.
     Open(ClientConfig),
-    /// Users sign in with one of these mechanisms, and may do what their rights allow.
+    /// Users sign in with one of these SASL mechanisms, and their ACLs apply.
     Login {
-        /// The way to the brokers, without a user.
+        /// The client configuration, without credentials.
         config: ClientConfig,
-        /// What the brokers take, in the order in which it is tried.
+        /// The mechanisms that the brokers offer, in the order in which they are tried.
         mechanisms: Vec<String>,
     },
-    /// There is none; the text says what to do.
+    /// The console is unavailable; the text explains how to enable it.
     Closed(String),
 }
 
-/// Who asks, as far as the connection and the HTTP port tell.
+/// What the connection and the HTTP port know about the sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Visitor {
-    /// Where the request comes from.
+pub struct HttpPeer {
+    /// The source address.
     pub address: IpAddr,
-    /// Whether it came over TLS.
+    /// Whether the request arrived over TLS.
     pub encrypted: bool,
-    /// Whether it brought the password of the HTTP port; `None` if there is none.
+    /// Whether the request carried `http.password`; `None` if that option is not set.
     pub password: Option<bool>,
 }
 
-/// Why somebody is not let in.
+/// Why access to the console is denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
-    /// The browser asks for the HTTP port's password.
+pub(crate) enum AccessDenied {
+    /// `http.password` is missing or wrong.
     Password,
-    /// An open cluster shows its records on its own machine only.
+    /// Without authentication, records are shown only to the node's own host.
     Remote,
-    /// A proxy sent it on, so that nobody knows where it comes from.
+    /// A proxy forwarded the request, so its origin is unknown.
     Forwarded,
-    /// A name that is not this machine's: another site may have led the browser here.
+    /// The `Host` header names another host, which may be DNS rebinding.
     ForeignName,
-    /// A password would cross the network for everybody to read.
+    /// A password would cross the network unencrypted.
     Plain,
 }
 
-impl Refusal {
+impl AccessDenied {
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Self::Password => "The password is needed that http.password sets.",
+            Self::Password => "Enter the password that is set in http.password.",
             Self::Remote => {
-                "This cluster knows no logins, so its console answers on the node's own machine only. Use \
-                 `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644, set http.password and http.security.protocol=SSL, \
-                 or let clients log in."
+                "This cluster has no authentication, so the console accepts requests only from the node's own host. Run `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644, set http.password and http.security.protocol=SSL, or enable SASL authentication for clients."
             }
             Self::Forwarded => {
-                "This cluster knows no logins, so its console does not answer through a proxy. Use \
-                 `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644, set http.password, or let clients log in."
+                "This cluster has no authentication, so the console does not accept requests through a proxy. Run `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644, set http.password, or enable SASL authentication for clients."
             }
             Self::ForeignName => {
-                "This cluster knows no logins, so its console answers to 127.0.0.1 and localhost only, not to other names. \
-                 Use one of these, set http.password, or let clients log in."
+                "This cluster has no authentication, so the console accepts no host name other than localhost. Use 127.0.0.1 or localhost, set http.password, or enable SASL authentication for clients."
             }
             Self::Plain => {
-                "Passwords do not travel in the clear: set http.security.protocol=SSL and use https, or use \
-                 `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644."
+                "The console does not accept passwords over an unencrypted connection. Set http.security.protocol=SSL and use https, or run `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644."
             }
         }
     }
 }
 
-impl Visitor {
+impl HttpPeer {
     /// Whether it comes from this machine.
     fn is_local(self) -> bool {
         self.address.to_canonical().is_loopback()
     }
 
-    /// Whether this visitor may look at an open cluster, having asked for `host`, and through a proxy if `forwarded`.
-    pub(crate) fn may_look(self, host: &str, forwarded: bool) -> Result<(), Refusal> {
+    /// Whether this peer may view a cluster without authentication. `host` is the `Host` header; `forwarded` means that
+    /// a proxy sent the request.
+    pub(crate) fn may_view(self, host: &str, forwarded: bool) -> Result<(), AccessDenied> {
         match self.password {
-            Some(_) if !self.encrypted && !self.is_local() => Err(Refusal::Plain),
+            Some(_) if !self.encrypted && !self.is_local() => Err(AccessDenied::Plain),
             Some(true) => Ok(()),
-            Some(false) => Err(Refusal::Password),
-            None if !self.is_local() => Err(Refusal::Remote),
-            None if forwarded => Err(Refusal::Forwarded),
-            None if !is_local_name(host) => Err(Refusal::ForeignName),
+            Some(false) => Err(AccessDenied::Password),
+            None if !self.is_local() => Err(AccessDenied::Remote),
+            None if forwarded => Err(AccessDenied::Forwarded),
+            None if !is_local_name(host) => Err(AccessDenied::ForeignName),
             None => Ok(()),
         }
     }
 
-    /// Whether this visitor may sign in and go on with a session.
-    pub(crate) fn may_sign_in(self) -> Result<(), Refusal> {
-        if self.encrypted || self.is_local() { Ok(()) } else { Err(Refusal::Plain) }
+    /// Whether this peer may sign in and use a session.
+    pub(crate) fn may_sign_in(self) -> Result<(), AccessDenied> {
+        if self.encrypted || self.is_local() { Ok(()) } else { Err(AccessDenied::Plain) }
     }
 }
 
@@ -108,24 +104,24 @@ fn is_local_name(host: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn from(address: &str, password: Option<bool>) -> Visitor {
-        Visitor { address: address.parse().expect("an address"), encrypted: false, password }
+    fn from(address: &str, password: Option<bool>) -> HttpPeer {
+        HttpPeer { address: address.parse().expect("an address"), encrypted: false, password }
     }
 
     #[test]
     fn an_open_cluster_shows_itself_on_its_own_machine_or_for_the_password() {
-        assert_eq!(from("127.0.0.1", None).may_look("localhost:9644", false), Ok(()));
-        assert_eq!(from("::ffff:127.0.0.1", None).may_look("[::1]:9644", false), Ok(()));
-        assert_eq!(from("192.0.2.7", None).may_look("192.0.2.1:9644", false), Err(Refusal::Remote));
-        let over_tls = |password| Visitor { encrypted: true, ..from("192.0.2.7", Some(password)) };
-        assert_eq!(over_tls(false).may_look("192.0.2.1", false), Err(Refusal::Password));
-        assert_eq!(over_tls(true).may_look("aquifer.example.org", false), Ok(()));
+        assert_eq!(from("127.0.0.1", None).may_view("localhost:9644", false), Ok(()));
+        assert_eq!(from("::ffff:127.0.0.1", None).may_view("[::1]:9644", false), Ok(()));
+        assert_eq!(from("192.0.2.7", None).may_view("192.0.2.1:9644", false), Err(AccessDenied::Remote));
+        let over_tls = |password| HttpPeer { encrypted: true, ..from("192.0.2.7", Some(password)) };
+        assert_eq!(over_tls(false).may_view("192.0.2.1", false), Err(AccessDenied::Password));
+        assert_eq!(over_tls(true).may_view("aquifer.example.org", false), Ok(()));
     }
 
     #[test]
     fn a_proxy_on_the_machine_does_not_open_a_cluster_to_others() {
-        assert_eq!(from("127.0.0.1", None).may_look("127.0.0.1:9644", true), Err(Refusal::Forwarded));
-        assert_eq!(from("127.0.0.1", Some(true)).may_look("aquifer.example.org", true), Ok(()));
+        assert_eq!(from("127.0.0.1", None).may_view("127.0.0.1:9644", true), Err(AccessDenied::Forwarded));
+        assert_eq!(from("127.0.0.1", Some(true)).may_view("aquifer.example.org", true), Ok(()));
     }
 
     #[test]
@@ -133,17 +129,24 @@ mod tests {
         for host in
             ["evil.example", "evil.example:9644", "127.0.0.1.evil.example", "localhost.evil.example", ""]
         {
-            assert_eq!(from("127.0.0.1", None).may_look(host, false), Err(Refusal::ForeignName), "{host}");
+            assert_eq!(
+                from("127.0.0.1", None).may_view(host, false),
+                Err(AccessDenied::ForeignName),
+                "{host}"
+            );
         }
     }
 
     #[test]
     fn passwords_do_not_cross_the_network_in_the_clear() {
-        assert_eq!(from("192.0.2.7", None).may_sign_in(), Err(Refusal::Plain));
+        assert_eq!(from("192.0.2.7", None).may_sign_in(), Err(AccessDenied::Plain));
         for password in [true, false] {
-            assert_eq!(from("192.0.2.7", Some(password)).may_look("192.0.2.1", false), Err(Refusal::Plain));
+            assert_eq!(
+                from("192.0.2.7", Some(password)).may_view("192.0.2.1", false),
+                Err(AccessDenied::Plain)
+            );
         }
-        assert_eq!(Visitor { encrypted: true, ..from("192.0.2.7", None) }.may_sign_in(), Ok(()));
+        assert_eq!(HttpPeer { encrypted: true, ..from("192.0.2.7", None) }.may_sign_in(), Ok(()));
         assert_eq!(from("::1", None).may_sign_in(), Ok(()));
     }
 }

@@ -69,7 +69,7 @@ impl Chart {
         for line in &self.lines {
             let most = line.values.iter().filter_map(|(.., value)| *value).reduce(f64::max);
             let most = most.map_or_else(|| "–".to_owned(), |value| self.unit.text(value));
-            let _ = write!(text, "; {}: now {}, at most {most}", line.name, self.last(line));
+            let _ = write!(text, "; {}: current {}, maximum {most}", line.name, self.last(line));
         }
         text
     }
@@ -158,7 +158,7 @@ mod tests {
             "M0.0 100.0L0.0 100.0L100.0 0.0M200.0 100.0L300.0 100.0L400.0 200.0M800.0 0.0L900.0 0.0"
         );
         assert!(area(&runs).ends_with("M800.0 200L800.0 0.0L900.0 0.0L900.0 200Z"));
-        assert!(chart.summary().ends_with("a: now 2/s, at most 2/s"), "{}", chart.summary());
+        assert!(chart.summary().ends_with("a: current 2/s, maximum 2/s"), "{}", chart.summary());
     }
 
     #[test]

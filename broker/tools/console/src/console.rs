@@ -13,15 +13,15 @@ use subtle::ConstantTimeEq as _;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::admission::{Entrance, Refusal, Visitor};
-use crate::attempts::{Attempts, Delay, RETRY_AFTER};
+use crate::admission::{AccessDenied, AccessMode, HttpPeer};
 use crate::clients::Clients;
 use crate::fields::{Fields, link};
 use crate::host::Host;
 use crate::layout::{Notice, Page, User, document};
-use crate::pages::{self, Ask, Outcome, Problem};
+use crate::pages::{self, Outcome, PageContext, PageError};
 use crate::reply::{self, Reply};
 use crate::sessions::{Sessions, secret};
+use crate::sign_in_limiter::{Delay, RETRY_AFTER, SignInLimiter};
 
 /// Below which all its addresses are.
 pub const PATH: &str = "/console";
@@ -45,13 +45,13 @@ const ICON: &str = include_str!("assets/icon.svg");
 
 /// Answers browsers.
 pub struct Console {
-    entrance: Entrance,
+    access: AccessMode,
     host: Arc<dyn Host>,
     clock: Clock,
     /// Of an open cluster, for all who look.
     open: Option<Clients>,
     sessions: Mutex<Sessions<Session>>,
-    attempts: Attempts,
+    attempts: SignInLimiter,
     signing_in: Semaphore,
     readers: Semaphore,
     /// Where script and style are; it changes with them.
@@ -67,34 +67,34 @@ struct Session {
 }
 
 impl Console {
-    /// A console that looks at the cluster through `entrance`.
+    /// Creates a console that accesses the cluster as `access` specifies.
     ///
     /// # Errors
-    /// The way to the brokers cannot be used.
-    pub fn new(entrance: Entrance, host: Arc<dyn Host>, clock: Clock) -> Result<Self, ClientError> {
-        let open = match &entrance {
-            Entrance::Open(config) => {
+    /// The client configuration is invalid.
+    pub fn new(access: AccessMode, host: Arc<dyn Host>, clock: Clock) -> Result<Self, ClientError> {
+        let open = match &access {
+            AccessMode::Open(config) => {
                 Client::new(config)?;
                 Some(Clients::new(config.clone()))
             }
-            Entrance::Login { config, .. } => {
-                // What is wrong with certificates is told now, not to whom signs in.
+            AccessMode::Login { config, .. } => {
+                // Report certificate errors at startup instead of at the first sign-in.
                 Client::new(&for_user(config, "SCRAM-SHA-256", "", ""))?;
                 None
             }
-            Entrance::Closed(_) => None,
+            AccessMode::Closed(_) => None,
         };
         let mut hasher = DefaultHasher::new();
         [CSS, SCRIPT, ICON].iter().for_each(|text| hasher.write(text.as_bytes()));
         let assets = format!("{PATH}/assets/{:x}/", hasher.finish());
         let (signing_in, readers) = (Semaphore::new(MOST_SIGNING_IN), Semaphore::new(pages::MOST_READERS));
         Ok(Self {
-            entrance,
+            access,
             host,
             clock,
             open,
             sessions: Mutex::default(),
-            attempts: Attempts::default(),
+            attempts: SignInLimiter::default(),
             signing_in,
             readers,
             assets,
@@ -107,7 +107,7 @@ impl Console {
     }
 
     /// Answers a request that came whole.
-    pub async fn answer(&self, request: &Request<Bytes>, visitor: Visitor) -> Response<Bytes> {
+    pub async fn answer(&self, request: &Request<Bytes>, peer: HttpPeer) -> Response<Bytes> {
         let Some(page) = request.uri().path().strip_prefix(PATH).and_then(|rest| rest.strip_prefix('/'))
         else {
             return reply::redirect(&link("", &[]));
@@ -115,20 +115,20 @@ impl Console {
         if let Some(name) = page.strip_prefix("assets/") {
             return self.asset(name);
         }
-        match &self.entrance {
-            Entrance::Closed(reason) => self.say(StatusCode::SERVICE_UNAVAILABLE, &pages::refused(reason)),
-            Entrance::Open(_) => {
+        match &self.access {
+            AccessMode::Closed(reason) => self.say(StatusCode::SERVICE_UNAVAILABLE, &pages::refused(reason)),
+            AccessMode::Open(_) => {
                 let headers = request.headers();
                 let forwarded = PROXIES.iter().any(|name| headers.contains_key(name));
-                match visitor.may_look(text_of(headers, header::HOST), forwarded) {
-                    Ok(()) => self.show(request, page, visitor).await,
-                    Err(refusal) => self.refuse(refusal),
+                match peer.may_view(text_of(headers, header::HOST), forwarded) {
+                    Ok(()) => self.show(request, page, peer).await,
+                    Err(denied) => self.refuse(denied),
                 }
             }
-            Entrance::Login { config, mechanisms } => match visitor.may_sign_in() {
-                Ok(()) if page == "sign-in" => self.sign_in(request, (config, mechanisms), visitor).await,
-                Ok(()) => self.work(request, page, visitor).await,
-                Err(refusal) => self.refuse(refusal),
+            AccessMode::Login { config, mechanisms } => match peer.may_sign_in() {
+                Ok(()) if page == "sign-in" => self.sign_in(request, (config, mechanisms), peer).await,
+                Ok(()) => self.work(request, page, peer).await,
+                Err(denied) => self.refuse(denied),
             },
         }
     }
@@ -138,45 +138,45 @@ impl Console {
             Some("console.css") => reply::asset("text/css; charset=utf-8", CSS),
             Some("console.js") => reply::asset("text/javascript; charset=utf-8", SCRIPT),
             Some("icon.svg") => reply::asset("image/svg+xml", ICON),
-            _ => self.say(StatusCode::NOT_FOUND, &Problem::Unknown.page()),
+            _ => self.say(StatusCode::NOT_FOUND, &PageError::Unknown.page()),
         }
     }
 
-    /// A page for whom nothing more is known of.
+    /// Renders a page without a signed-in user.
     fn say(&self, status: StatusCode, page: &Page) -> Reply {
         reply::page(status, document(page, None, None, self.host.node(), &self.assets))
     }
 
-    fn refuse(&self, refusal: Refusal) -> Reply {
-        let mut reply = self.say(refusal.status(), &pages::refused(refusal.text()));
-        if refusal == Refusal::Password {
-            let ask = HeaderValue::from_static("Basic realm=\"aquifer\", charset=\"UTF-8\"");
-            reply.headers_mut().insert(header::WWW_AUTHENTICATE, ask);
+    fn refuse(&self, denied: AccessDenied) -> Reply {
+        let mut reply = self.say(denied.status(), &pages::refused(denied.text()));
+        if denied == AccessDenied::Password {
+            let challenge = HeaderValue::from_static("Basic realm=\"aquifer\", charset=\"UTF-8\"");
+            reply.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
         reply
     }
 
-    /// Shows an open cluster.
-    async fn show(&self, request: &Request<Bytes>, page: &str, visitor: Visitor) -> Reply {
+    /// Serves a cluster without authentication.
+    async fn show(&self, request: &Request<Bytes>, page: &str, peer: HttpPeer) -> Reply {
         if !is_read(request.method()) {
-            let text = "Nobody signs in here, so nothing can be changed. Let clients log in first.";
+            let text = "The console is read-only because this cluster has no authentication.";
             return self.say(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
         }
         let clients = self.open.as_ref().expect("an open cluster has clients for all");
-        let client = match clients.for_browser(visitor.address) {
+        let client = match clients.for_browser(peer.address) {
             Ok(client) => client,
-            Err(error) => return self.say(StatusCode::BAD_GATEWAY, &Problem::Cluster(error).page()),
+            Err(error) => return self.say(StatusCode::BAD_GATEWAY, &PageError::Cluster(error).page()),
         };
-        let ask = self.ask(&client, None, request, visitor);
-        match Box::pin(pages::answer(&ask, &Method::GET, page, &Fields::default())).await {
+        let context = self.context(&client, None, request, peer);
+        match Box::pin(pages::answer(&context, &Method::GET, page, &Fields::default())).await {
             Ok(Outcome::Page(page)) => self.say(StatusCode::OK, &page),
             Ok(Outcome::Done { to, .. } | Outcome::Failed { to, .. }) => reply::redirect(&to),
-            Err(problem) => self.say(problem.status(), &problem.page()),
+            Err(error) => self.say(error.status(), &error.page()),
         }
     }
 
-    /// Answers somebody who has signed in, or asks them to.
-    async fn work(&self, request: &Request<Bytes>, page: &str, visitor: Visitor) -> Reply {
+    /// Serves a signed-in user, or redirects to the sign-in page.
+    async fn work(&self, request: &Request<Bytes>, page: &str, peer: HttpPeer) -> Reply {
         let is_refresh = request.headers().contains_key(REFRESH);
         let token = self.cookie(request.headers()).unwrap_or_default().to_owned();
         let Some(Session { clients, user, notice }) = self.session(&token, is_refresh) else {
@@ -188,7 +188,7 @@ impl Console {
         };
         // Another site can send a form, but not with what only our pages know.
         if method != Method::GET && !same(form.text("token"), &user.form_token) {
-            let text = "The form was not one of this session. Open the page again and repeat it.";
+            let text = "The form does not belong to this session. Reload the page and try again.";
             return self.say(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
         }
         if page == "sign-out" {
@@ -197,40 +197,40 @@ impl Console {
             }
             return reply::redirect(&link("sign-in", &[]));
         }
-        let client = match clients.for_browser(visitor.address) {
+        let client = match clients.for_browser(peer.address) {
             Ok(client) => client,
-            Err(error) => return self.say(StatusCode::BAD_GATEWAY, &Problem::Cluster(error).page()),
+            Err(error) => return self.say(StatusCode::BAD_GATEWAY, &PageError::Cluster(error).page()),
         };
-        let ask = self.ask(&client, Some(&user), request, visitor);
+        let context = self.context(&client, Some(&user), request, peer);
         let shown = |status, page: &Page| {
             reply::page(status, document(page, Some(&user), notice.as_ref(), self.host.node(), &self.assets))
         };
-        match Box::pin(pages::answer(&ask, &method, page, &form)).await {
+        match Box::pin(pages::answer(&context, &method, page, &form)).await {
             Ok(Outcome::Page(page)) => shown(StatusCode::OK, &page),
             Ok(Outcome::Done { text, to }) => self.go_on(&token, Notice { done: true, text }, &to),
             Ok(Outcome::Failed { text, to }) => self.go_on(&token, Notice { done: false, text }, &to),
             // The user is gone, or has another password.
-            Err(Problem::Cluster(ClientError::Login { .. })) => {
+            Err(PageError::Cluster(ClientError::Login { .. })) => {
                 self.lock().end(&token);
                 self.ask_to_sign_in(request, is_refresh)
             }
-            Err(problem) => shown(problem.status(), &problem.page()),
+            Err(error) => shown(error.status(), &error.page()),
         }
     }
 
-    fn ask<'a>(
+    fn context<'a>(
         &'a self,
         client: &'a Client,
         user: Option<&'a User>,
         request: &Request<Bytes>,
-        visitor: Visitor,
-    ) -> Ask<'a> {
-        Ask {
+        peer: HttpPeer,
+    ) -> PageContext<'a> {
+        PageContext {
             client,
             host: &*self.host,
             readers: &self.readers,
             user,
-            address: visitor.address.to_canonical().to_string(),
+            address: peer.address.to_canonical().to_string(),
             now_ms: self.clock.wall_ms(),
             query: Fields::parse(request.uri().query().unwrap_or_default().as_bytes()),
         }
@@ -246,7 +246,7 @@ impl Console {
 
     fn ask_to_sign_in(&self, request: &Request<Bytes>, is_refresh: bool) -> Reply {
         if is_refresh {
-            let text = "The session is over.";
+            let text = "Your session has expired.";
             return self.say(StatusCode::UNAUTHORIZED, &pages::refused(text));
         }
         let asked = request.uri().path_and_query().map_or("", |asked| asked.as_str());
@@ -258,7 +258,7 @@ impl Console {
         &self,
         request: &Request<Bytes>,
         (config, mechanisms): (&ClientConfig, &[String]),
-        visitor: Visitor,
+        peer: HttpPeer,
     ) -> Reply {
         if is_read(request.method()) {
             let query = Fields::parse(request.uri().query().unwrap_or_default().as_bytes());
@@ -268,33 +268,34 @@ impl Console {
         let (to, name) = (form.text("to"), form.text("user").trim());
         let refused = |status, why: &str| self.say(status, &pages::sign_in(to, name, Some(why)));
         if !is_own_form(request.headers()) {
-            return refused(StatusCode::FORBIDDEN, "Another site sent this form. Sign in here.");
+            return refused(
+                StatusCode::FORBIDDEN,
+                "This form was submitted from another site. Sign in on this page instead.",
+            );
         }
-        if !self.attempts.begin(visitor.address, name, Instant::now()) {
-            let text =
-                "There was just another attempt for this user from this address. Try again in a second.";
+        if !self.attempts.begin(peer.address, name, Instant::now()) {
+            let text = "Too many sign-in attempts for this user from this address. Try again in a second.";
             return refused(StatusCode::TOO_MANY_REQUESTS, text);
         }
         let place = self.signing_in.acquire().await;
-        let logged_in = log_in(config, mechanisms, name, form.text("password"), visitor.address).await;
+        let logged_in = log_in(config, mechanisms, name, form.text("password"), peer.address).await;
         drop(place);
         if let Err(error @ ClientError::Login { .. }) = &logged_in {
-            self.host.refused(name, &visitor.address.to_canonical().to_string(), &error.to_string());
-            let mut reply =
-                refused(StatusCode::UNAUTHORIZED, "This user does not exist, or the password is wrong.");
+            self.host.refused(name, &peer.address.to_canonical().to_string(), &error.to_string());
+            let mut reply = refused(StatusCode::UNAUTHORIZED, "Invalid user name or password.");
             reply.extensions_mut().insert(Delay(RETRY_AFTER));
             return reply;
         }
-        self.attempts.forget(visitor.address, name);
+        self.attempts.forget(peer.address, name);
         match logged_in {
-            Ok(clients) => self.begin(clients, name, to, visitor),
+            Ok(clients) => self.begin(clients, name, to, peer),
             Err(error) => refused(StatusCode::BAD_GATEWAY, &error.to_string()),
         }
     }
 
-    fn begin(&self, clients: Clients, name: &str, to: &str, visitor: Visitor) -> Reply {
+    fn begin(&self, clients: Clients, name: &str, to: &str, peer: HttpPeer) -> Reply {
         let (Ok(token), Ok(form_token)) = (secret(), secret()) else {
-            let text = "The system gives no random numbers.";
+            let text = "Cannot create a session: the system's random number generator failed.";
             return self.say(StatusCode::INTERNAL_SERVER_ERROR, &pages::refused(text));
         };
         let user = User { name: name.to_owned(), form_token };
@@ -303,7 +304,7 @@ impl Console {
         let overview = link("", &[]);
         // Anything else would lead to another site.
         let mut reply = reply::redirect(if to.starts_with(&overview) { to } else { &overview });
-        let secure = if visitor.encrypted { "; Secure" } else { "" };
+        let secure = if peer.encrypted { "; Secure" } else { "" };
         let cookie =
             format!("{}={token}; Path={PATH}; HttpOnly; SameSite=Strict{secure}", self.cookie_name());
         let cookie = HeaderValue::from_str(&cookie).expect("names and secrets are of plain letters");
@@ -352,7 +353,7 @@ async fn log_in(
     password: &str,
     browser: IpAddr,
 ) -> Result<Clients, ClientError> {
-    let mut refused = ClientError::Missing("a mechanism to log in with".to_owned());
+    let mut refused = ClientError::Missing("a SASL mechanism for the sign-in".to_owned());
     for mechanism in mechanisms {
         let clients = Clients::new(for_user(config, mechanism, user, password));
         let client = clients.for_browser(browser)?;

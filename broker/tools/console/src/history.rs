@@ -12,7 +12,7 @@ const MOST_POINTS: usize = 2160;
 const MOST_SHOWN: usize = 240;
 /// Points that another node is told one by one: an hour. Of those before, this many become one.
 const RECENT_POINTS: usize = 360;
-const TOLD_TOGETHER: usize = 6;
+const DOWNSAMPLE_FACTOR: usize = 6;
 
 /// What a node has counted since its start, and how it stands.
 #[derive(Clone, Debug, Default)]
@@ -90,10 +90,10 @@ impl History {
     }
 
     /// All points, for the console of another node.
-    pub fn told(&self) -> Vec<Point> {
+    pub fn export(&self) -> Vec<Point> {
         let points: Vec<&Point> = self.points.iter().collect();
         let (old, recent) = points.split_at(points.len().saturating_sub(RECENT_POINTS));
-        old.chunks(TOLD_TOGETHER).map(merged).chain(recent.iter().copied().cloned()).collect()
+        old.chunks(DOWNSAMPLE_FACTOR).map(merged).chain(recent.iter().copied().cloned()).collect()
     }
 }
 
@@ -213,7 +213,7 @@ mod tests {
         assert!(points.len() <= MOST_SHOWN, "{}", points.len());
         assert!(points.iter().any(|point| point.waiting_bytes == 7.0));
         let end = |points: &[Point]| points.last().map(|point| point.at_ms);
-        assert_eq!(end(&points), end(&history.told()), "the newest is among them");
-        assert!(history.told().len() < MOST_POINTS / 3 && History::default().since(0).is_empty());
+        assert_eq!(end(&points), end(&history.export()), "the newest is among them");
+        assert!(history.export().len() < MOST_POINTS / 3 && History::default().since(0).is_empty());
     }
 }

@@ -5,9 +5,9 @@ use maud::{DOCTYPE, Markup, html};
 use crate::fields::{Fields, link};
 use crate::format::count;
 
-/// Of what the header links to.
+/// The section of the navigation bar that a page belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Section {
     Overview,
     Nodes,
     Topics,
@@ -16,18 +16,18 @@ pub(crate) enum Place {
     Nowhere,
 }
 
-const PLACES: [(Place, &str, &str); 5] = [
-    (Place::Overview, "", "Overview"),
-    (Place::Nodes, "nodes", "Nodes"),
-    (Place::Topics, "topics", "Topics"),
-    (Place::Groups, "groups", "Groups"),
-    (Place::Performance, "performance", "Performance"),
+const SECTIONS: [(Section, &str, &str); 5] = [
+    (Section::Overview, "", "Overview"),
+    (Section::Nodes, "nodes", "Nodes"),
+    (Section::Topics, "topics", "Topics"),
+    (Section::Groups, "groups", "Groups"),
+    (Section::Performance, "performance", "Performance"),
 ];
 
 /// A page's own part.
 pub(crate) struct Page {
     pub(crate) title: String,
-    pub(crate) place: Place,
+    pub(crate) section: Section,
     pub(crate) body: Markup,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn document(
     node: u32,
     assets: &str,
 ) -> Markup {
-    let shown = page.place != Place::Nowhere;
+    let shown = page.section != Section::Nowhere;
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -67,16 +67,16 @@ pub(crate) fn document(
                 script src={ (assets) "console.js" } defer {}
             }
             body {
-                a.skip href="#main" { "Skip to the page" }
+                a.skip href="#main" { "Skip to main content" }
                 header {
                     div {
                         a.brand href=(link("", &[])) { img src={ (assets) "icon.svg" } alt=""; "Aquifer" }
                         @if shown {
                             nav.main aria-label="Main" {
                                 ul {
-                                    @for (place, address, name) in PLACES {
+                                    @for (section, address, name) in SECTIONS {
                                         li {
-                                            a href=(link(address, &[])) aria-current=[(place == page.place).then_some("page")] { (name) }
+                                            a href=(link(address, &[])) aria-current=[(section == page.section).then_some("page")] { (name) }
                                         }
                                     }
                                 }
@@ -99,7 +99,7 @@ pub(crate) fn document(
                 }
                 footer {
                     span { "Node " (node) ", version " (env!("CARGO_PKG_VERSION")) }
-                    @if shown && user.is_none() { span { "Nobody signs in here, so nothing can be changed." } }
+                    @if shown && user.is_none() { span { "The console is read-only because this cluster has no authentication." } }
                     button #updates type="button" hidden { "Pause updates" }
                 }
             }
@@ -126,16 +126,16 @@ pub(crate) fn table(name: &str, heads: &[(&str, bool)], rows: &Markup) -> Markup
     }
 }
 
-/// Some of many rows.
-pub(crate) struct Slice {
+/// One page of a long table.
+pub(crate) struct Pagination {
     pub(crate) number: usize,
     pub(crate) size: usize,
     pub(crate) all: usize,
 }
 
-impl Slice {
-    /// The page that `fields` ask for, or the last one.
-    pub(crate) fn asked(fields: &Fields, size: usize, all: usize) -> Self {
+impl Pagination {
+    /// The page that `fields` request, or the last page.
+    pub(crate) fn requested(fields: &Fields, size: usize, all: usize) -> Self {
         let last = all.saturating_sub(1) / size + 1;
         let number = fields.read("page").unwrap_or(1).clamp(1, last);
         Self { number, size, all }
@@ -161,7 +161,7 @@ impl Slice {
                             li { a href=(to(1)) { "First" } }
                             li { a href=(to(self.number - 1)) rel="prev" { "Previous" } }
                         }
-                        li.faint { "Page " (count(self.number)) " of " (count(last)) ", " (count(self.all)) " in all" }
+                        li.faint { "Page " (count(self.number)) " of " (count(last)) ", " (count(self.all)) " total" }
                         @if self.number < last {
                             li { a href=(to(self.number + 1)) rel="next" { "Next" } }
                             li { a href=(to(last)) { "Last" } }
@@ -180,22 +180,25 @@ mod tests {
     #[test]
     fn a_slice_stays_within_its_rows() {
         let rows: Vec<usize> = (0..25).collect();
-        let slice = |asked: &str, rows: &[usize]| {
-            Slice::asked(&Fields::parse(asked.as_bytes()), 10, rows.len()).of(rows).to_vec()
+        let pagination = |requested: &str, rows: &[usize]| {
+            Pagination::requested(&Fields::parse(requested.as_bytes()), 10, rows.len()).of(rows).to_vec()
         };
-        assert_eq!(slice("", &rows), rows[..10]);
-        assert_eq!(slice("page=3", &rows), rows[20..]);
-        assert_eq!(slice("page=x", &rows), rows[..10]);
-        assert_eq!(slice("page=400", &rows), rows[20..]);
-        assert_eq!(slice("page=0", &rows), rows[..10]);
-        assert!(slice("page=2", &[]).is_empty());
+        assert_eq!(pagination("", &rows), rows[..10]);
+        assert_eq!(pagination("page=3", &rows), rows[20..]);
+        assert_eq!(pagination("page=x", &rows), rows[..10]);
+        assert_eq!(pagination("page=400", &rows), rows[20..]);
+        assert_eq!(pagination("page=0", &rows), rows[..10]);
+        assert!(pagination("page=2", &[]).is_empty());
     }
 
     #[test]
     fn what_comes_from_outside_stays_text() {
         let name = "<script>alert(1)</script>\"'&";
-        let page =
-            Page { title: name.to_owned(), place: Place::Topics, body: html! { p title=(name) { (name) } } };
+        let page = Page {
+            title: name.to_owned(),
+            section: Section::Topics,
+            body: html! { p title=(name) { (name) } },
+        };
         let user = User { name: name.to_owned(), form_token: name.to_owned() };
         let notice = Notice { done: true, text: name.to_owned() };
         let text = document(&page, Some(&user), Some(&notice), 1, "/a/").into_string();

@@ -1,16 +1,15 @@
-//! The web console: a cluster as pages for a browser.
+//! The web console: HTML pages that show and manage a cluster.
 //!
 //! ```text
-//!   browser ── GET, POST ──> Console ──┬── Sessions: who has signed in, and for how long
-//!                                      ├── pages ── kafka-client ──> brokers, which know rights, quotas and errors
-//!                                      └── Host ──> the node: drain, readiness, its numbers over time
+//!   browser ── GET, POST ──> Console ──┬── Sessions: signed-in users and their expiry
+//!                                      ├── pages ── kafka-client ──> brokers, which enforce ACLs and quotas
+//!                                      └── Host ──> the local node: draining, readiness, metrics history
 //! ```
 //!
-//! Every page is whole when it leaves here; the script only keeps it up to date. What comes from the cluster stays text, because
-//! templates escape it. The crate does not know: sockets, TLS, where numbers come from.
+//! Pages are rendered on the server; the script only refreshes them. The templates escape all data from the cluster.
+//! The crate does not handle sockets or TLS, and does not collect metrics.
 
 mod admission;
-mod attempts;
 mod chart;
 mod clients;
 mod console;
@@ -23,10 +22,11 @@ mod layout;
 mod pages;
 mod reply;
 mod sessions;
+mod sign_in_limiter;
 
-pub use admission::{Entrance, Visitor};
-pub use attempts::Delay;
+pub use admission::{AccessMode, HttpPeer};
 pub use console::{Console, PATH};
 pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
 pub use host::{Host, NodeChange, NodeReport};
 pub use lags::Lags;
+pub use sign_in_limiter::Delay;

@@ -15,10 +15,10 @@ const MOST: usize = 200;
 
 /// Who has signed in, by the secret that the browser keeps.
 #[derive(Debug)]
-pub(crate) struct Sessions<T>(HashMap<String, Held<T>>);
+pub(crate) struct Sessions<T>(HashMap<String, Entry<T>>);
 
 #[derive(Debug)]
-struct Held<T> {
+struct Entry<T> {
     session: T,
     began: Instant,
     used: Instant,
@@ -33,14 +33,14 @@ impl<T> Default for Sessions<T> {
 impl<T> Sessions<T> {
     /// Begins a session that is found by `token`.
     pub(crate) fn begin(&mut self, token: String, session: T, now: Instant) {
-        self.0.retain(|_, held| held.lasts(now));
+        self.0.retain(|_, entry| entry.lasts(now));
         if self.0.len() >= MOST
             && let Some(idlest) =
-                self.0.iter().min_by_key(|(_, held)| held.used).map(|(token, _)| token.clone())
+                self.0.iter().min_by_key(|(_, entry)| entry.used).map(|(token, _)| token.clone())
         {
             self.0.remove(&idlest);
         }
-        self.0.insert(token, Held { session, began: now, used: now });
+        self.0.insert(token, Entry { session, began: now, used: now });
     }
 
     /// The session of a token, if it lasts. A click makes it last longer, a page that keeps itself up to date does not.
@@ -49,11 +49,11 @@ impl<T> Sessions<T> {
             self.0.remove(token);
             return None;
         }
-        let held = self.0.get_mut(token)?;
+        let entry = self.0.get_mut(token)?;
         if clicked {
-            held.used = now;
+            entry.used = now;
         }
-        Some(&mut held.session)
+        Some(&mut entry.session)
     }
 
     /// Ends a session.
@@ -62,7 +62,7 @@ impl<T> Sessions<T> {
     }
 }
 
-impl<T> Held<T> {
+impl<T> Entry<T> {
     fn lasts(&self, now: Instant) -> bool {
         now.duration_since(self.used) < LONGEST_IDLE && now.duration_since(self.began) < LONGEST
     }
@@ -71,7 +71,7 @@ impl<T> Held<T> {
 /// 256 bits that nobody guesses, as text for cookies and forms.
 pub(crate) fn secret() -> Result<String, &'static str> {
     let mut bytes = [0; 32];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| "the system gives no random numbers")?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "the system's random number generator failed")?;
     Ok(URL_SAFE_NO_PAD.encode(bytes))
 }
 

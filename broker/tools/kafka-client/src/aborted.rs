@@ -14,9 +14,9 @@ pub(crate) struct Aborted {
 }
 
 impl Aborted {
-    pub(crate) fn new(told: Option<Vec<AbortedTransaction>>) -> Self {
-        let told = told.unwrap_or_default();
-        let mut ahead: Vec<_> = told.iter().map(|it| (it.first_offset, it.producer_id.0)).collect();
+    pub(crate) fn new(listed: Option<Vec<AbortedTransaction>>) -> Self {
+        let listed = listed.unwrap_or_default();
+        let mut ahead: Vec<_> = listed.iter().map(|it| (it.first_offset, it.producer_id.0)).collect();
         ahead.sort_unstable();
         Self { ahead: ahead.into(), open: BTreeSet::new() }
     }
@@ -66,8 +66,8 @@ mod tests {
             (end(ABORTED, false), false),
             (batch(Some(ABORTED)), false),
         ];
-        let told = AbortedTransaction::default().with_producer_id(ProducerId(ABORTED)).with_first_offset(2);
-        let mut aborted = Aborted::new(Some(vec![told]));
+        let listed = AbortedTransaction::default().with_producer_id(ProducerId(ABORTED)).with_first_offset(2);
+        let mut aborted = Aborted::new(Some(vec![listed]));
         for (offset, (mut batch, expected)) in (0..).zip(log) {
             patch_offset_and_epoch(&mut batch, offset, 0);
             let header = BatchHeader::parse(&batch).expect("it was just built");

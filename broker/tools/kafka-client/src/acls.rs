@@ -137,7 +137,7 @@ impl Client {
             .with_host_filter(text(&filter.host))
             .with_operation(filter.operation.map_or(ANY, AclOperation::code))
             .with_permission_type(filter.permission.map_or(ANY, AclPermission::code));
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             accepted("ACLs", answer.error_code, answer.error_message.as_deref())?;
             let mut acls = Vec::new();
@@ -172,7 +172,7 @@ impl Client {
                 .with_permission_type(acl.permission.code())
         });
         let request = CreateAclsRequest::default().with_creations(creations.collect());
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             for (acl, result) in acls.iter().zip(&answer.results) {
                 let what = format_args!("ACL for {} on {} '{}'", acl.principal, acl.resource, acl.name);
@@ -198,7 +198,7 @@ impl Client {
             .with_operation(filter.operation.map_or(ANY, AclOperation::code))
             .with_permission_type(filter.permission.map_or(ANY, AclPermission::code));
         let request = DeleteAclsRequest::default().with_filters(vec![filter]);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             let mut acls = Vec::new();
             for result in &answer.filter_results {
@@ -236,7 +236,8 @@ fn read(
     };
     let unknown = || ClientError::Records {
         what: format!("an ACL for {} on '{}'", &**principal, &**name),
-        reason: "it has a kind that this release does not know".to_owned(),
+        reason: "its resource type, pattern type, operation or permission is unknown to this release"
+            .to_owned(),
     };
     known().ok_or_else(unknown)
 }

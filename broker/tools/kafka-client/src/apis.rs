@@ -9,7 +9,7 @@ use kafka_protocol::protocol::Request;
 /// A request that this client can send.
 pub(crate) trait Api: Request {
     /// The versions that it knows.
-    const SPOKEN: RangeInclusive<i16>;
+    const SUPPORTED_VERSIONS: RangeInclusive<i16>;
     /// The layout of the response, for the guard.
     const RESPONSE: &'static Shape;
 }
@@ -17,7 +17,7 @@ pub(crate) trait Api: Request {
 macro_rules! apis {
     ($($request:ident $versions:expr, $shape:ident;)*) => {
         $(impl Api for m::$request {
-            const SPOKEN: RangeInclusive<i16> = $versions;
+            const SUPPORTED_VERSIONS: RangeInclusive<i16> = $versions;
             const RESPONSE: &'static Shape = &responses::$shape;
         })*
 
@@ -26,7 +26,7 @@ macro_rules! apis {
         fn all_responses() -> Vec<(&'static Shape, i16, Vec<u8>)> {
             use kafka_protocol::protocol::Encodable;
             let mut all = Vec::new();
-            $(for version in <m::$request as Api>::SPOKEN {
+            $(for version in <m::$request as Api>::SUPPORTED_VERSIONS {
                 let mut bytes = bytes::BytesMut::new();
                 let response = <m::$request as Request>::Response::default();
                 response.encode(&mut bytes, version).expect("defaults encode");

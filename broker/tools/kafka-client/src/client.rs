@@ -14,13 +14,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::apis::Api;
 use crate::config::{ClientConfig, ClientOptions};
-use crate::connection::Way;
+use crate::connection::Connector;
 use crate::error::{ClientError, accepted};
 use crate::metadata::{Metadata, Node, TopicPartition, address};
 use crate::pool::Pool;
 
 /// How long a new topic may take until every broker knows it. A name that is wrong is told after that time.
-const NEWS_LIMIT: Duration = Duration::from_millis(500);
+const NEW_TOPIC_LIMIT: Duration = Duration::from_millis(500);
 
 /// Head start of each address over the next one when several are tried concurrently.
 const STAGGER: Duration = Duration::from_millis(150);
@@ -54,7 +54,7 @@ impl Client {
             *server = host_and_port(server).to_owned();
         }
         Ok(Self {
-            pool: Pool::new(Way::new(&config)?),
+            pool: Pool::new(Connector::new(&config)?),
             options: config.options,
             nodes: Mutex::default(),
             leaders: Mutex::default(),
@@ -79,7 +79,7 @@ impl Client {
                 .collect()
         });
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             for topic in answer.topics.iter().filter(|_| request.topics.is_some()) {
                 let name = topic.name.as_deref().map_or("", |name| name);
@@ -93,7 +93,7 @@ impl Client {
     }
 
     /// Repeats `attempt` while its failure may pass, until `default.api.timeout.ms` is over.
-    pub(crate) async fn persist<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, ClientError>
+    pub(crate) async fn with_retries<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,
     {
@@ -101,11 +101,11 @@ impl Client {
         let mut pause = self.options.retry_backoff;
         loop {
             let error = match attempt().await {
-                Err(error) if error.may_pass() && self.answered().is_some() => error,
+                Err(error) if error.is_retriable() && self.answered().is_some() => error,
                 done => return done,
             };
             *self.leaders.lock() = Arc::default();
-            let limit = if error.is_unknown_topic() { NEWS_LIMIT } else { self.options.api_timeout };
+            let limit = if error.is_unknown_topic() { NEW_TOPIC_LIMIT } else { self.options.api_timeout };
             if begun.elapsed() + pause > limit {
                 return Err(error);
             }

@@ -77,7 +77,7 @@ impl Client {
         let request = DescribeClusterRequest::default()
             .with_include_fenced_brokers(true)
             .with_unknown_tagged_field(LEAVING_TAG, Bytes::new());
-        let described = self.persist(|| async {
+        let described = self.with_retries(|| async {
             let answer = self.any(&request).await?;
             accepted("the cluster", answer.error_code, answer.error_message.as_deref())?;
             Ok(answer.brokers)
@@ -116,7 +116,7 @@ impl Client {
     /// No broker answers, or it does not tell.
     pub async fn cluster_rights(&self) -> Result<Vec<AclOperation>, ClientError> {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             accepted("the cluster", answer.error_code, answer.error_message.as_deref())?;
             let bits = answer.cluster_authorized_operations;
@@ -132,7 +132,7 @@ impl Client {
     /// They may not be seen.
     pub async fn reassignments(&self) -> Result<Vec<Reassigned>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default().with_topics(None);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             accepted("reassignments", answer.error_code, answer.error_message.as_deref())?;
             let ids = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
@@ -158,7 +158,7 @@ impl Client {
             .with_partitions(vec![PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         let what = "the metadata quorum";
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             accepted(what, answer.error_code, answer.error_message.as_deref())?;
             let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
@@ -211,7 +211,7 @@ impl Client {
             topics.collect()
         });
         let request = DescribeLogDirsRequest::default().with_topics(topics);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let mut sizes = BTreeMap::new();
             for (node, answer) in self.each(&request).await? {
                 let answer = answer?;

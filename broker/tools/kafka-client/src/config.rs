@@ -11,29 +11,29 @@ options! {
     /// How a client connects and how long it waits.
     #[derive(Clone, Debug)]
     pub struct ClientOptions {
-        /// Brokers to begin with, as `host:port`.
+        /// Brokers for the initial connection, as `host:port`.
         pub bootstrap_servers: Vec<String> = kafka("bootstrap.servers", Kind::List),
         /// Name of this client in the brokers' logs and quotas.
         pub client_id: String = kafka("client.id", Kind::Text).default("aquifer"),
-        /// Whether the brokers expect TLS, and a login.
+        /// Whether to use TLS and SASL.
         pub security_protocol: String = kafka("security.protocol", PROTOCOLS).default("PLAINTEXT"),
-        /// How to log in.
+        /// The SASL mechanism.
         pub mechanism: String = kafka("sasl.mechanism", Kind::Text).default("GSSAPI"),
-        /// User and password, in a login module.
+        /// A JAAS login module with the user name and password.
         pub jaas: Option<Secret> = kafka("sasl.jaas.config", Kind::Secret),
-        /// Empty: a broker's certificate may be for another name than the one connected to.
+        /// An empty value disables verification of the broker's host name.
         pub verify_name: Option<String> =
             kafka("ssl.endpoint.identification.algorithm", Kind::Text).default("https"),
         /// Whether consumers skip the records of open and aborted transactions.
         pub isolation_level: String =
             kafka("isolation.level", Kind::Choice(&["read_uncommitted", "read_committed"])).default("read_uncommitted"),
-        /// How long one answer may take.
+        /// Maximum time to wait for one response.
         pub request_timeout: Duration = kafka("request.timeout.ms", MILLIS).default("30000"),
-        /// How long a call may take with all that is tried again.
+        /// Maximum time for a call, including retries.
         pub api_timeout: Duration = kafka("default.api.timeout.ms", MILLIS).default("60000"),
-        /// Pause before the first repetition. It doubles each time.
+        /// Delay before the first retry. It doubles with each retry.
         pub retry_backoff: Duration = kafka("retry.backoff.ms", MILLIS).default("100"),
-        /// The longest pause between repetitions.
+        /// Maximum delay between retries.
         pub retry_backoff_max: Duration = kafka("retry.backoff.max.ms", MILLIS).default("1000"),
     }
 }
@@ -68,21 +68,20 @@ pub enum ConfigError {
     Jaas(#[from] JaasError),
     /// There is no user or no password to log in with.
     #[error(
-        "sasl.jaas.config is missing or names no username and password: write \
-         org.apache.kafka.common.security.scram.ScramLoginModule required username=\"…\" password=\"…\";"
+        "sasl.jaas.config is missing or has no username and password; set it to org.apache.kafka.common.security.scram.ScramLoginModule required username=\"…\" password=\"…\";"
     )]
     NoLogin,
     /// A way to log in that this client has not.
-    #[error("sasl.mechanism is {0}; this client logs in with PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")]
+    #[error("sasl.mechanism is {0}, but this client supports only PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512")]
     Mechanism(String),
     /// Certificates.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
 
-/// A user's way to log in.
+/// The SASL mechanism and credentials of a user.
 #[derive(Clone, Debug)]
-pub(crate) struct LoginWith {
+pub(crate) struct SaslCredentials {
     pub(crate) mechanism: Mechanism,
     pub(crate) user: String,
     pub(crate) password: Secret,
@@ -121,7 +120,7 @@ impl ClientConfig {
     }
 
     /// The login, if the brokers expect one.
-    pub(crate) fn login(&self) -> Result<Option<LoginWith>, ConfigError> {
+    pub(crate) fn login(&self) -> Result<Option<SaslCredentials>, ConfigError> {
         if !self.options.security_protocol.starts_with("SASL") {
             return Ok(None);
         }
@@ -130,7 +129,7 @@ impl ClientConfig {
         let mechanism = (name == "PLAIN").then_some(Mechanism::Plain).or_else(scram);
         let mechanism = mechanism.ok_or_else(|| ConfigError::Mechanism(name.clone()))?;
         if let Some((user, password)) = self.typed.clone() {
-            return Ok(Some(LoginWith { mechanism, user, password }));
+            return Ok(Some(SaslCredentials { mechanism, user, password }));
         }
         let text = self.options.jaas.as_ref().ok_or(ConfigError::NoLogin)?;
         let take = |module: &mut LoginModule, name: &str| module.options.remove(name);
@@ -139,7 +138,7 @@ impl ClientConfig {
             .iter_mut()
             .find_map(|module| Some((take(module, "username")?, Secret::new(take(module, "password")?))));
         let (user, password) = found.ok_or(ConfigError::NoLogin)?;
-        Ok(Some(LoginWith { mechanism, user, password }))
+        Ok(Some(SaslCredentials { mechanism, user, password }))
     }
 }
 

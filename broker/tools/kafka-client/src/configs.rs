@@ -100,7 +100,7 @@ impl Client {
             .with_resource_name(StrBytes::from_string(resource.name.clone()))
             .with_configuration_keys(None);
         let request = DescribeConfigsRequest::default().with_resources(vec![wanted]);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.of(resource, &request).await?;
             let found = answer.results.into_iter().next();
             let found = found.ok_or_else(|| ClientError::Missing(resource.about()))?;
@@ -147,7 +147,7 @@ impl Client {
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![wanted])
             .with_validate_only(validate_only);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.of(resource, &request).await?;
             let result = answer.responses.first().ok_or_else(|| ClientError::Missing(resource.about()))?;
             accepted(resource.about(), result.error_code, result.error_message.as_deref())

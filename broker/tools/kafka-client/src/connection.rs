@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::apis::Api;
-use crate::config::{ClientConfig, ConfigError, LoginWith};
+use crate::config::{ClientConfig, ConfigError, SaslCredentials};
 use crate::error::{ClientError, accepted};
 use crate::login::log_in;
 
@@ -21,13 +21,13 @@ const MOST_ANSWER_BYTES: usize = 256 << 20;
 /// An answer's memory grows with what has arrived, not with what its length claims.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
-/// What every connection of a client needs.
+/// The settings that all connections of a client share.
 #[derive(Debug)]
-pub(crate) struct Way {
+pub(crate) struct Connector {
     client_id: StrBytes,
     limit: Duration,
     tls: Option<ClientTls>,
-    login: Option<LoginWith>,
+    login: Option<SaslCredentials>,
     /// Addresses that the user gave. Others come from the brokers.
     given: Vec<String>,
 }
@@ -46,7 +46,7 @@ pub(crate) struct Connection {
     served: BTreeMap<i16, (i16, i16)>,
 }
 
-impl Way {
+impl Connector {
     pub(crate) fn new(config: &ClientConfig) -> Result<Self, ConfigError> {
         Ok(Self {
             client_id: StrBytes::from_string(config.options.client_id.clone()),
@@ -89,8 +89,8 @@ impl Way {
     /// An address that nothing was heard from, with where it comes from.
     fn unreached(&self, address: &str, error: &io::Error) -> ClientError {
         let from = match self.given.iter().any(|given| given == address) {
-            true => "--bootstrap-server, or bootstrap.servers in the file",
-            false => "advertised.listeners of a broker",
+            true => "--bootstrap-server, or bootstrap.servers in the client configuration",
+            false => "a broker's advertised.listeners",
         };
         match broken(address, error) {
             ClientError::Connection { address, reason } if remedy(error).is_none() => {
@@ -120,8 +120,8 @@ impl Connection {
 
     fn version<R: Api>(&self) -> Option<i16> {
         let (lowest, highest) = *self.served.get(&R::KEY)?;
-        let version = highest.min(*R::SPOKEN.end());
-        (version >= lowest && version >= *R::SPOKEN.start()).then_some(version)
+        let version = highest.min(*R::SUPPORTED_VERSIONS.end());
+        (version >= lowest && version >= *R::SUPPORTED_VERSIONS.start()).then_some(version)
     }
 
     async fn learn_versions(&mut self) -> Result<(), ClientError> {
@@ -155,7 +155,8 @@ impl Connection {
         frame.put_u32(0);
         header.encode(&mut frame, R::header_version(version)).map_err(|error| unfit(error.to_string()))?;
         request.encode(&mut frame, version).map_err(|error| unfit(error.to_string()))?;
-        let length = i32::try_from(frame.len() - 4).map_err(|_| unfit("it is too large".to_owned()))?;
+        let length =
+            i32::try_from(frame.len() - 4).map_err(|_| unfit("the request is too large".to_owned()))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Ok(frame)
     }
@@ -165,13 +166,13 @@ impl Connection {
         // The shortest header, a correlation id; one with tagged fields has at least a byte more.
         let header_version = R::Response::header_version(version);
         if answer.len() < 4 + usize::from(header_version > 0) {
-            return Err(malformed(format!("it has {} bytes", answer.len())));
+            return Err(malformed(format!("the response is only {} bytes long", answer.len())));
         }
         let header =
             ResponseHeader::decode(answer, header_version).map_err(|error| malformed(error.to_string()))?;
         if header.correlation_id != self.correlation {
             return Err(malformed(format!(
-                "it is for request {}, not {}",
+                "the correlation id is {} instead of {}",
                 header.correlation_id, self.correlation
             )));
         }
@@ -190,7 +191,7 @@ async fn exchange(stream: &mut Box<dyn Stream>, frame: &[u8]) -> io::Result<Byte
     if length > MOST_ANSWER_BYTES {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            "what answers there does not speak Kafka's protocol, or expects TLS (security.protocol)",
+            "the server does not use the Kafka protocol, or requires TLS (check security.protocol)",
         ));
     }
     let mut answer = BytesMut::with_capacity(length.min(READ_AHEAD_BYTES));
@@ -206,9 +207,10 @@ async fn exchange(stream: &mut Box<dyn Stream>, frame: &[u8]) -> io::Result<Byte
 fn broken(address: &str, error: &io::Error) -> ClientError {
     let reason = match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-            "the connection was closed; does the port expect TLS or a login (security.protocol)?".to_owned()
+            "the connection was closed; the listener may require TLS or SASL (check security.protocol)"
+                .to_owned()
         }
-        io::ErrorKind::ConnectionRefused => "nobody listens there".to_owned(),
+        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         _ => match remedy(error) {
             Some(remedy) => format!("TLS: {error}; {remedy}"),
             None => error.to_string(),

@@ -82,7 +82,7 @@ impl<'a> Consumer<'a> {
         let positions = &self.positions;
         let (client, committed_only) = (self.client, self.committed_only);
         let fetched = client
-            .persist(|| async {
+            .with_retries(|| async {
                 let by_leader = client.by_leader(&places).await?;
                 let asked = by_leader.iter().map(|(leader, places)| async move {
                     let request = request(places, positions, wait_ms);
@@ -91,7 +91,7 @@ impl<'a> Consumer<'a> {
                 let mut fetched = Vec::new();
                 for answer in join_all(asked).await {
                     let answer = answer?;
-                    accepted("reading", answer.error_code, None)?;
+                    accepted("fetch", answer.error_code, None)?;
                     for topic in answer.responses {
                         for data in topic.partitions {
                             let place = TopicPartition::new(topic.topic.as_str(), data.partition_index);
@@ -123,7 +123,8 @@ fn check(
 ) -> Result<(), ClientError> {
     let offset = positions.get(place).copied().unwrap_or_default();
     let outside = ResponseError::try_from_code(data.error_code) == Some(ResponseError::OffsetOutOfRange);
-    let message = outside.then(|| format!("offset {offset} is not there; records may have been deleted"));
+    let message =
+        outside.then(|| format!("offset {offset} is out of range; the records may have been deleted"));
     accepted(place, data.error_code, message.as_deref())
 }
 

@@ -21,7 +21,7 @@ pub enum ClientError {
     },
     /// A broker is silent.
     #[error(
-        "{address} did not answer within {limit:?}; is the node overloaded, or is this not a Kafka port?"
+        "{address} did not respond within {limit:?}; the node may be overloaded, or this may not be a Kafka port"
     )]
     Timeout {
         /// Which.
@@ -30,7 +30,7 @@ pub enum ClientError {
         limit: Duration,
     },
     /// An answer cannot be read.
-    #[error("{address} sent an answer that cannot be read: {reason}")]
+    #[error("{address} sent a malformed response: {reason}")]
     Malformed {
         /// Who sent it.
         address: String,
@@ -38,7 +38,7 @@ pub enum ClientError {
         reason: String,
     },
     /// A broker lacks an API or the versions of it that this client speaks.
-    #[error("{address} does not serve {api}: this needs another release of the broker")]
+    #[error("{address} does not support the {api} API in a version that this client can use")]
     Unsupported {
         /// Which broker.
         address: String,
@@ -46,7 +46,7 @@ pub enum ClientError {
         api: &'static str,
     },
     /// The login failed.
-    #[error("{address} refuses the login of '{user}': {reason}")]
+    #[error("{address}: authentication failed for user '{user}': {reason}")]
     Login {
         /// Who refused.
         address: String,
@@ -66,7 +66,7 @@ pub enum ClientError {
         message: Option<String>,
     },
     /// An answer lacks what was asked for.
-    #[error("{0}: the broker's answer does not mention it")]
+    #[error("{0}: missing from the broker's response")]
     Missing(String),
     /// Records cannot be read or made.
     #[error("{what}: {reason}")]
@@ -80,7 +80,7 @@ pub enum ClientError {
 
 impl ClientError {
     /// Whether the same call may succeed soon.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Connection { .. } | Self::Timeout { .. } => true,
             Self::Refused { code, .. } => code.is_retriable(),
@@ -134,30 +134,32 @@ fn refusal(code: ResponseError, message: Option<&str>) -> String {
 fn remedy(code: ResponseError) -> Option<&'static str> {
     match code {
         ResponseError::SecurityDisabled => Some(
-            "rights need authorizer.class.name on the brokers; `aquifer quickstart --secure` is a cluster that has them",
+            "ACLs require authorizer.class.name on the brokers; `aquifer quickstart --secure` starts a cluster with ACLs enabled",
         ),
         _ => None,
     }
 }
 
-/// What the codes mean that people meet, for brokers that add no words.
+/// Explanations of common error codes, for responses without an error message.
 fn meaning(code: ResponseError) -> Option<&'static str> {
     use ResponseError as Code;
     Some(match code {
-        Code::UnknownTopicOrPartition => "there is no such topic or partition, or you may not see it",
-        Code::LeaderNotAvailable => "no broker serves it now",
-        Code::NotLeaderOrFollower => "it is moving to another broker",
-        Code::CoordinatorNotAvailable => "the group's coordinator is not there yet",
-        Code::CoordinatorLoadInProgress => "the group's coordinator is starting",
-        Code::GroupIdNotFound => "there is no such group",
-        Code::NonEmptyGroup => "it has members: stop them first",
+        Code::UnknownTopicOrPartition => {
+            "the topic or partition does not exist, or you are not authorized to describe it"
+        }
+        Code::LeaderNotAvailable => "the partition has no leader",
+        Code::NotLeaderOrFollower => "the partition's leader is moving to another broker",
+        Code::CoordinatorNotAvailable => "the group coordinator is not available yet",
+        Code::CoordinatorLoadInProgress => "the group coordinator is still loading",
+        Code::GroupIdNotFound => "the group does not exist",
+        Code::NonEmptyGroup => "the group has active members; stop them first",
         Code::TopicAuthorizationFailed
         | Code::GroupAuthorizationFailed
-        | Code::ClusterAuthorizationFailed => "you are not allowed to do that; an ACL would have to allow it",
+        | Code::ClusterAuthorizationFailed => "not authorized; the operation requires an ACL that allows it",
         Code::SecurityDisabled => "the cluster has no authorizer (authorizer.class.name)",
         Code::MessageTooLarge => "a record is larger than the topic's max.message.bytes",
-        Code::TopicAlreadyExists => "it exists already",
-        Code::ResourceNotFound => "it is not there",
+        Code::TopicAlreadyExists => "the topic already exists",
+        Code::ResourceNotFound => "the resource does not exist",
         _ => return None,
     })
 }
@@ -185,12 +187,12 @@ mod tests {
     #[test]
     fn a_refusal_has_the_brokers_words_and_kafkas_name() {
         let refused = |code, message| accepted("topic 'a'", code, message).expect_err("refused").to_string();
-        assert_eq!(refused(36, None), "topic 'a': it exists already (TOPIC_ALREADY_EXISTS)");
+        assert_eq!(refused(36, None), "topic 'a': the topic already exists (TOPIC_ALREADY_EXISTS)");
         assert_eq!(refused(36, Some("It is there.")), "topic 'a': It is there (TOPIC_ALREADY_EXISTS)");
         assert_eq!(refused(42, None), "topic 'a': INVALID_REQUEST");
         assert_eq!(refused(999, None), "topic 'a': ERROR_999");
         let disabled = refused(54, Some("No Authorizer is configured."));
-        assert!(disabled.contains("configured (SECURITY_DISABLED); rights need"), "{disabled}");
+        assert!(disabled.contains("configured (SECURITY_DISABLED); ACLs require"), "{disabled}");
         assert!(accepted("x", 0, None).is_ok());
     }
 }

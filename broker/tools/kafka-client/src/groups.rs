@@ -72,7 +72,7 @@ impl Client {
     /// A broker does not tell its groups.
     pub async fn groups(&self) -> Result<Vec<ListedGroup>, ClientError> {
         let request = ListGroupsRequest::default();
-        self.persist(|| async {
+        self.with_retries(|| async {
             let mut groups = Vec::new();
             for (node, answer) in self.each(&request).await? {
                 let answer = answer?;
@@ -96,7 +96,7 @@ impl Client {
     /// # Errors
     /// There is none with this name.
     pub async fn group(&self, id: &str) -> Result<Group, ClientError> {
-        self.persist(|| async {
+        self.with_retries(|| async {
             let coordinator = self.coordinator(id).await?;
             let request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
             let answer = self.to(&coordinator, &request).await?;
@@ -124,7 +124,7 @@ impl Client {
     /// The group may not be seen, or its coordinator does not answer.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
         let request = OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(None);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.to(&self.coordinator(group).await?, &request).await?;
             accepted(about(group), answer.error_code, None)?;
             let mut committed = BTreeMap::new();
@@ -167,14 +167,14 @@ impl Client {
             .with_group_id(group_id(group))
             .with_generation_id_or_member_epoch(-1)
             .with_topics(topics.collect());
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.to(&self.coordinator(group).await?, &request).await?;
             for topic in &answer.topics {
                 for partition in &topic.partitions {
                     let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
                     let code = ResponseError::try_from_code(partition.error_code);
                     let message = (code == Some(ResponseError::UnknownMemberId))
-                        .then_some("the group has members: stop them first");
+                        .then_some("the group has active members; stop them first");
                     accepted(format_args!("{}, {place}", about(group)), partition.error_code, message)?;
                 }
             }
@@ -189,7 +189,7 @@ impl Client {
     /// There is none, or it has members.
     pub async fn delete_group(&self, id: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(id)]);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.to(&self.coordinator(id).await?, &request).await?;
             let result = answer.results.first().ok_or_else(|| ClientError::Missing(about(id)))?;
             accepted(about(id), result.error_code, None)
@@ -262,7 +262,7 @@ fn about(group: &str) -> String {
 }
 
 fn unknown(group: &str) -> ClientError {
-    let message = Some("there is no such group".to_owned());
+    let message = Some("the group does not exist".to_owned());
     ClientError::Refused { what: about(group), code: ResponseError::GroupIdNotFound, message }
 }
 

@@ -73,7 +73,7 @@ impl Client {
             }
         };
         match timeout(CHECK_LIMIT, check).await {
-            Err(_) => Health::Unreachable(format!("{address}: no answer within {CHECK_LIMIT:?}")),
+            Err(_) => Health::Unreachable(format!("{address}: no response within {CHECK_LIMIT:?}")),
             Ok(Err(ClientError::Unsupported { .. })) => Health::Unchecked,
             Ok(Err(error)) => Health::Unreachable(error.to_string()),
             Ok(Ok(answer)) => {

@@ -1,14 +1,14 @@
-//! A client of Kafka's protocol, for the command line and the console.
+//! A Kafka protocol client for the command line and the console.
 //!
 //! ```text
-//!   ClientConfig ──> Client ── topics, groups, configs, … ──> what a broker says, as plain values
-//!   (Kafka's names)    │  ├── Producer ──> records, each written once
-//!                      │  └── Consumer ──> records of chosen partitions
+//!   ClientConfig ──> Client ── topics, groups, configs, … ──> responses as plain values
+//!   (Kafka's names)    │  ├── Producer ──> idempotent writes
+//!                      │  └── Consumer ──> records of assigned partitions
 //!                      └── Pool ── Connection ── TLS, SASL ──> brokers
 //! ```
 //!
-//! A call finds the right broker by itself: a partition's leader, a group's coordinator, or any. What may pass is tried again until
-//! `default.api.timeout.ms` is over. The crate prints nothing, and speaks to Apache Kafka as well.
+//! Each call is routed to the partition leader, the group coordinator or any broker, as its API requires. Retriable errors
+//! are retried until `default.api.timeout.ms` expires. The crate prints nothing, and also works with Apache Kafka.
 
 mod aborted;
 mod acls;

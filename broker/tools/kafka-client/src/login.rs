@@ -6,18 +6,18 @@ use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::config::{LoginWith, Mechanism};
+use crate::config::{Mechanism, SaslCredentials};
 use crate::connection::Connection;
 use crate::error::ClientError;
 
 /// Logs in on a new connection.
-pub(crate) async fn log_in(connection: &mut Connection, with: &LoginWith) -> Result<(), ClientError> {
+pub(crate) async fn log_in(connection: &mut Connection, with: &SaslCredentials) -> Result<(), ClientError> {
     let name = with.mechanism.name();
     let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(name));
     let answer = connection.call(&request).await?;
     if answer.error_code != 0 {
         let served: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
-        let reason = format!("sasl.mechanism is {name}, and it takes {}", served.join(", "));
+        let reason = format!("sasl.mechanism is {name}, but the broker supports only {}", served.join(", "));
         return Err(refused(connection, with, reason));
     }
     match with.mechanism {
@@ -31,7 +31,7 @@ pub(crate) async fn log_in(connection: &mut Connection, with: &LoginWith) -> Res
 
 async fn scram(
     connection: &mut Connection,
-    with: &LoginWith,
+    with: &SaslCredentials,
     mechanism: ScramMechanism,
 ) -> Result<(), ClientError> {
     // A nonce need only be new, not secret.
@@ -45,16 +45,20 @@ async fn scram(
     proof.verify(&reply).map_err(failed)
 }
 
-async fn say(connection: &mut Connection, with: &LoginWith, message: String) -> Result<Bytes, ClientError> {
+async fn say(
+    connection: &mut Connection,
+    with: &SaslCredentials,
+    message: String,
+) -> Result<Bytes, ClientError> {
     let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
     let answer = connection.call(&request).await?;
     if answer.error_code == 0 {
         return Ok(answer.auth_bytes);
     }
-    let reason = answer.error_message.as_deref().unwrap_or("the credentials are wrong").to_owned();
+    let reason = answer.error_message.as_deref().unwrap_or("invalid credentials").to_owned();
     Err(refused(connection, with, reason))
 }
 
-fn refused(connection: &Connection, with: &LoginWith, reason: String) -> ClientError {
+fn refused(connection: &Connection, with: &SaslCredentials, reason: String) -> ClientError {
     ClientError::Login { address: connection.address().to_owned(), user: with.user.clone(), reason }
 }

@@ -11,7 +11,7 @@ use crate::client::{Client, topic_name};
 use crate::error::{ClientError, accepted};
 use crate::metadata::{Topic, TopicPartition};
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
     /// Its first record that is still there.
@@ -87,7 +87,7 @@ impl Client {
         partitions: &[TopicPartition],
         at: At,
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-        self.persist(|| async {
+        self.with_retries(|| async {
             let by_leader = self.by_leader(partitions).await?;
             let asked = by_leader
                 .iter()

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::apis::Api;
-use crate::connection::{Connection, Way};
+use crate::connection::{Connection, Connector};
 use crate::error::ClientError;
 
 /// Idle connections that are kept for each address.
@@ -18,14 +18,14 @@ const LONGEST_IDLE: Duration = Duration::from_secs(60);
 /// A request takes one out and puts it back once it is answered. One that fails or is given up takes its connection along, so that
 /// nobody reads the answer to another's request.
 pub(crate) struct Pool {
-    way: Way,
+    connector: Connector,
     /// With the moment since when they are.
     idle: Mutex<HashMap<String, Vec<(Instant, Connection)>>>,
 }
 
 impl Pool {
-    pub(crate) fn new(way: Way) -> Self {
-        Self { way, idle: Mutex::default() }
+    pub(crate) fn new(connector: Connector) -> Self {
+        Self { connector, idle: Mutex::default() }
     }
 
     /// Sends `request` to the broker at `address`.
@@ -48,7 +48,7 @@ impl Pool {
         let newest = self.idle.lock().get_mut(address).and_then(Vec::pop);
         match newest {
             Some((since, connection)) if since.elapsed() < LONGEST_IDLE => Ok(connection),
-            _ => self.way.connect(address).await,
+            _ => self.connector.connect(address).await,
         }
     }
 

@@ -27,7 +27,7 @@ pub struct ProducedRecord {
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
-/// Where records went.
+/// The partition and offsets of produced records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     /// The partition.
@@ -67,11 +67,11 @@ impl<'a> Producer<'a> {
             .with_transactional_id(None)
             .with_transaction_timeout_ms(i32::MAX);
         let identity = client
-            .persist(|| async {
+            .with_retries(|| async {
                 let answer = client.any(&request).await?;
                 let right = (answer.error_code == ResponseError::ClusterAuthorizationFailed.code())
-                    .then_some("this takes the right Write on a topic");
-                accepted("a producer's id", answer.error_code, right)?;
+                    .then_some("producing requires Write permission on a topic");
+                accepted("producer id", answer.error_code, right)?;
                 Ok((answer.producer_id.0, answer.producer_epoch))
             })
             .await?;
@@ -123,7 +123,7 @@ impl<'a> Producer<'a> {
         let place = [TopicPartition::new(&self.topic, partition)];
         let client = self.client;
         let offset = client
-            .persist(|| async {
+            .with_retries(|| async {
                 let leaders = client.by_leader(&place).await?;
                 let leader = leaders.keys().next().copied().unwrap_or_default();
                 let answer = client.at(leader, &request).await?;

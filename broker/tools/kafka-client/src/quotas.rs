@@ -28,7 +28,7 @@ impl Client {
     /// They may not be seen.
     pub async fn quotas(&self) -> Result<Vec<Quota>, ClientError> {
         let request = DescribeClientQuotasRequest::default();
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             accepted("quotas", answer.error_code, answer.error_message.as_deref())?;
             let entries = answer.entries.unwrap_or_default().into_iter().map(|entry| {
@@ -66,7 +66,7 @@ impl Client {
         });
         let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes.collect());
         let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             let result = answer.entries.first().ok_or_else(|| ClientError::Missing("quotas".to_owned()))?;
             accepted("quotas", result.error_code, result.error_message.as_deref())

@@ -44,7 +44,7 @@ impl Client {
             .with_timeout_ms(CHANGE_LIMIT_MS)
             .with_validate_only(validate_only);
         let what = about(&topic.name);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             let result = answer.topics.first().ok_or_else(|| ClientError::Missing(what.clone()))?;
             accepted(&what, result.error_code, result.error_message.as_deref())
@@ -63,7 +63,7 @@ impl Client {
             .with_assignments(None);
         let request =
             CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(CHANGE_LIMIT_MS);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             let result = answer.results.first().ok_or_else(|| ClientError::Missing(about(name)))?;
             accepted(about(name), result.error_code, result.error_message.as_deref())
@@ -82,7 +82,7 @@ impl Client {
         let request = DeleteTopicsRequest::default()
             .with_topic_names(vec![topic_name(name)])
             .with_timeout_ms(CHANGE_LIMIT_MS);
-        let deleted = self.persist(|| async {
+        let deleted = self.with_retries(|| async {
             let answer = self.any(&request).await?;
             let result = answer.responses.first().ok_or_else(|| ClientError::Missing(about(name)))?;
             match accepted(about(name), result.error_code, result.error_message.as_deref()) {

@@ -31,7 +31,7 @@ impl Client {
     /// They may not be seen.
     pub async fn users(&self) -> Result<Vec<User>, ClientError> {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             accepted("users", answer.error_code, answer.error_message.as_deref())?;
             let mut users = Vec::new();
@@ -105,7 +105,7 @@ impl Client {
         user: &str,
         request: AlterUserScramCredentialsRequest,
     ) -> Result<(), ClientError> {
-        self.persist(|| async {
+        self.with_retries(|| async {
             let answer = self.any(&request).await?;
             let result = answer.results.first().ok_or_else(|| ClientError::Missing(about(user)))?;
             accepted(about(user), result.error_code, result.error_message.as_deref())

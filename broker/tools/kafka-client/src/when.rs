@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use aquifer_runtime::Clock;
 
-/// A moment that somebody typed, in milliseconds since 1970.
+/// A timestamp that a user entered, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct When(pub i64);
 
@@ -21,8 +21,7 @@ impl FromStr for When {
         }
         let time = humantime::parse_rfc3339_weak(text).ok();
         let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
-        let expected =
-            || "expected a time such as 2026-01-31T18:30:00Z, an age such as 2h, or milliseconds since 1970";
+        let expected = || "expected a time such as 2026-01-31T18:30:00Z, an age such as 2h, or milliseconds since the Unix epoch";
         since.map(|since| Self(ms(since))).ok_or_else(|| expected().to_owned())
     }
 }

@@ -76,26 +76,26 @@ function values(plot, place) {
   return found;
 }
 
-// Under the pointer a chart says what it shows.
-const told = document.createElement("div");
-told.className = "told";
+// The values of a chart under the pointer.
+const tooltip = document.createElement("div");
+tooltip.className = "tooltip";
 
-function tell(event) {
+function showTooltip(event) {
   const plot = event.target.closest?.(".plot");
   const area = plot?.getBoundingClientRect();
   const place = plot && (event.clientX - area.left) / area.width;
   const found = plot ? values(plot, place) : [];
-  if (found.length === 0) return told.remove();
+  if (found.length === 0) return tooltip.remove();
   const { from, to, unit } = plot.dataset;
   const time = new Date(Number(from) + place * (to - from)).toLocaleTimeString();
-  told.textContent = [time, ...found.map(([name, value]) => `${name} ${TEXTS[unit](value)}`)].join("\n");
-  told.style.left = `${place * 100}%`;
-  told.classList.toggle("left", place > 0.5);
-  if (told.parentNode !== plot) plot.append(told);
+  tooltip.textContent = [time, ...found.map(([name, value]) => `${name} ${TEXTS[unit](value)}`)].join("\n");
+  tooltip.style.left = `${place * 100}%`;
+  tooltip.classList.toggle("left", place > 0.5);
+  if (tooltip.parentNode !== plot) plot.append(tooltip);
 }
 
-document.addEventListener("pointermove", tell);
-document.addEventListener("pointerdown", tell);
+document.addEventListener("pointermove", showTooltip);
+document.addEventListener("pointerdown", showTooltip);
 
 toggle.addEventListener("click", () => {
   paused = !paused;

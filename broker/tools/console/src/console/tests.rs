@@ -56,16 +56,15 @@ fn config() -> ClientConfig {
     ClientConfig::from_texts(&texts).expect("valid")
 }
 
-fn console(entrance: Entrance) -> Console {
-    Console::new(entrance, Arc::new(Fake), Clock::simulated(1_700_000_000_000).0)
-        .expect("a way to the brokers")
+fn console(access: AccessMode) -> Console {
+    Console::new(access, Arc::new(Fake), Clock::simulated(1_700_000_000_000).0).expect("a way to the brokers")
 }
 
 fn with_login() -> Console {
-    console(Entrance::Login { config: config(), mechanisms: vec!["SCRAM-SHA-256".to_owned()] })
+    console(AccessMode::Login { config: config(), mechanisms: vec!["SCRAM-SHA-256".to_owned()] })
 }
 
-const HERE: Visitor = Visitor {
+const HERE: HttpPeer = HttpPeer {
     address: std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST),
     encrypted: false,
     password: None,
@@ -108,7 +107,7 @@ async fn pages_carry_the_headers_that_keep_scripts_and_other_sites_out() {
 
 #[tokio::test]
 async fn an_open_cluster_can_be_looked_at_and_not_changed() {
-    let console = console(Entrance::Open(config()));
+    let console = console(AccessMode::Open(config()));
     let refused = asked(&console, Method::POST, "/console/topics/new", &[], "name=a").await;
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
     let elsewhere = asked(&console, Method::GET, "/console/nothing", &[], "").await;
@@ -142,7 +141,8 @@ async fn a_session_begins_with_a_cookie_that_scripts_and_other_sites_do_not_get(
         ("//evil.example", "/console/"),
         ("", "/console/"),
     ] {
-        let reply = console.begin(Clients::new(config()), "ann", wanted, Visitor { encrypted: true, ..HERE });
+        let reply =
+            console.begin(Clients::new(config()), "ann", wanted, HttpPeer { encrypted: true, ..HERE });
         assert_eq!(to(&reply), gone_to);
         let cookie = text_of(reply.headers(), header::SET_COOKIE);
         assert!(cookie.ends_with("; Path=/console; HttpOnly; SameSite=Strict; Secure"), "{cookie}");

@@ -1,4 +1,4 @@
-//! One consumer group: how far it is, and having it go on from elsewhere.
+//! One consumer group: its lag, offset reset and deletion.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use aquifer_kafka_client::{At, Group, Member, TopicPartition, TotalLag, When, wh
 use maud::{Markup, html};
 
 use super::groups::{Offsets, ends, lag, name, number, offsets, total_lag};
-use super::{Ask, Outcome, Problem, changed};
+use super::{Outcome, PageContext, PageError, changed};
 use crate::chart::{Chart, Line};
 use crate::fields::{Fields, link};
 use crate::format::{Unit, count};
 use crate::lags::KEPT_EVERY_MS;
-use crate::layout::{Page, Place, Slice, table, token};
+use crate::layout::{Page, Pagination, Section, table, token};
 
 /// Partitions of one page.
 const ROWS: usize = 100;
@@ -20,20 +20,20 @@ const SHORTEST_MS: i64 = 15 * 60_000;
 /// What a broker says of a group that nobody is in.
 const EMPTY: &str = "Empty";
 
-pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let id = ask.query.text("id");
-    let group = ask.client.group(id).await?;
-    let committed = offsets(ask.client.committed(id).await?);
+pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let id = context.query.text("id");
+    let group = context.client.group(id).await?;
+    let committed = offsets(context.client.committed(id).await?);
     let readers =
         group.members.iter().flat_map(|member| member.assigned.iter().map(move |place| (place, member)));
     let readers: BTreeMap<&TopicPartition, &Member> = readers.collect();
-    let topics = ask.client.metadata(None).await?.topics;
+    let topics = context.client.metadata(None).await?.topics;
     let places = whole_topics(&topics, committed.keys().chain(readers.keys().copied()));
-    let ends = ends(ask, &topics, places.iter()).await;
-    let lags = ask.host.lags(id).await;
-    let slice = Slice::asked(&ask.query, ROWS, places.len());
+    let ends = ends(context, &topics, places.iter()).await;
+    let lags = context.host.lags(id).await;
+    let pagination = Pagination::requested(&context.query, ROWS, places.len());
     let rows = html! {
-        @for place in slice.of(&places) {
+        @for place in pagination.of(&places) {
             @let at = committed.get(place).copied();
             @let end = ends.get(place).copied();
             tr {
@@ -52,28 +52,28 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
     let heads = [
         ("Topic", false),
         ("Partition", true),
-        ("Committed", true),
-        ("Next offset", true),
+        ("Committed offset", true),
+        ("End offset", true),
         ("Lag", true),
-        ("Read by", false),
+        ("Consumer", false),
     ];
     let body = html! {
         h1.data { (name(&group.id)) }
         div.sheet #facts data-live { (facts(&group, TotalLag::of(&places, &committed, &ends))) }
-        @if !lags.is_empty() { div #lags data-live { (chart(&lags, ask.now_ms)) } }
+        @if !lags.is_empty() { div #lags data-live { (chart(&lags, context.now_ms)) } }
         div.sheet #partitions data-live {
-            @if places.is_empty() { p { "It has committed nothing and reads nothing." } }
+            @if places.is_empty() { p { "This group has no committed offsets and no assigned partitions." } }
             @else { (table("Partitions", &heads, &rows)) }
-            (slice.links("group", &[("id", id)]))
+            (pagination.links("group", &[("id", id)]))
         }
-        @if ask.user.is_some() { (forms(ask, &group)) }
+        @if context.user.is_some() { (forms(context, &group)) }
     };
-    Ok(Page { title: format!("Group {id}"), place: Place::Groups, body })
+    Ok(Page { title: format!("Group {id}"), section: Section::Groups, body })
 }
 
 fn chart(lags: &[(i64, i64)], now_ms: i64) -> Markup {
     let values = lags.iter().map(|&(at, lag)| (at - KEPT_EVERY_MS, at, Some(lag as f64))).collect();
-    let lines = vec![Line { name: "records behind", values }];
+    let lines = vec![Line { name: "records", values }];
     let time = (lags.first().map_or(now_ms, |&(at, _)| at).min(now_ms - SHORTEST_MS), now_ms);
     Chart { title: "Lag", unit: Unit::Records, lines, time }.draw()
 }
@@ -89,73 +89,73 @@ fn facts(group: &Group, total: TotalLag) -> Markup {
     }
 }
 
-fn forms(ask: &Ask<'_>, group: &Group) -> Markup {
+fn forms(context: &PageContext<'_>, group: &Group) -> Markup {
     if group.state != EMPTY {
-        return html! { p.faint { "Its offsets can be moved, and it can be deleted, once its members have stopped." } };
+        return html! { p.faint { "To reset the offsets or delete the group, stop all its members first." } };
     }
     html! {
         details.sheet {
-            summary { "Go on from elsewhere" }
+            summary { "Reset offsets" }
             form.line method="get" action=(link("group/offsets", &[])) {
                 input type="hidden" name="id" value=(group.id);
                 div.field {
-                    label for="to" { "Go on with" }
+                    label for="to" { "Reset to" }
                     select #to name="to" {
-                        option value="oldest" { "the oldest records" }
-                        option value="newest" { "new records only" }
-                        option value="time" { "records since a time" }
+                        option value="oldest" { "Earliest" }
+                        option value="Latest" { "new records only" }
+                        option value="Timestamp" { "records since a time" }
                     }
                 }
                 div.field {
-                    label for="at" { "Time" }
+                    label for="at" { "Timestamp" }
                     input #at name="at" placeholder="2h, or 2027-01-31T18:30:00Z";
                 }
-                button { "Show the new offsets" }
+                button { "Preview" }
             }
         }
         details.sheet {
-            summary { "Delete the group" }
+            summary { "Delete group" }
             form.line method="post" action=(link("group", &[])) {
-                (token(ask.user))
+                (token(context.user))
                 input type="hidden" name="id" value=(group.id);
                 button.risky { "Delete" }
-                span.faint { "What it has committed goes with it. It comes back when a member joins." }
+                span.faint { "This deletes the group's committed offsets. The group is created again when a member joins." }
             }
         }
     }
 }
 
-pub(super) async fn delete(ask: &Ask<'_>, form: &Fields) -> Outcome {
+pub(super) async fn delete(context: &PageContext<'_>, form: &Fields) -> Outcome {
     let id = form.text("id");
-    match ask.client.delete_group(id).await {
-        Ok(()) => Outcome::Done { text: format!("Deleted the group {id}."), to: link("groups", &[]) },
+    match context.client.delete_group(id).await {
+        Ok(()) => Outcome::Done { text: format!("Deleted group {id}."), to: link("groups", &[]) },
         Err(error) => Outcome::Failed { text: error.to_string(), to: link("group", &[("id", id)]) },
     }
 }
 
-/// Where a form wants a group to go on.
-fn place(fields: &Fields) -> Result<At, Problem> {
+/// The reset target that a form selects.
+fn place(fields: &Fields) -> Result<At, PageError> {
     Ok(match fields.text("to") {
         "oldest" => At::Begin,
         "newest" => At::End,
-        _ => At::Time(fields.text("at").trim().parse::<When>().map_err(Problem::Form)?.0),
+        _ => At::Time(fields.text("at").trim().parse::<When>().map_err(PageError::Form)?.0),
     })
 }
 
-/// Where a group would go on, beside where it is.
-async fn wanted(ask: &Ask<'_>, id: &str, at: At) -> Result<(Offsets, Offsets), Problem> {
-    let committed = offsets(ask.client.committed(id).await?);
+/// The committed offsets of a group, and its offsets after the reset.
+async fn wanted(context: &PageContext<'_>, id: &str, at: At) -> Result<(Offsets, Offsets), PageError> {
+    let committed = offsets(context.client.committed(id).await?);
     let places: Vec<_> = committed.keys().cloned().collect();
-    let wanted = if places.is_empty() { Offsets::new() } else { ask.client.offsets(&places, at).await? };
+    let wanted = if places.is_empty() { Offsets::new() } else { context.client.offsets(&places, at).await? };
     Ok((committed, wanted))
 }
 
-pub(super) async fn preview(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let id = ask.query.text("id");
-    let at = place(&ask.query)?;
+pub(super) async fn preview(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let id = context.query.text("id");
+    let at = place(&context.query)?;
     // An age such as 2h would mean a later time when the form is sent, and skip records that are promised here.
     let time = if let At::Time(ms) = at { ms.to_string() } else { String::new() };
-    let (committed, wanted) = wanted(ask, id, at).await?;
+    let (committed, wanted) = wanted(context, id, at).await?;
     let moved: Vec<_> =
         wanted.iter().filter(|(place, offset)| committed.get(*place) != Some(*offset)).collect();
     let rows = html! {
@@ -167,32 +167,32 @@ pub(super) async fn preview(ask: &Ask<'_>) -> Result<Page, Problem> {
             }
         }
     };
-    let heads = [("Partition", false), ("Now", true), ("Then", true)];
+    let heads = [("Partition", false), ("Current offset", true), ("New offset", true)];
     let body = html! {
-        h1.data { (name(id)) ": new offsets" }
+        h1.data { (name(id)) ": reset offsets" }
         div.sheet {
-            @if moved.is_empty() { p { "The group is there already." } } @else {
+            @if moved.is_empty() { p { "The group's offsets are already at this position." } } @else {
                 (table("New offsets", &heads, &rows))
                 @if moved.len() > ROWS { p.faint { "And " (count(moved.len() - ROWS)) " more." } }
             }
         }
         @if !moved.is_empty() {
             form.line method="post" action=(link("group/offsets", &[])) {
-                (token(ask.user))
-                @for (field, value) in [("id", id), ("to", ask.query.text("to")), ("at", &time)] {
+                (token(context.user))
+                @for (field, value) in [("id", id), ("to", context.query.text("to")), ("at", &time)] {
                     input type="hidden" name=(field) value=(value);
                 }
-                button.first { "Set these offsets" }
-                a href=(link("group", &[("id", id)])) { "Leave it as it is" }
+                button.first { "Reset offsets" }
+                a href=(link("group", &[("id", id)])) { "Cancel" }
             }
         }
     };
-    Ok(Page { title: format!("Group {id}: new offsets"), place: Place::Groups, body })
+    Ok(Page { title: format!("Group {id}: reset offsets"), section: Section::Groups, body })
 }
 
-pub(super) async fn commit(ask: &Ask<'_>, form: &Fields) -> Result<Outcome, Problem> {
+pub(super) async fn commit(context: &PageContext<'_>, form: &Fields) -> Result<Outcome, PageError> {
     let id = form.text("id");
-    let (_, wanted) = wanted(ask, id, place(form)?).await?;
-    let committed = ask.client.commit(id, &wanted).await;
-    Ok(changed(committed, "The group goes on from there.".to_owned(), link("group", &[("id", id)])))
+    let (_, wanted) = wanted(context, id, place(form)?).await?;
+    let committed = context.client.commit(id, &wanted).await;
+    Ok(changed(committed, "The offsets were reset.".to_owned(), link("group", &[("id", id)])))
 }

@@ -6,10 +6,10 @@ use aquifer_kafka_client::{At, Committed, ListedGroup, Topic, TopicPartition, To
 use futures::stream::{self, StreamExt as _};
 use maud::{Markup, html};
 
-use super::{Ask, Problem};
+use super::{PageContext, PageError};
 use crate::fields::link;
 use crate::format::count;
-use crate::layout::{Page, Place, Slice, table};
+use crate::layout::{Page, Pagination, Section, table};
 
 /// Groups of one page. Each is asked for its offsets.
 const ROWS: usize = 25;
@@ -18,18 +18,18 @@ const MOST_ASKED: usize = 4;
 
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let part = ask.query.text("id").trim().to_owned();
-    let mut groups = ask.client.groups().await?;
+pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let part = context.query.text("id").trim().to_owned();
+    let mut groups = context.client.groups().await?;
     groups.retain(|group| group.id.contains(&part));
-    let slice = Slice::asked(&ask.query, ROWS, groups.len());
-    let shown = slice.of(&groups);
-    let asked: Vec<_> = shown.iter().map(|group| ask.client.committed(&group.id)).collect();
+    let pagination = Pagination::requested(&context.query, ROWS, groups.len());
+    let shown = pagination.of(&groups);
+    let asked: Vec<_> = shown.iter().map(|group| context.client.committed(&group.id)).collect();
     let committed: Vec<_> = stream::iter(asked).buffered(MOST_ASKED).collect().await;
     let committed: Vec<Option<Offsets>> =
         committed.into_iter().map(|answer| answer.ok().map(offsets)).collect();
-    let topics = ask.client.metadata(None).await?.topics;
-    let ends = ends(ask, &topics, committed.iter().flatten().flat_map(BTreeMap::keys)).await;
+    let topics = context.client.metadata(None).await?.topics;
+    let ends = ends(context, &topics, committed.iter().flatten().flat_map(BTreeMap::keys)).await;
     let total =
         |committed: &Offsets| TotalLag::of(&whole_topics(&topics, committed.keys()), committed, &ends);
     let rows = html! {
@@ -37,20 +37,20 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
             (row(group, committed.as_ref().map(total).unwrap_or_default()))
         }
     };
-    let heads = [("Group", false), ("Kind", false), ("State", false), ("Lag", true)];
+    let heads = [("Group", false), ("Protocol type", false), ("State", false), ("Lag", true)];
     let body = html! {
-        h1 { "Groups" }
+        h1 { "Consumer groups" }
         form.line method="get" action=(link("groups", &[])) role="search" {
             div.field { label for="id" { "Name contains" } input #id name="id" type="search" value=(part); }
-            button { "Show" }
+            button { "Search" }
         }
         div.sheet #groups data-live {
-            @if groups.is_empty() { p { "There is no such group, or you may not see it." } }
-            @else { (table("Groups", &heads, &rows)) }
-            (slice.links("groups", &[("id", &part)]))
+            @if groups.is_empty() { p { "No groups found. Only groups that you have permission to describe are listed." } }
+            @else { (table("Consumer groups", &heads, &rows)) }
+            (pagination.links("groups", &[("id", &part)]))
         }
     };
-    Ok(Page { title: "Groups".to_owned(), place: Place::Groups, body })
+    Ok(Page { title: "Consumer groups".to_owned(), section: Section::Groups, body })
 }
 
 pub(super) fn offsets(committed: BTreeMap<TopicPartition, Committed>) -> Offsets {
@@ -59,13 +59,13 @@ pub(super) fn offsets(committed: BTreeMap<TopicPartition, Committed>) -> Offsets
 
 /// Where these partitions end, as far as that is known at once.
 pub(super) async fn ends<'a>(
-    ask: &Ask<'_>,
+    context: &PageContext<'_>,
     topics: &[Topic],
     places: impl Iterator<Item = &'a TopicPartition>,
 ) -> Offsets {
     let places: BTreeSet<_> = places.cloned().collect();
     let places: Vec<_> = places.into_iter().collect();
-    ask.client.known_offsets(topics, &places, At::End).await
+    context.client.known_offsets(topics, &places, At::End).await
 }
 
 /// Records that a group has not read yet, and the partitions that this number leaves out.
@@ -93,7 +93,7 @@ fn row(group: &ListedGroup, total: TotalLag) -> Markup {
 }
 
 pub(super) fn name(id: &str) -> &str {
-    if id.is_empty() { "(without a name)" } else { id }
+    if id.is_empty() { "(empty group id)" } else { id }
 }
 
 pub(super) fn number(offset: Option<i64>) -> String {

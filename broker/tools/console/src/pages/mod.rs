@@ -18,13 +18,13 @@ use tokio::sync::Semaphore;
 
 use crate::fields::{Fields, link};
 use crate::host::Host;
-use crate::layout::{Page, Place, User};
+use crate::layout::{Page, Section, User};
 
 pub(crate) use records::MOST_READERS;
 pub(crate) use sign_in::{refused, sign_in};
 
-/// A request of somebody who may look.
-pub(crate) struct Ask<'a> {
+/// Everything that a page needs to handle an admitted request.
+pub(crate) struct PageContext<'a> {
     pub(crate) client: &'a Client,
     pub(crate) host: &'a dyn Host,
     /// Places for those who read records.
@@ -37,9 +37,9 @@ pub(crate) struct Ask<'a> {
     pub(crate) query: Fields,
 }
 
-impl Ask<'_> {
+impl PageContext<'_> {
     /// Whether this user may do something with the cluster as a whole. The brokers know.
-    async fn may(&self, operation: AclOperation) -> Result<bool, Problem> {
+    async fn may(&self, operation: AclOperation) -> Result<bool, PageError> {
         Ok(self.client.cluster_rights().await?.contains(&operation))
     }
 }
@@ -59,9 +59,9 @@ pub(crate) enum Outcome {
     },
 }
 
-/// Why there is no page.
+/// Why a page cannot be shown.
 #[derive(Debug)]
-pub(crate) enum Problem {
+pub(crate) enum PageError {
     /// The cluster's answer.
     Cluster(ClientError),
     /// What was filled in.
@@ -72,13 +72,13 @@ pub(crate) enum Problem {
     Method,
 }
 
-impl From<ClientError> for Problem {
+impl From<ClientError> for PageError {
     fn from(error: ClientError) -> Self {
         Self::Cluster(error)
     }
 }
 
-impl Problem {
+impl PageError {
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::Cluster(ClientError::Refused { .. }) => StatusCode::CONFLICT,
@@ -93,10 +93,10 @@ impl Problem {
         let text = match self {
             Self::Cluster(error) => error.to_string(),
             Self::Form(text) => text.clone(),
-            Self::Unknown => "There is no such page.".to_owned(),
-            Self::Method => "This address takes no such request.".to_owned(),
+            Self::Unknown => "Page not found.".to_owned(),
+            Self::Method => "This page does not support the HTTP method.".to_owned(),
         };
-        message("This did not work", &text)
+        message("Request failed", &text)
     }
 }
 
@@ -104,16 +104,16 @@ impl Problem {
 pub(crate) fn message(title: &str, text: &str) -> Page {
     let body = html! {
         h1 { (title) }
-        div.sheet.notice.bad { p.data { (text) } p { a href=(link("", &[])) { "To the overview" } } }
+        div.sheet.notice.bad { p.data { (text) } p { a href=(link("", &[])) { "Back to the overview" } } }
     };
-    Page { title: title.to_owned(), place: Place::Overview, body }
+    Page { title: title.to_owned(), section: Section::Overview, body }
 }
 
 /// In place of what needs the right to describe the cluster.
-fn hidden(title: &str, place: Place) -> Page {
-    let text = "Only who may describe the cluster sees this: an ACL would have to allow it.";
+fn hidden(title: &str, section: Section) -> Page {
+    let text = "This page requires Describe permission on the cluster.";
     let body = html! { h1 { (title) } div.sheet.notice.warn { p { (text) } } };
-    Page { title: title.to_owned(), place, body }
+    Page { title: title.to_owned(), section, body }
 }
 
 /// What a changed form leads to: `done` and back to `to`, or the cluster's words.
@@ -126,44 +126,51 @@ fn changed(result: Result<(), impl ToString>, done: String, to: String) -> Outco
 
 /// Answers a request for `page`, the part of the path behind the console's. `form` came with POST.
 pub(crate) async fn answer(
-    ask: &Ask<'_>,
+    context: &PageContext<'_>,
     method: &Method,
     page: &str,
     form: &Fields,
-) -> Result<Outcome, Problem> {
-    let outcome = Box::pin(route(ask, method, page, form));
+) -> Result<Outcome, PageError> {
+    let outcome = Box::pin(route(context, method, page, form));
     match *method {
-        Method::GET => quorum::with_notice(ask.host.quorum_lost(), outcome).await,
+        Method::GET => quorum::with_notice(context.host.quorum_lost(), outcome).await,
         _ => outcome.await,
     }
 }
 
-async fn route(ask: &Ask<'_>, method: &Method, page: &str, form: &Fields) -> Result<Outcome, Problem> {
+async fn route(
+    context: &PageContext<'_>,
+    method: &Method,
+    page: &str,
+    form: &Fields,
+) -> Result<Outcome, PageError> {
     let shown = match (method, page) {
-        (&Method::GET, "") => overview::show(ask).await?,
-        (&Method::GET, "nodes") => nodes::list(ask).await?,
-        (&Method::GET, "node") => nodes::show(ask).await?,
-        (&Method::POST, "node") => return nodes::change(ask, form).await,
-        (&Method::GET, "topics") => topics::list(ask).await?,
-        (&Method::GET, "topics/new") if ask.user.is_some() => topics::form(ask, &Fields::default(), None),
-        (&Method::POST, "topics/new") => return Ok(topics::create(ask, form).await),
-        (&Method::GET, "topic") => topic::show(ask).await?,
-        (&Method::POST, "topic") => return Ok(topic::change(ask, form).await),
-        (&Method::GET, "topic/options") => topic::options(ask).await?,
-        (&Method::POST, "topic/options") => return Ok(topic::set_option(ask, form).await),
-        (&Method::GET, "topic/records") => records::show(ask).await?,
-        (&Method::GET, "groups") => groups::list(ask).await?,
-        (&Method::GET, "group") => group::show(ask).await?,
-        (&Method::POST, "group") => return Ok(group::delete(ask, form).await),
-        (&Method::GET, "group/offsets") if ask.user.is_some() => group::preview(ask).await?,
-        (&Method::POST, "group/offsets") => return group::commit(ask, form).await,
-        (&Method::GET, "performance") => performance::show(ask).await?,
+        (&Method::GET, "") => overview::show(context).await?,
+        (&Method::GET, "nodes") => nodes::list(context).await?,
+        (&Method::GET, "node") => nodes::show(context).await?,
+        (&Method::POST, "node") => return nodes::change(context, form).await,
+        (&Method::GET, "topics") => topics::list(context).await?,
+        (&Method::GET, "topics/new") if context.user.is_some() => {
+            topics::form(context, &Fields::default(), None)
+        }
+        (&Method::POST, "topics/new") => return Ok(topics::create(context, form).await),
+        (&Method::GET, "topic") => topic::show(context).await?,
+        (&Method::POST, "topic") => return Ok(topic::change(context, form).await),
+        (&Method::GET, "topic/options") => topic::options(context).await?,
+        (&Method::POST, "topic/options") => return Ok(topic::set_option(context, form).await),
+        (&Method::GET, "topic/records") => records::show(context).await?,
+        (&Method::GET, "groups") => groups::list(context).await?,
+        (&Method::GET, "group") => group::show(context).await?,
+        (&Method::POST, "group") => return Ok(group::delete(context, form).await),
+        (&Method::GET, "group/offsets") if context.user.is_some() => group::preview(context).await?,
+        (&Method::POST, "group/offsets") => return group::commit(context, form).await,
+        (&Method::GET, "performance") => performance::show(context).await?,
         (
             _,
             "" | "nodes" | "node" | "topics" | "topics/new" | "topic" | "topic/options" | "topic/records"
             | "groups" | "group" | "group/offsets" | "performance",
-        ) => return Err(Problem::Method),
-        _ => return Err(Problem::Unknown),
+        ) => return Err(PageError::Method),
+        _ => return Err(PageError::Unknown),
     };
     Ok(Outcome::Page(shown))
 }

@@ -1,22 +1,22 @@
-//! Nodes: how they stand, and taking them out of service and back.
+//! Nodes: their state, draining and resuming.
 
 use aquifer_kafka_client::{AclOperation, NodeOverview, Reassigned};
 use futures::future::join_all;
 use maud::{Markup, html};
 
-use super::{Ask, Outcome, Problem, changed, hidden};
+use super::{Outcome, PageContext, PageError, changed, hidden};
 use crate::fields::{Fields, link};
 use crate::format::count;
 use crate::host::{NodeChange, NodeReport};
-use crate::layout::{Page, Place, table, token};
+use crate::layout::{Page, Section, table, token};
 
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let overview = ask.client.overview(ask.now_ms).await?;
+pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let overview = context.client.overview(context.now_ms).await?;
     let (nodes, stale) = (overview.nodes, overview.quorum_lost.is_some());
-    let moves = ask.client.reassignments().await;
-    let may_see = ask.may(AclOperation::Describe).await?;
+    let moves = context.client.reassignments().await;
+    let may_see = context.may(AclOperation::Describe).await?;
     let reports = nodes.iter().map(|node| async move {
-        if may_see && !stale { ask.host.describe(node.id.unsigned_abs()).await.ok() } else { None }
+        if may_see && !stale { context.host.describe(node.id.unsigned_abs()).await.ok() } else { None }
     });
     let reports = join_all(reports).await;
     let heads = [
@@ -24,8 +24,8 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
         ("Address", false),
         ("Rack", false),
         ("State", false),
-        ("Leads", true),
-        ("Quorum", false),
+        ("Partitions led", true),
+        ("Quorum role", false),
     ];
     let rows = html! { @for node in &nodes { (row(node, stale)) } };
     let leaving: Vec<_> =
@@ -34,11 +34,11 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
         h1 { "Nodes" }
         div.sheet #nodes data-live { (table("Nodes", &heads, &rows)) }
         div.sheet #moves data-live {
-            h2 { "Moves in progress" }
+            h2 { "Partition moves in progress" }
             (moving(&leaving, moves.as_deref().unwrap_or_default()))
         }
     };
-    Ok(Page { title: "Nodes".to_owned(), place: Place::Nodes, body })
+    Ok(Page { title: "Nodes".to_owned(), section: Section::Nodes, body })
 }
 
 fn row(node: &NodeOverview, stale: bool) -> Markup {
@@ -57,11 +57,11 @@ fn row(node: &NodeOverview, stale: bool) -> Markup {
 /// How a node stands, in a word or two.
 pub(super) fn state(node: &NodeOverview, stale: bool) -> Markup {
     html! {
-        @if !node.serves { b.bad { "does not serve" } }
-        @else if !node.is_up() { b.bad { "no answer" } }
+        @if !node.serves { b.bad { "offline" } }
+        @else if !node.is_up() { b.bad { "unreachable" } }
         @else if node.is_unready() { b.bad { "not ready" } }
         @else if stale { b.warn { "unknown" } }
-        @else if node.lags { b.warn { "lags" } }
+        @else if node.lags { b.warn { "lagging" } }
         @else if let Some(how) = node.leaving { b.warn { (how) } }
         @else if node.address.is_none() { "controller" }
         @else { "in service" }
@@ -76,13 +76,13 @@ fn moving(nodes: &[(&NodeOverview, &NodeReport)], moves: &[Reassigned]) -> Marku
         .filter(|(_, report)| report.moving > 0 || (!report.in_service && report.leads > 0))
         .collect();
     html! {
-        @if leaving.is_empty() && moves.is_empty() { p.faint { "None. A partition moves in under a second." } }
+        @if leaving.is_empty() && moves.is_empty() { p.faint { "No partitions are being moved." } }
         @if !leaving.is_empty() {
             ul {
                 @for (node, report) in leaving {
                     li {
-                        "Node " (node.id) " is " (report.state) ": it leads " (count(report.leads)) " partitions, "
-                        (count(report.moving)) " of them are on their way to others."
+                        "Node " (node.id) " is " (report.state) ". Partitions led: " (count(report.leads)) ", being handed over: "
+                        (count(report.moving)) "."
                     }
                 }
             }
@@ -97,20 +97,21 @@ fn moving(nodes: &[(&NodeOverview, &NodeReport)], moves: &[Reassigned]) -> Marku
                     }
                 }
             };
-            (table("Reassigned partitions", &[("Partition", false), ("Leaves nodes", false), ("Goes to nodes", false)], &rows))
+            (table("Reassigned partitions", &[("Partition", false), ("Removing replicas", false), ("Adding replicas", false)], &rows))
         }
     }
 }
 
-pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let Some(id) = ask.query.read::<u32>("id") else { return Err(Problem::Unknown) };
+pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let Some(id) = context.query.read::<u32>("id") else { return Err(PageError::Unknown) };
     let title = format!("Node {id}");
-    if !ask.may(AclOperation::Describe).await? {
-        return Ok(hidden(&title, Place::Nodes));
+    if !context.may(AclOperation::Describe).await? {
+        return Ok(hidden(&title, Section::Nodes));
     }
-    let may_change = ask.user.is_some() && ask.may(AclOperation::Alter).await?;
-    let report = ask.host.describe(id).await;
-    let hazards = if ask.query.given("check").is_some() { Some(ask.host.hazards(id).await) } else { None };
+    let may_change = context.user.is_some() && context.may(AclOperation::Alter).await?;
+    let report = context.host.describe(id).await;
+    let hazards =
+        if context.query.given("check").is_some() { Some(context.host.hazards(id).await) } else { None };
     let number = id.to_string();
     let body = html! {
         h1 { (title) }
@@ -121,11 +122,11 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
                     div.sheet {
                         dl.facts {
                             div { dt { "State" } dd { (report.state) } }
-                            div { dt { "Leads partitions" } dd { (count(report.leads)) } }
-                            div { dt { "On their way to others" } dd { (count(report.moving)) } }
+                            div { dt { "Partitions led" } dd { (count(report.leads)) } }
+                            div { dt { "Handovers in progress" } dd { (count(report.moving)) } }
                         }
                         @if !report.left.is_empty() {
-                            h2 { "A decommission waits" }
+                            h2 { "Decommissioning is waiting for" }
                             ul { @for reason in &report.left { li { (reason) } } }
                         }
                     }
@@ -136,11 +137,11 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
             @match hazards {
                 Err(reason) => { div.sheet.notice.warn { p.data { (reason) } } },
                 Ok(reasons) if reasons.is_empty() => {
-                    div.sheet.notice.good { p { strong { "It may stop now." } } }
+                    div.sheet.notice.good { p { strong { "The node is safe to stop." } } }
                 },
                 Ok(reasons) => {
                     div.sheet.notice.warn {
-                        p { strong { "Stopping it now would harm:" } }
+                        p { strong { "The node is not safe to stop:" } }
                         ul { @for reason in reasons { li { (reason) } } }
                     }
                 },
@@ -148,43 +149,43 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
         }
         div.sheet {
             p {
-                a href=(link("node", &[("id", &number), ("check", "yes")])) { "May it stop now?" } " · "
+                a href=(link("node", &[("id", &number), ("check", "yes")])) { "Check if safe to stop" } " · "
                 a href=(link("performance", &[("node", &number)])) { "Performance" }
             }
             @if let (true, Ok(report)) = (may_change, &report) {
                 form.line method="post" action=(link("node", &[])) {
-                    (token(ask.user))
+                    (token(context.user))
                     input type="hidden" name="id" value=(number);
                     @if report.in_service {
                         button name="change" value="drain" { "Drain" }
-                        span.faint { "Others take over its partitions, and it gets nothing new until it is resumed." }
+                        span.faint { "Moves partition leadership to other nodes. The node gets no new partitions until it is resumed." }
                     } @else {
                         button.first name="change" value="resume" { "Resume" }
-                        span.faint { "It leads partitions again." }
+                        span.faint { "Allows the node to lead partitions again." }
                     }
                 }
-            } @else if ask.user.is_some() {
-                p.faint { "Draining a node needs the right to alter the cluster." }
+            } @else if context.user.is_some() {
+                p.faint { "Draining or resuming a node requires Alter permission on the cluster." }
             }
         }
     };
-    Ok(Page { title, place: Place::Nodes, body })
+    Ok(Page { title, section: Section::Nodes, body })
 }
 
-pub(super) async fn change(ask: &Ask<'_>, form: &Fields) -> Result<Outcome, Problem> {
+pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Result<Outcome, PageError> {
     let to = link("node", &[("id", form.text("id"))]);
     let (change, done) = match form.text("change") {
-        "drain" => (NodeChange::Drain, "is drained: others take over its partitions"),
+        "drain" => (NodeChange::Drain, "is draining: other nodes are taking over its partitions"),
         "resume" => (NodeChange::Resume, "is back in service"),
-        _ => return Err(Problem::Form("Neither drain nor resume was asked for.".to_owned())),
+        _ => return Err(PageError::Form("The action must be drain or resume.".to_owned())),
     };
-    let (Some(id), Some(user)) = (form.read::<u32>("id"), ask.user) else {
-        return Err(Problem::Form("No node was named.".to_owned()));
+    let (Some(id), Some(user)) = (form.read::<u32>("id"), context.user) else {
+        return Err(PageError::Form("The node id is missing.".to_owned()));
     };
     // The broker knows who may do what; the node itself does not ask.
-    let result = match ask.may(AclOperation::Alter).await? {
-        true => ask.host.change(id, change, &user.name, &ask.address).await,
-        false => Err("Draining needs the right to alter the cluster.".to_owned()),
+    let result = match context.may(AclOperation::Alter).await? {
+        true => context.host.change(id, change, &user.name, &context.address).await,
+        false => Err("Draining or resuming a node requires Alter permission on the cluster.".to_owned()),
     };
     Ok(changed(result, format!("Node {id} {done}."), to))
 }

@@ -1,4 +1,4 @@
-//! Whether all is well, and what to do if not.
+//! The cluster's health, with advice for each problem.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,37 +7,39 @@ use aquifer_kafka_client::{AclOperation, Overview};
 use maud::{Markup, html};
 
 use super::nodes::state;
-use super::{Ask, Problem, performance};
+use super::{PageContext, PageError, performance};
 use crate::fields::link;
 use crate::format::{bytes, count};
-use crate::layout::{Page, Place, table};
+use crate::layout::{Page, Section, table};
 
 /// Rows of what has a page of its own.
 const MOST_ROWS: usize = 5;
 
-pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let overview = ask.client.overview(ask.now_ms).await?;
+pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let overview = context.client.overview(context.now_ms).await?;
     // Who may not see sizes sees the rest.
-    let sizes = if overview.is_responsive() { ask.client.sizes().await.ok() } else { None };
+    let sizes = if overview.is_responsive() { context.client.sizes().await.ok() } else { None };
     let size: Option<i64> = sizes.as_ref().map(|sizes| sizes.values().sum());
-    let moves = ask.client.reassignments().await.unwrap_or_default();
-    let points = match ask.may(AclOperation::Describe).await? {
-        true => ask.host.history(ask.host.node(), performance::summary_since(ask.now_ms)).await.ok(),
+    let moves = context.client.reassignments().await.unwrap_or_default();
+    let points = match context.may(AclOperation::Describe).await? {
+        true => {
+            context.host.history(context.host.node(), performance::summary_since(context.now_ms)).await.ok()
+        }
         false => None,
     };
     let mut concerns = overview.concerns();
-    let own = overview.nodes.iter().find(|node| node.id.unsigned_abs() == ask.host.node());
+    let own = overview.nodes.iter().find(|node| node.id.unsigned_abs() == context.host.node());
     if own.is_none_or(|node| node.health.report().is_none()) {
-        if let Err(reason) = ask.host.ready() {
-            concerns.push(format!("node {} is not ready: {reason}", ask.host.node()));
+        if let Err(reason) = context.host.ready() {
+            concerns.push(format!("node {} is not ready: {reason}", context.host.node()));
         }
-        concerns.extend(ask.host.concerns());
+        concerns.extend(context.host.concerns());
     }
     let unchecked = overview.unchecked();
     let verdict = if unchecked.is_empty() {
-        "All is well."
+        "The cluster is healthy."
     } else {
-        "No problem found, but not everything was checked."
+        "No problems found, but some checks could not run."
     };
     let mut notes = overview.notes();
     notes.extend(unchecked.iter().map(|what| format!("not checked: {what}")));
@@ -58,12 +60,12 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
             }
             div.sheet {
                 dl.facts {
-                    div { dt { "Nodes that serve" } dd { a href=(link("nodes", &[])) { (serving) " of " (overview.nodes.len()) } } }
+                    div { dt { "Nodes online" } dd { a href=(link("nodes", &[])) { (serving) " of " (overview.nodes.len()) } } }
                     div { dt { "Topics" } dd { a href=(link("topics", &[])) { (count(overview.topics)) } } }
                     div { dt { "Partitions" } dd { (count(overview.partitions)) } }
-                    div { dt { "Without a leader" } dd { (count(overview.without_leader.len())) } }
+                    div { dt { "Offline partitions" } dd { (count(overview.without_leader.len())) } }
                     @if let Some(size) = size { div { dt { "Size" } dd { (bytes(size as f64)) } } }
-                    div { dt { "Partitions on the move" } dd { a href=(link("nodes", &[])) { (count(moves.len())) } } }
+                    div { dt { "Reassignments in progress" } dd { a href=(link("nodes", &[])) { (count(moves.len())) } } }
                 }
             }
         }
@@ -72,11 +74,11 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
             @if let Some(sizes) = &sizes { div.sheet { h2 { "Largest topics" } (largest(sizes)) } }
         }
         @if let Some(points) = points {
-            h2 { "Node " (ask.host.node()) }
-            div.grid #charts data-live { (performance::summary(&points, ask.now_ms)) }
+            h2 { "Node " (context.host.node()) }
+            div.grid #charts data-live { (performance::summary(&points, context.now_ms)) }
         }
     };
-    Ok(Page { title: "Overview".to_owned(), place: Place::Overview, body })
+    Ok(Page { title: "Overview".to_owned(), section: Section::Overview, body })
 }
 
 fn nodes(overview: &Overview) -> Markup {
@@ -90,7 +92,7 @@ fn nodes(overview: &Overview) -> Markup {
         }
     };
     html! {
-        (table("Nodes", &[("Node", false), ("State", false), ("Leads partitions", true)], &rows))
+        (table("Nodes", &[("Node", false), ("State", false), ("Partitions led", true)], &rows))
         @if overview.nodes.len() > MOST_ROWS { p { a href=(link("nodes", &[])) { "All nodes" } } }
     }
 }

@@ -3,43 +3,44 @@
 use aquifer_kafka_client::AclOperation;
 use maud::{Markup, html};
 
-use super::{Ask, Problem, hidden};
+use super::{PageContext, PageError, hidden};
 use crate::chart::{Chart, Line};
 use crate::fields::link;
 use crate::format::Unit;
 use crate::history::Point;
-use crate::layout::{Page, Place};
+use crate::layout::{Page, Section};
 
 const MINUTE_MS: i64 = 60_000;
 /// What can be chosen, in minutes.
 const SPANS: [(i64, &str); 4] = [(15, "15 minutes"), (60, "1 hour"), (180, "3 hours"), (360, "6 hours")];
 
 /// A line's name, and its value in a point.
-type Of = (&'static str, fn(&Point) -> Option<f64>);
+type Series = (&'static str, fn(&Point) -> Option<f64>);
 
-const THROUGHPUT: [Of; 2] = [("written", |at| Some(at.produced)), ("read", |at| Some(at.fetched))];
-const LATENCY: [Of; 3] = [
-    ("half of the writes", |at| at.produce_median),
-    ("99 % of the writes", |at| at.produce_p99),
-    ("99 % in the log", |at| at.log_p99),
+const THROUGHPUT: [Series; 2] = [("produced", |at| Some(at.produced)), ("fetched", |at| Some(at.fetched))];
+const LATENCY: [Series; 3] = [
+    ("produce p50", |at| at.produce_median),
+    ("produce p99", |at| at.produce_p99),
+    ("WAL write p99", |at| at.log_p99),
 ];
-const BACKLOG: [Of; 2] =
-    [("waits", |at| Some(at.waiting_bytes)), ("producers wait from", |at| Some(at.waiting_limit_bytes))];
-const STORE: [Of; 2] = [("written", |at| Some(at.uploaded)), ("read", |at| Some(at.downloaded))];
-const STORE_LATENCY: [Of; 1] = [("99 % of the writes", |at| at.upload_p99)];
-const STORE_FAILURES: [Of; 1] = [("failures", |at| Some(at.store_failures))];
-const REQUESTS: [Of; 1] = [("requests", |at| Some(at.requests))];
+const BACKLOG: [Series; 2] =
+    [("backlog", |at| Some(at.waiting_bytes)), ("backpressure limit", |at| Some(at.waiting_limit_bytes))];
+const STORE: [Series; 2] = [("uploaded", |at| Some(at.uploaded)), ("downloaded", |at| Some(at.downloaded))];
+const STORE_LATENCY: [Series; 1] = [("upload p99", |at| at.upload_p99)];
+const STORE_FAILURES: [Series; 1] = [("failed requests", |at| Some(at.store_failures))];
+const REQUESTS: [Series; 1] = [("requests", |at| Some(at.requests))];
 
-pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
-    if !ask.may(AclOperation::Describe).await? {
-        return Ok(hidden("Performance", Place::Performance));
+pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
+    if !context.may(AclOperation::Describe).await? {
+        return Ok(hidden("Performance", Section::Performance));
     }
-    let brokers = ask.client.brokers().await?;
-    let node = ask.query.read("node").unwrap_or(ask.host.node());
-    let chosen = ask.query.read("minutes").filter(|minutes| SPANS.iter().any(|(known, _)| known == minutes));
+    let brokers = context.client.brokers().await?;
+    let node = context.query.read("node").unwrap_or(context.host.node());
+    let chosen =
+        context.query.read("minutes").filter(|minutes| SPANS.iter().any(|(known, _)| known == minutes));
     let minutes = chosen.unwrap_or(SPANS[0].0);
-    let time = (ask.now_ms - minutes * MINUTE_MS, ask.now_ms);
-    let history = ask.host.history(node, time.0).await;
+    let time = (context.now_ms - minutes * MINUTE_MS, context.now_ms);
+    let history = context.host.history(node, time.0).await;
     let number = node.to_string();
     let body = html! {
         h1 { "Performance of node " (node) }
@@ -56,7 +57,7 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
                 }
             }
         }
-        nav.tabs aria-label="Time" {
+        nav.tabs aria-label="Time range" {
             ul {
                 @for (span, name) in SPANS {
                     li {
@@ -70,27 +71,27 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
             @match history {
                 Ok(points) => {
                     div.grid {
-                        (chart("Records", Unit::BytesPerSecond, &THROUGHPUT, &points, time))
+                        (chart("Throughput", Unit::BytesPerSecond, &THROUGHPUT, &points, time))
                         (chart("Latency", Unit::Seconds, &LATENCY, &points, time))
-                        (chart("Waits for upload", Unit::Bytes, &BACKLOG, &points, time))
-                        (chart("Object store", Unit::BytesPerSecond, &STORE, &points, time))
-                        (chart("Latency of the object store", Unit::Seconds, &STORE_LATENCY, &points, time))
-                        (chart("Failures of the object store", Unit::PerSecond, &STORE_FAILURES, &points, time))
-                        (chart("Requests", Unit::PerSecond, &REQUESTS, &points, time))
+                        (chart("Upload backlog", Unit::Bytes, &BACKLOG, &points, time))
+                        (chart("Object store throughput", Unit::BytesPerSecond, &STORE, &points, time))
+                        (chart("Object store latency", Unit::Seconds, &STORE_LATENCY, &points, time))
+                        (chart("Object store errors", Unit::PerSecond, &STORE_FAILURES, &points, time))
+                        (chart("Request rate", Unit::PerSecond, &REQUESTS, &points, time))
                     }
                 },
                 Err(reason) => { div.sheet.notice.warn { p.data { (reason) } } },
             }
         }
     };
-    Ok(Page { title: format!("Performance of node {node}"), place: Place::Performance, body })
+    Ok(Page { title: format!("Performance of node {node}"), section: Section::Performance, body })
 }
 
 /// What the overview shows of it.
 pub(super) fn summary(points: &[Point], now_ms: i64) -> Markup {
     let time = (now_ms - SPANS[0].0 * MINUTE_MS, now_ms);
     html! {
-        (chart("Records", Unit::BytesPerSecond, &THROUGHPUT, points, time))
+        (chart("Throughput", Unit::BytesPerSecond, &THROUGHPUT, points, time))
         (chart("Latency", Unit::Seconds, &LATENCY[..2], points, time))
     }
 }
@@ -100,7 +101,7 @@ pub(super) fn summary_since(now_ms: i64) -> i64 {
     now_ms - SPANS[0].0 * MINUTE_MS
 }
 
-fn chart(title: &'static str, unit: Unit, lines: &[Of], points: &[Point], time: (i64, i64)) -> Markup {
+fn chart(title: &'static str, unit: Unit, lines: &[Series], points: &[Point], time: (i64, i64)) -> Markup {
     let lines = lines.iter().map(|(name, of)| Line {
         name,
         values: points.iter().map(|point| (point.begin_ms, point.at_ms, of(point))).collect(),

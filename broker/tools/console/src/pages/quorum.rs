@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use maud::html;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Outcome, Problem, message};
+use super::{Outcome, PageError, message};
 use crate::layout::Page;
 
 /// Without a quorum dead brokers stay listed and a page may wait for them. After this long the notice is shown without the page.
@@ -17,8 +17,8 @@ const STALE_PAGE_LIMIT: Duration = Duration::from_millis(4500);
 /// Renders `page` while `quorum_lost` checks the quorum, and puts the result of the check first.
 pub(super) async fn with_notice(
     quorum_lost: impl Future<Output = Option<String>>,
-    page: impl Future<Output = Result<Outcome, Problem>>,
-) -> Result<Outcome, Problem> {
+    page: impl Future<Output = Result<Outcome, PageError>>,
+) -> Result<Outcome, PageError> {
     let deadline = Instant::now() + STALE_PAGE_LIMIT;
     let quorum_lost = quorum_lost.shared();
     let give_up = async {
@@ -30,7 +30,7 @@ pub(super) async fn with_notice(
     let outcome = tokio::select! {
         outcome = page => outcome,
         () = give_up => {
-            let text = "This page needs brokers that do not answer.";
+            let text = "The brokers that this page depends on are not responding.";
             Ok(Outcome::Page(message("Page unavailable", text)))
         }
     };
@@ -38,8 +38,8 @@ pub(super) async fn with_notice(
     let page = match outcome {
         Ok(Outcome::Page(page)) => page,
         // A failed login must still end the session.
-        Err(Problem::Cluster(error)) if lost.is_some() && !matches!(error, ClientError::Login { .. }) => {
-            Problem::Cluster(error).page()
+        Err(PageError::Cluster(error)) if lost.is_some() && !matches!(error, ClientError::Login { .. }) => {
+            PageError::Cluster(error).page()
         }
         other => return other,
     };
@@ -64,14 +64,14 @@ mod tests {
 
     use super::*;
 
-    async fn shown(lost: Option<&str>, page: impl Future<Output = Result<Outcome, Problem>>) -> String {
+    async fn shown(lost: Option<&str>, page: impl Future<Output = Result<Outcome, PageError>>) -> String {
         match with_notice(ready(lost.map(str::to_owned)), page).await {
             Ok(Outcome::Page(page)) => page.body.into_string(),
             _ => panic!("there is no page"),
         }
     }
 
-    async fn slow_page(seconds: u64) -> Result<Outcome, Problem> {
+    async fn slow_page(seconds: u64) -> Result<Outcome, PageError> {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         Ok(Outcome::Page(message("Nodes", "3 of 3")))
     }
@@ -86,7 +86,7 @@ mod tests {
         let page = shown(Some("no majority"), slow_page(60)).await;
         assert!(page.contains("no majority") && began.elapsed() < Duration::from_secs(5), "{page}");
 
-        let failed = ready(Err(Problem::Cluster(ClientError::Missing("node 2".to_owned()))));
+        let failed = ready(Err(PageError::Cluster(ClientError::Missing("node 2".to_owned()))));
         let page = shown(Some("no majority"), failed).await;
         assert!(page.contains("no majority") && page.contains("node 2"), "{page}");
     }

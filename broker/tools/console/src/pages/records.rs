@@ -12,10 +12,10 @@ use bytes::Bytes;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use super::{Ask, Problem, topic};
+use super::{PageContext, PageError, topic};
 use crate::fields::{Fields, link};
 use crate::format::{bytes, count};
-use crate::layout::{Page, Place, table};
+use crate::layout::{Page, Section, table};
 
 /// Records of one page.
 const ROWS: usize = 50;
@@ -45,13 +45,13 @@ enum Start {
 }
 
 /// What the form says, or what is wrong with it.
-fn asked(query: &Fields) -> Result<Start, String> {
+fn requested_start(query: &Fields) -> Result<Start, String> {
     let at = query.text("at").trim();
     match query.text("from") {
         "oldest" => Ok(Start::Oldest),
         "offset" => match at.parse() {
             Ok(offset) if offset >= 0 => Ok(Start::Offset(offset)),
-            _ => Err(format!("'{at}' is no offset")),
+            _ => Err(format!("'{at}' is not a valid offset")),
         },
         "time" => at.parse().map(|When(ms)| Start::Time(ms)),
         _ => Ok(Start::Newest),
@@ -59,12 +59,12 @@ fn asked(query: &Fields) -> Result<Start, String> {
 }
 
 /// The beginning of some bytes, copied: to share them would keep their whole batch in memory.
-struct Part {
+struct Excerpt {
     shown: Vec<u8>,
     length: usize,
 }
 
-impl Part {
+impl Excerpt {
     fn of(bytes: &Bytes, most: usize) -> Self {
         Self { shown: bytes[..bytes.len().min(most)].to_vec(), length: bytes.len() }
     }
@@ -75,17 +75,17 @@ struct Row {
     timestamp_ms: i64,
     partition: i32,
     offset: i64,
-    key: Option<Part>,
-    value: Option<Part>,
-    headers: Vec<(Part, Option<Part>)>,
+    key: Option<Excerpt>,
+    value: Option<Excerpt>,
+    headers: Vec<(Excerpt, Option<Excerpt>)>,
     all_headers: usize,
 }
 
 impl From<&ConsumedRecord> for Row {
     fn from(record: &ConsumedRecord) -> Self {
-        let part = |bytes: &Option<Bytes>, most| bytes.as_ref().map(|bytes| Part::of(bytes, most));
+        let part = |bytes: &Option<Bytes>, most| bytes.as_ref().map(|bytes| Excerpt::of(bytes, most));
         let headers = record.headers.iter().take(MOST_HEADERS).map(|header| {
-            (Part::of(&header.key, MOST_SHOWN_OF_HEADER), part(&header.value, MOST_SHOWN_OF_HEADER))
+            (Excerpt::of(&header.key, MOST_SHOWN_OF_HEADER), part(&header.value, MOST_SHOWN_OF_HEADER))
         });
         Self {
             timestamp_ms: record.timestamp_ms,
@@ -125,7 +125,7 @@ impl Order {
 
 /// What was found.
 #[derive(Default)]
-struct Found {
+struct RecordPage {
     rows: Vec<Row>,
     /// Whether there was no time for some of what belongs here.
     is_cut: bool,
@@ -134,9 +134,9 @@ struct Found {
     later: Option<i64>,
 }
 
-pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let topic = topic::found(ask).await?;
-    let partition = ask.query.read::<i32>("partition");
+pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let topic = topic::found(context).await?;
+    let partition = context.query.read::<i32>("partition");
     let places: Vec<_> = topic
         .partitions
         .iter()
@@ -144,42 +144,43 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
         .take(MOST_PARTITIONS)
         .map(|known| TopicPartition::new(&topic.name, known.index))
         .collect();
-    let from = asked(&ask.query);
+    let from = requested_start(&context.query);
     let found = match &from {
-        Ok(from) => read(ask, &topic, &places, *from).await?,
-        Err(_) => Found::default(),
+        Ok(from) => read(context, &topic, &places, *from).await?,
+        Err(_) => RecordPage::default(),
     };
     let rows = html! { @for record in &found.rows { (row(record)) } };
-    let heads = [("Time", false), ("Partition", true), ("Offset", true), ("Key", false), ("Value", false)];
+    let heads =
+        [("Timestamp", false), ("Partition", true), ("Offset", true), ("Key", false), ("Value", false)];
     let body = html! {
         (topic::head(&topic.name, "topic/records"))
-        (form(ask, &topic, partition))
+        (form(context, &topic, partition))
         @if let Err(error) = &from { div.sheet.notice.bad role="alert" { p.data { (error) } } }
         @if partition.is_none() && topic.partitions.len() > MOST_PARTITIONS {
-            p.faint { "These are of the first " (MOST_PARTITIONS) " partitions." }
+            p.faint { "Showing records from the first " (MOST_PARTITIONS) " partitions." }
         }
         div.sheet #records {
-            @if found.is_cut { p { "Not everything could be read in time: there may be more records. Try again." } }
+            @if found.is_cut { p { "The read timed out, so some records may be missing. Try again." } }
             @if !found.rows.is_empty() { (table("Records", &heads, &rows)) }
-            @else if !found.is_cut { p { "There are no records there." } }
+            @else if !found.is_cut { p { "No records found." } }
             @if let Some(partition) = partition { (around(&topic.name, partition, &found)) }
         }
     };
-    Ok(Page { title: format!("{}: records", topic.name), place: Place::Topics, body })
+    Ok(Page { title: format!("{}: records", topic.name), section: Section::Topics, body })
 }
 
 async fn read(
-    ask: &Ask<'_>,
+    context: &PageContext<'_>,
     topic: &Topic,
     places: &[TopicPartition],
     from: Start,
-) -> Result<Found, ClientError> {
-    let _place = ask.readers.acquire().await.expect("the semaphore is never closed");
+) -> Result<RecordPage, ClientError> {
+    let _place = context.readers.acquire().await.expect("the semaphore is never closed");
     let topics = std::slice::from_ref(topic);
-    let begins = ask.client.known_offsets(topics, places, At::Begin).await;
-    let ends = ask.client.known_offsets(topics, places, At::End).await;
+    let begins = context.client.known_offsets(topics, places, At::Begin).await;
+    let ends = context.client.known_offsets(topics, places, At::End).await;
     let times = match from {
-        Start::Time(ms) => ask.client.known_offsets(topics, places, At::Time(ms)).await,
+        Start::Time(ms) => context.client.known_offsets(topics, places, At::Time(ms)).await,
         _ => BTreeMap::new(),
     };
     let begin_at = |place: &TopicPartition| {
@@ -196,7 +197,7 @@ async fn read(
     let starts: BTreeMap<_, _> = places.iter().filter_map(begin_at).collect();
     let alone = places.first().filter(|_| places.len() == 1);
     let started = alone.and_then(|place| Some((*starts.get(place)?, *begins.get(place)?)));
-    let mut consumer = Consumer::new(ask.client, starts);
+    let mut consumer = Consumer::new(context.client, starts);
     let deadline = Instant::now() + READ_LIMIT;
     let order = Order { newest_first: from == Start::Newest, by_offset: alone.is_some() };
     let mut rows = Vec::new();
@@ -213,7 +214,7 @@ async fn read(
         is_known(&begins) && is_known(&ends) && (!matches!(from, Start::Time(_)) || is_known(&times));
     let unread = alone.and_then(|place| consumer.positions().get(place).copied());
     let last = rows.iter().map(|row| row.offset).max().filter(|_| rows.len() == ROWS);
-    Ok(Found {
+    Ok(RecordPage {
         is_cut: !all_known || (!consumer.positions().is_empty() && !is_enough(&rows)),
         earlier: started
             .filter(|(start, begin)| start > begin)
@@ -223,9 +224,9 @@ async fn read(
     })
 }
 
-fn form(ask: &Ask<'_>, topic: &Topic, partition: Option<i32>) -> Markup {
-    let from = ask.query.text("from");
-    let choices = [("", "the newest"), ("oldest", "the oldest"), ("offset", "an offset"), ("time", "a time")];
+fn form(context: &PageContext<'_>, topic: &Topic, partition: Option<i32>) -> Markup {
+    let from = context.query.text("from");
+    let choices = [("", "Latest"), ("oldest", "Earliest"), ("offset", "Offset"), ("time", "Timestamp")];
     html! {
         form.line method="get" action=(link("topic/records", &[])) {
             input type="hidden" name="name" value=(topic.name);
@@ -235,22 +236,22 @@ fn form(ask: &Ask<'_>, topic: &Topic, partition: Option<i32>) -> Markup {
                     placeholder="all" value=(partition.map(|number| number.to_string()).unwrap_or_default());
             }
             div.field {
-                label for="from" { "Begin with" }
+                label for="from" { "Start from" }
                 select #from name="from" {
                     @for (value, name) in choices { option value=(value) selected[value == from] { (name) } }
                 }
             }
             div.field {
-                label for="at" { "Offset or time" }
-                input #at name="at" value=(ask.query.text("at")) placeholder="2h, or 2027-01-31T18:30:00Z";
+                label for="at" { "Offset or timestamp" }
+                input #at name="at" value=(context.query.text("at")) placeholder="2h, or 2027-01-31T18:30:00Z";
             }
-            button.first { "Show" }
+            button.first { "Show records" }
         }
     }
 }
 
 /// Links to what comes before and after, in one partition.
-fn around(topic: &str, partition: i32, found: &Found) -> Markup {
+fn around(topic: &str, partition: i32, found: &RecordPage) -> Markup {
     let to = |offset: i64| {
         let (partition, offset) = (partition.to_string(), offset.to_string());
         link(
@@ -293,7 +294,7 @@ fn row(record: &Row) -> Markup {
 }
 
 /// Bytes as text, or in base64 if they are none.
-fn field(value: Option<&Part>) -> Markup {
+fn field(value: Option<&Excerpt>) -> Markup {
     let Some(value) = value else { return html! { span.faint { "–" } } };
     let (text, is_text) = text(value);
     let short = text.floor_char_boundary(SHORT);
@@ -302,12 +303,12 @@ fn field(value: Option<&Part>) -> Markup {
         @if short == text.len() { (text) } @else {
             details { summary { (&text[..short]) "…" } pre { (text) } }
         }
-        @if value.length > value.shown.len() { span.faint { " The first of " (bytes(value.length as f64)) "." } }
+        @if value.length > value.shown.len() { span.faint { " Truncated; the full size is " (bytes(value.length as f64)) "." } }
     }
 }
 
 /// The beginning of a value, and whether it is text.
-fn text(value: &Part) -> (String, bool) {
+fn text(value: &Excerpt) -> (String, bool) {
     let shown = &value.shown[..];
     match std::str::from_utf8(shown) {
         Ok(text) => (text.to_owned(), true),
@@ -325,11 +326,13 @@ mod tests {
 
     #[test]
     fn the_form_says_where_to_begin_or_what_is_wrong() {
-        let asked = |query: &str| asked(&Fields::parse(query.as_bytes()));
-        assert_eq!(asked(""), Ok(Start::Newest));
-        assert_eq!(asked("from=offset&at=+7"), Ok(Start::Offset(7)));
-        assert_eq!(asked("from=time&at=2023-11-14T22:13:20Z"), Ok(Start::Time(1_700_000_000_000)));
-        assert!(asked("from=offset&at=-7").is_err() && asked("from=time&at=soon").is_err());
+        let requested_start = |query: &str| requested_start(&Fields::parse(query.as_bytes()));
+        assert_eq!(requested_start(""), Ok(Start::Newest));
+        assert_eq!(requested_start("from=offset&at=+7"), Ok(Start::Offset(7)));
+        assert_eq!(requested_start("from=time&at=2023-11-14T22:13:20Z"), Ok(Start::Time(1_700_000_000_000)));
+        assert!(
+            requested_start("from=offset&at=-7").is_err() && requested_start("from=time&at=soon").is_err()
+        );
     }
 
     #[test]
@@ -362,13 +365,16 @@ mod tests {
 
     #[test]
     fn values_are_text_where_they_can_be_and_never_markup() {
-        let shown =
-            |value: &[u8]| field(Some(&Part::of(&Bytes::copy_from_slice(value), MOST_SHOWN))).into_string();
+        let shown = |value: &[u8]| {
+            field(Some(&Excerpt::of(&Bytes::copy_from_slice(value), MOST_SHOWN))).into_string()
+        };
         assert_eq!(shown(b"<img src=x onerror=alert(1)>"), "&lt;img src=x onerror=alert(1)&gt;");
         assert!(shown(&[0xff, 0]).ends_with("/wA="));
         let long = shown("é".repeat(MOST_SHOWN).as_bytes());
         assert!(
-            long.contains("<details>") && long.contains("The first of 32 KiB") && !long.contains("base64")
+            long.contains("<details>")
+                && long.contains("the full size is 32 KiB")
+                && !long.contains("base64")
         );
         assert!(field(None).into_string().contains('–'));
     }

@@ -1,9 +1,9 @@
 use hyper::StatusCode;
 use maud::html;
 
-use crate::admission::Refusal;
+use crate::admission::AccessDenied;
 use crate::fields::link;
-use crate::layout::{Page, Place};
+use crate::layout::{Page, Section};
 
 /// Asks for user and password. `to` is where to go on.
 pub(crate) fn sign_in(to: &str, user: &str, refused: Option<&str>) -> Page {
@@ -16,30 +16,30 @@ pub(crate) fn sign_in(to: &str, user: &str, refused: Option<&str>) -> Page {
             form.stack.sheet method="post" action=(link("sign-in", &[])) {
                 input type="hidden" name="to" value=(to);
                 div.field {
-                    label for="user" { "User" }
+                    label for="user" { "User name" }
                     input #user name="user" value=(user) autocomplete="username" autocapitalize="none" spellcheck="false" required autofocus;
                 }
                 div.field {
                     label for="password" { "Password" }
                     input #password name="password" type="password" autocomplete="current-password" required;
-                    small { "The same as for Kafka's clients." }
+                    small { "Use the same SASL credentials as for a Kafka client." }
                 }
                 div { button.first { "Sign in" } }
             }
         }
     };
-    Page { title: "Sign in".to_owned(), place: Place::Nowhere, body }
+    Page { title: "Sign in".to_owned(), section: Section::Nowhere, body }
 }
 
-/// Tells somebody why the console does not answer, with what to do.
+/// Explains why the console is unavailable, and what to do.
 pub(crate) fn refused(text: &str) -> Page {
     let body = html! {
-        div.narrow { h1 { "Not here" } div.sheet.notice.warn { p { (text) } } }
+        div.narrow { h1 { "Console unavailable" } div.sheet.notice.warn { p { (text) } } }
     };
-    Page { title: "Not here".to_owned(), place: Place::Nowhere, body }
+    Page { title: "Console unavailable".to_owned(), section: Section::Nowhere, body }
 }
 
-impl Refusal {
+impl AccessDenied {
     pub(crate) fn status(self) -> StatusCode {
         if self == Self::Password { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN }
     }

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use aquifer_kafka_client::{At, ConfigEntry, Partition, Resource, ResourceKind, Topic, TopicPartition};
 use maud::{Markup, html};
 
-use super::{Ask, Outcome, Problem, changed};
+use super::{Outcome, PageContext, PageError, changed};
 use crate::fields::{Fields, link};
 use crate::format::{bytes, count};
-use crate::layout::{Page, Place, Slice, table, token};
+use crate::layout::{Page, Pagination, Section, table, token};
 
 /// Partitions of one page.
 const ROWS: usize = 100;
 
 /// The heading and links to a topic's pages.
 pub(super) fn head(name: &str, page: &str) -> Markup {
-    let tabs = [("topic", "Partitions"), ("topic/records", "Records"), ("topic/options", "Options")];
+    let tabs = [("topic", "Partitions"), ("topic/records", "Records"), ("topic/options", "Configuration")];
     html! {
         h1.data { (name) }
         nav.tabs aria-label="Topic" {
@@ -29,28 +29,28 @@ pub(super) fn head(name: &str, page: &str) -> Markup {
 }
 
 /// The topic that a page is about.
-pub(super) async fn found(ask: &Ask<'_>) -> Result<Topic, Problem> {
-    let name = ask.query.given("name").ok_or(Problem::Unknown)?;
-    ask.client.metadata(Some(&[name])).await?.topics.into_iter().next().ok_or(Problem::Unknown)
+pub(super) async fn found(context: &PageContext<'_>) -> Result<Topic, PageError> {
+    let name = context.query.given("name").ok_or(PageError::Unknown)?;
+    context.client.metadata(Some(&[name])).await?.topics.into_iter().next().ok_or(PageError::Unknown)
 }
 
 /// What is known of the partitions that a page shows.
-struct Known {
+struct PartitionDetails {
     begins: BTreeMap<TopicPartition, i64>,
     ends: BTreeMap<TopicPartition, i64>,
     sizes: BTreeMap<TopicPartition, i64>,
 }
 
-pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let topic = found(ask).await?;
-    let slice = Slice::asked(&ask.query, ROWS, topic.partitions.len());
-    let shown = slice.of(&topic.partitions);
+pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let topic = found(context).await?;
+    let pagination = Pagination::requested(&context.query, ROWS, topic.partitions.len());
+    let shown = pagination.of(&topic.partitions);
     let places: Vec<_> = shown.iter().map(|shown| TopicPartition::new(&topic.name, shown.index)).collect();
     let topics = std::slice::from_ref(&topic);
-    let known = Known {
-        begins: ask.client.known_offsets(topics, &places, At::Begin).await,
-        ends: ask.client.known_offsets(topics, &places, At::End).await,
-        sizes: ask.client.partition_sizes(&places).await.unwrap_or_default(),
+    let known = PartitionDetails {
+        begins: context.client.known_offsets(topics, &places, At::Begin).await,
+        ends: context.client.known_offsets(topics, &places, At::End).await,
+        sizes: context.client.partition_sizes(&places).await.unwrap_or_default(),
     };
     let rows =
         html! { @for (partition, place) in shown.iter().zip(&places) { (row(partition, place, &known)) } };
@@ -58,22 +58,22 @@ pub(super) async fn show(ask: &Ask<'_>) -> Result<Page, Problem> {
         ("Partition", false),
         ("Leader", false),
         ("Replicas", false),
-        ("First offset", true),
-        ("Next offset", true),
+        ("Start offset", true),
+        ("End offset", true),
         ("Size", true),
     ];
     let body = html! {
         (head(&topic.name, "topic"))
         div.sheet #partitions data-live {
             (table("Partitions", &heads, &rows))
-            (slice.links("topic", &[("name", &topic.name)]))
+            (pagination.links("topic", &[("name", &topic.name)]))
         }
-        @if ask.user.is_some() && !topic.is_internal { (forms(ask, &topic)) }
+        @if context.user.is_some() && !topic.is_internal { (forms(context, &topic)) }
     };
-    Ok(Page { title: topic.name, place: Place::Topics, body })
+    Ok(Page { title: topic.name, section: Section::Topics, body })
 }
 
-fn row(partition: &Partition, place: &TopicPartition, known: &Known) -> Markup {
+fn row(partition: &Partition, place: &TopicPartition, known: &PartitionDetails) -> Markup {
     let number =
         |offsets: &BTreeMap<_, i64>| offsets.get(place).map_or_else(|| "–".to_owned(), |at| count(*at));
     let nodes: Vec<_> = partition.replicas.iter().map(ToString::to_string).collect();
@@ -87,7 +87,7 @@ fn row(partition: &Partition, place: &TopicPartition, known: &Known) -> Markup {
             }
             td {
                 (if nodes.len() == 1 { "node " } else { "nodes " }) (nodes.join(", "))
-                @if missing > 0 { " " b.warn { (missing) " missing" } }
+                @if missing > 0 { " " b.warn { (missing) " out of sync" } }
             }
             td.number { (number(&known.begins)) }
             td.number { (number(&known.ends)) }
@@ -96,31 +96,31 @@ fn row(partition: &Partition, place: &TopicPartition, known: &Known) -> Markup {
     }
 }
 
-fn forms(ask: &Ask<'_>, topic: &Topic) -> Markup {
+fn forms(context: &PageContext<'_>, topic: &Topic) -> Markup {
     let more = topic.partitions.len() + 1;
     html! {
         details.sheet {
-            summary { "More partitions" }
+            summary { "Add partitions" }
             form.line method="post" action=(link("topic", &[])) {
-                (token(ask.user))
+                (token(context.user))
                 input type="hidden" name="name" value=(topic.name);
                 input type="hidden" name="change" value="grow";
                 div.field {
-                    label for="wanted" { "Partitions in all" }
+                    label for="wanted" { "New partition count" }
                     input #wanted name="partitions" type="number" min=(more) value=(more) required;
                 }
                 button { "Add partitions" }
-                span.faint { "They cannot become fewer, and keys go to other partitions from then on." }
+                span.faint { "The partition count cannot be reduced later. Adding partitions changes which partition a key maps to." }
             }
         }
         details.sheet {
-            summary { "Delete the topic" }
+            summary { "Delete topic" }
             form.line method="post" action=(link("topic", &[])) {
-                (token(ask.user))
+                (token(context.user))
                 input type="hidden" name="name" value=(topic.name);
                 input type="hidden" name="change" value="delete";
                 div.field {
-                    label for="again" { "Type its name: all its records go with it" }
+                    label for="again" { "Type the topic name to delete the topic and all its records" }
                     input #again name="again" autocomplete="off" spellcheck="false" autocapitalize="none" required;
                 }
                 button.risky { "Delete" }
@@ -129,24 +129,26 @@ fn forms(ask: &Ask<'_>, topic: &Topic) -> Markup {
     }
 }
 
-pub(super) async fn change(ask: &Ask<'_>, form: &Fields) -> Outcome {
+pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Outcome {
     let name = form.text("name");
     let to = link("topic", &[("name", name)]);
     let failed = |text: &str| Outcome::Failed { text: text.to_owned(), to: to.clone() };
     match form.text("change") {
         "grow" => {
-            let Some(partitions) = form.read("partitions") else { return failed("How many partitions?") };
-            let grown = ask.client.grow_topic(name, partitions).await;
-            changed(grown, format!("{name} has {partitions} partitions now."), to)
+            let Some(partitions) = form.read("partitions") else {
+                return failed("Enter a valid partition count.");
+            };
+            let grown = context.client.grow_topic(name, partitions).await;
+            changed(grown, format!("Topic {name} now has {partitions} partitions."), to)
         }
         "delete" if form.text("again").trim() != name => {
-            failed("Nothing was deleted: what was typed is not the topic's name.")
+            failed("Nothing was deleted: the name that you typed does not match the topic name.")
         }
-        "delete" => match ask.client.delete_topic(name).await {
-            Ok(()) => Outcome::Done { text: format!("Deleted the topic {name}."), to: link("topics", &[]) },
+        "delete" => match context.client.delete_topic(name).await {
+            Ok(()) => Outcome::Done { text: format!("Deleted topic {name}."), to: link("topics", &[]) },
             Err(error) => failed(&error.to_string()),
         },
-        _ => failed("Nothing was asked for."),
+        _ => failed("The action must be grow or delete."),
     }
 }
 
@@ -154,62 +156,62 @@ fn resource(name: &str) -> Resource {
     Resource { kind: ResourceKind::Topic, name: name.to_owned() }
 }
 
-pub(super) async fn options(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let name = ask.query.given("name").ok_or(Problem::Unknown)?;
+pub(super) async fn options(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let name = context.query.given("name").ok_or(PageError::Unknown)?;
     let resource = resource(name);
-    let entries = ask.client.configs(&resource).await?;
-    let chosen = ask.query.text("option");
+    let entries = context.client.configs(&resource).await?;
+    let chosen = context.query.text("option");
     let rows = html! {
         @for entry in &entries {
             tr.set[resource.sets(entry)] {
                 th scope="row" { (entry.name) }
                 td.data { (entry.value.as_deref().unwrap_or("–")) }
                 td { (source(entry)) }
-                @if ask.user.is_some() {
+                @if context.user.is_some() {
                     td {
                         @if !entry.read_only {
                             a href={ (link("topic/options", &[("name", name), ("option", &entry.name)])) "#change" }
-                                aria-label={ "Change " (entry.name) } { "Change" }
+                                aria-label={ "Edit " (entry.name) } { "Edit" }
                         }
                     }
                 }
             }
         }
     };
-    let heads = [("Option", false), ("Value", false), ("Set by", false), ("Change", false)];
-    let heads = if ask.user.is_some() { &heads[..] } else { &heads[..3] };
+    let heads = [("Name", false), ("Value", false), ("Source", false), ("Action", false)];
+    let heads = if context.user.is_some() { &heads[..] } else { &heads[..3] };
     let body = html! {
         (head(name, "topic/options"))
-        @if let (Some(_), Some(entry)) = (ask.user, entries.iter().find(|entry| entry.name == chosen)) {
+        @if let (Some(_), Some(entry)) = (context.user, entries.iter().find(|entry| entry.name == chosen)) {
             form.line.sheet #change method="post" action=(link("topic/options", &[])) {
-                (token(ask.user))
+                (token(context.user))
                 input type="hidden" name="name" value=(name);
                 input type="hidden" name="option" value=(entry.name);
                 div.field {
                     label for="value" { (entry.name) }
                     input #value name="value" value=(entry.value.as_deref().unwrap_or_default()) spellcheck="false" autocapitalize="none" autofocus;
                 }
-                button.first name="change" value="set" { "Set" }
-                @if resource.sets(entry) { button name="change" value="default" { "Back to the default" } }
+                button.first name="change" value="set" { "Save" }
+                @if resource.sets(entry) { button name="change" value="default" { "Reset to default" } }
             }
         }
-        div.sheet { (table("Options", heads, &rows)) }
+        div.sheet { (table("Configuration", heads, &rows)) }
     };
-    Ok(Page { title: format!("{name}: options"), place: Place::Topics, body })
+    Ok(Page { title: format!("{name}: configuration"), section: Section::Topics, body })
 }
 
 fn source(entry: &ConfigEntry) -> String {
     entry.source.map_or_else(|| "–".to_owned(), |source| source.to_string())
 }
 
-pub(super) async fn set_option(ask: &Ask<'_>, form: &Fields) -> Outcome {
+pub(super) async fn set_option(context: &PageContext<'_>, form: &Fields) -> Outcome {
     let (name, option) = (form.text("name"), form.text("option"));
     let value = (form.text("change") != "default").then(|| form.text("value").trim().to_owned());
     let done = match &value {
-        Some(value) => format!("{option} is {value} now."),
-        None => format!("{option} has its default again."),
+        Some(value) => format!("Set {option} to {value}."),
+        None => format!("Reset {option} to its default."),
     };
-    let result = ask.client.alter_configs(&resource(name), &[(option.to_owned(), value)], false).await;
+    let result = context.client.alter_configs(&resource(name), &[(option.to_owned(), value)], false).await;
     changed(result, done, link("topic/options", &[("name", name)]))
 }
 
@@ -219,7 +221,8 @@ mod tests {
 
     #[test]
     fn replicas_are_shown_as_nodes_and_cannot_be_read_as_a_count() {
-        let known = Known { begins: BTreeMap::new(), ends: BTreeMap::new(), sizes: BTreeMap::new() };
+        let known =
+            PartitionDetails { begins: BTreeMap::new(), ends: BTreeMap::new(), sizes: BTreeMap::new() };
         let shown = |replicas: Vec<i32>| {
             let partition = Partition { index: 0, leader: None, in_sync: replicas.clone(), replicas };
             row(&partition, &TopicPartition::new("t", 0), &known).into_string()

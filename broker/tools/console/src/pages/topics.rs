@@ -3,23 +3,23 @@
 use aquifer_kafka_client::{NewTopic, Topic, TopicPartition};
 use maud::{Markup, html};
 
-use super::{Ask, Outcome, Problem};
+use super::{Outcome, PageContext, PageError};
 use crate::fields::{Fields, link};
 use crate::format::{bytes, count};
-use crate::layout::{Page, Place, Slice, table, token};
+use crate::layout::{Page, Pagination, Section, table, token};
 
 /// Topics of one page.
 const ROWS: usize = 50;
 
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
-    let part = ask.query.text("name").trim().to_owned();
-    let internal = ask.query.text("internal") == "yes";
-    let mut topics = ask.client.metadata(None).await?.topics;
+pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
+    let part = context.query.text("name").trim().to_owned();
+    let internal = context.query.text("internal") == "yes";
+    let mut topics = context.client.metadata(None).await?.topics;
     topics.retain(|topic| (internal || !topic.is_internal) && topic.name.contains(&part));
-    let slice = Slice::asked(&ask.query, ROWS, topics.len());
-    let shown = slice.of(&topics);
+    let pagination = Pagination::requested(&context.query, ROWS, topics.len());
+    let shown = pagination.of(&topics);
     let places = shown.iter().flat_map(places).collect::<Vec<_>>();
-    let sizes = ask.client.partition_sizes(&places).await.ok();
+    let sizes = context.client.partition_sizes(&places).await.ok();
     let size = |topic: &Topic| {
         let sizes = sizes.as_ref()?;
         Some(places_of(topic).filter_map(|place| sizes.get(&place)).sum::<i64>())
@@ -29,7 +29,7 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
         ("Topic", false),
         ("Partitions", true),
         ("Replication factor", true),
-        ("Without a leader", true),
+        ("Offline partitions", true),
         ("Size", true),
     ];
     let kept = [("name", part.as_str()), ("internal", if internal { "yes" } else { "" })];
@@ -37,17 +37,17 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Page, Problem> {
         h1 { "Topics" }
         form.line method="get" action=(link("topics", &[])) role="search" {
             div.field { label for="name" { "Name contains" } input #name name="name" type="search" value=(part); }
-            label { input type="checkbox" name="internal" value="yes" checked[internal]; " Internal ones too" }
-            button { "Show" }
-            @if ask.user.is_some() { a.button.first href=(link("topics/new", &[])) { "New topic" } }
+            label { input type="checkbox" name="internal" value="yes" checked[internal]; " Show internal topics" }
+            button { "Search" }
+            @if context.user.is_some() { a.button.first href=(link("topics/new", &[])) { "Create topic" } }
         }
         div.sheet #topics data-live {
-            @if topics.is_empty() { p { "There is no such topic, or you may not see it." } }
+            @if topics.is_empty() { p { "No topics found. Only topics that you have permission to describe are listed." } }
             @else { (table("Topics", &heads, &rows)) }
-            (slice.links("topics", &kept))
+            (pagination.links("topics", &kept))
         }
     };
-    Ok(Page { title: "Topics".to_owned(), place: Place::Topics, body })
+    Ok(Page { title: "Topics".to_owned(), section: Section::Topics, body })
 }
 
 fn places(topic: &Topic) -> Vec<TopicPartition> {
@@ -73,13 +73,13 @@ fn row(topic: &Topic, size: Option<i64>) -> Markup {
 }
 
 /// The form for a new topic, as it was filled in, and why that was refused.
-pub(super) fn form(ask: &Ask<'_>, filled: &Fields, refused: Option<&str>) -> Page {
-    let title = "New topic";
+pub(super) fn form(context: &PageContext<'_>, filled: &Fields, refused: Option<&str>) -> Page {
+    let title = "Create topic";
     let body = html! {
         h1 { (title) }
         @if let Some(refused) = refused { div.sheet.notice.bad role="alert" { p.data { (refused) } } }
         form.stack.sheet method="post" action=(link("topics/new", &[])) {
-            (token(ask.user))
+            (token(context.user))
             div.field {
                 label for="name" { "Name" }
                 input #name name="name" value=(filled.text("name")) required maxlength="249" spellcheck="false" autocapitalize="none";
@@ -88,37 +88,39 @@ pub(super) fn form(ask: &Ask<'_>, filled: &Fields, refused: Option<&str>) -> Pag
             div.field {
                 label for="partitions" { "Partitions" }
                 input #partitions name="partitions" type="number" min="1" value=(filled.text("partitions"));
-                small { "Empty: the cluster's num.partitions. There can be more later, never fewer." }
+                small { "Defaults to the cluster's num.partitions. The count can be increased later, but not reduced." }
             }
             div.field {
-                label for="options" { "Options" }
+                label for="options" { "Configuration" }
                 textarea #options name="options" spellcheck="false" placeholder="retention.ms=604800000" { (filled.text("options")) }
-                small { "One NAME=VALUE a line." }
+                small { "One NAME=VALUE per line." }
             }
             div { button.first { "Create" } }
         }
     };
-    Page { title: title.to_owned(), place: Place::Topics, body }
+    Page { title: title.to_owned(), section: Section::Topics, body }
 }
 
-pub(super) async fn create(ask: &Ask<'_>, form: &Fields) -> Outcome {
+pub(super) async fn create(context: &PageContext<'_>, form: &Fields) -> Outcome {
     let created = match wanted(form) {
-        Ok(topic) => ask.client.create_topic(&topic, false).await.map_err(|error| error.to_string()),
+        Ok(topic) => context.client.create_topic(&topic, false).await.map_err(|error| error.to_string()),
         Err(error) => Err(error),
     };
     let name = form.text("name").trim();
     match created {
         Ok(()) => {
-            Outcome::Done { text: format!("Created the topic {name}."), to: link("topic", &[("name", name)]) }
+            Outcome::Done { text: format!("Created topic {name}."), to: link("topic", &[("name", name)]) }
         }
-        Err(error) => Outcome::Page(self::form(ask, form, Some(&error))),
+        Err(error) => Outcome::Page(self::form(context, form, Some(&error))),
     }
 }
 
 /// The topic that a form describes.
 fn wanted(form: &Fields) -> Result<NewTopic, String> {
     let partitions = match form.given("partitions") {
-        Some(number) => Some(number.parse().map_err(|_| format!("'{number}' is no number of partitions"))?),
+        Some(number) => {
+            Some(number.parse().map_err(|_| format!("'{number}' is not a valid partition count"))?)
+        }
         None => None,
     };
     let lines = form.text("options").lines().map(str::trim).filter(|line| !line.is_empty());

@@ -54,7 +54,9 @@ pub(super) fn translate(
     ignored: &mut Vec<String>,
 ) -> Result<Option<(String, Secret)>, String> {
     if texts.remove(VERIFY).is_some_and(|verify| !verify.trim().eq_ignore_ascii_case("true")) {
-        return Err(format!("{VERIFY} cannot be turned off; remove it and set {CA_FILE} to the broker's CA"));
+        return Err(format!(
+            "{VERIFY} cannot be disabled; remove it and set {CA_FILE} to the broker's CA certificate"
+        ));
     }
     if let Some(algorithm) =
         texts.get_mut("ssl.endpoint.identification.algorithm").filter(|name| *name == "none")

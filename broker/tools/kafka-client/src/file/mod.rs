@@ -116,7 +116,7 @@ fn select(written: &Texts, environment: &Texts) -> Result<(Texts, Vec<String>), 
             let is_secret = spec.is_some_and(Spec::is_secret) || name == librdkafka::PASSWORD;
             if is_secret && unexpanded_variable(value) {
                 return Err(format!(
-                    "{name} has a ${{VARIABLE}}, which is not expanded; write ${{env:VARIABLE}} and set {PROVIDERS}"
+                    "{name} contains a ${{VARIABLE}}, which is not expanded; write ${{env:VARIABLE}} and set {PROVIDERS}"
                 ));
             }
             texts.insert(name.clone(), providers.resolve(value).map_err(|error| format!("{name}: {error}"))?);

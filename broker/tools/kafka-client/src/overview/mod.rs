@@ -1,4 +1,4 @@
-//! Whether a cluster is well, and what to do if not.
+//! The health of a cluster, with advice for each problem.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ impl Client {
     /// # Errors
     /// No broker answers.
     pub async fn overview(&self, now_ms: i64) -> Result<Overview, ClientError> {
-        let live = self.persist(|| self.live_brokers()).await?;
+        let live = self.with_retries(|| self.live_brokers()).await?;
         let health = self.health(&live).await;
         if reported_loss(&health).is_some() {
             // A broker that is cut off has stale metadata.
@@ -107,9 +107,9 @@ impl Client {
             Ok(Err(error)) if error.code() == Some(ResponseError::ClusterAuthorizationFailed) => {
                 QuorumState::Hidden
             }
-            Ok(Err(error)) if error.may_pass() => QuorumState::lost(&error.to_string()),
+            Ok(Err(error)) if error.is_retriable() => QuorumState::lost(&error.to_string()),
             Ok(Err(_)) => QuorumState::Unknown,
-            Err(_) => QuorumState::lost(&format!("no leader answered within {CHECK_LIMIT:?}")),
+            Err(_) => QuorumState::lost(&format!("no leader responded within {CHECK_LIMIT:?}")),
         }
     }
 }
@@ -160,7 +160,7 @@ impl Overview {
             QuorumState::Lost(reason) => Some(reason.clone()),
             // A leader that is cut off still describes the quorum.
             QuorumState::Described(Quorum { voters, .. }) if silent > 0 && 2 * silent >= voters.len() => {
-                Some(loss(&format!("{silent} of its {} voters do not answer the leader", voters.len())))
+                Some(loss(&format!("{silent} of its {} voters do not respond to the leader", voters.len())))
             }
             _ => None,
         };
@@ -201,14 +201,14 @@ impl Overview {
         };
         let unchecked = [
             (self.quorum_lost.is_none() && !self.knows_voters()).then(|| {
-                format!("the voters of the metadata quorum ({})", reason("not described by the brokers"))
+                format!("the voters of the metadata quorum ({})", reason("not reported by the brokers"))
             }),
             self.quorum_lost.as_ref().map(|_| "partition leaders and replicas (stale)".to_owned()),
             of_brokers(
                 self.brokers_where(|health| *health == Health::Unchecked),
                 reason("no health check in Apache Kafka or in earlier Aquifer releases"),
             ),
-            of_brokers(self.brokers_where(|health| matches!(health, Health::Unreachable(_))), "no answer"),
+            of_brokers(self.brokers_where(|health| matches!(health, Health::Unreachable(_))), "unreachable"),
         ];
         unchecked.into_iter().flatten().collect()
     }
@@ -234,7 +234,9 @@ impl Overview {
             let texts = match &node.health {
                 Health::Unchecked => Vec::new(),
                 Health::Unreachable(reason) => {
-                    vec![format!("no answer ({reason}); check that it runs and can be reached from here")]
+                    vec![format!(
+                        "unreachable ({reason}); check that the node is running and reachable from this host"
+                    )]
                 }
                 Health::Reported(report) => {
                     let isolated = report.quorum_lost.as_ref().filter(|_| self.quorum_lost.is_none());
@@ -254,28 +256,27 @@ impl Overview {
         let more = findings.len().saturating_sub(MAX_FINDINGS);
         let lines =
             findings.iter().take(MAX_FINDINGS).map(|(text, nodes)| format!("{}: {text}", node_list(nodes)));
-        lines.chain((more > 0).then(|| format!("and {more} more findings of brokers"))).collect()
+        lines.chain((more > 0).then(|| format!("and {more} more problems reported by brokers"))).collect()
     }
 
-    /// What somebody wanted to be so, and may have forgotten.
+    /// Nodes that an operator has taken out of service, and may have forgotten.
     pub fn notes(&self) -> Vec<String> {
         let [stopping, draining, drained, _] = LEAVING;
         let nodes = self.nodes.iter().filter(|node| node.serves);
         let leaving = nodes.filter_map(|node| Some((node.id, node.leads, node.leaving?)));
-        let told = leaving.map(|(id, leads, how)| match how {
-            how if how == stopping => format!("node {id} is stopping: others take over what it leads"),
+        let notes = leaving.map(|(id, leads, how)| match how {
+            how if how == stopping => format!("node {id} is stopping: other nodes are taking over its partitions"),
             how if how == draining => {
-                format!("node {id} is draining: {} left that it leads", counted(leads))
+                format!("node {id} is draining: it still leads {}", counted(leads))
             }
             how if how == drained => {
-                format!("node {id} is drained: it leads nothing until `aquifer node resume {id}`")
+                format!("node {id} is drained: it leads no partitions until you run `aquifer node resume {id}`")
             }
             _ => format!(
-                "node {id} is on its way out for good: `aquifer node status {id}` says what is left, \
-                 `aquifer node resume {id}` keeps it"
+                "node {id} is being decommissioned: run `aquifer node status {id}` to see the remaining steps, or `aquifer node resume {id}` to cancel"
             ),
         });
-        told.collect()
+        notes.collect()
     }
 
     /// What needs attention, each with what to do. A lost quorum comes first.
@@ -294,34 +295,34 @@ impl Overview {
             if !serves {
                 let how = match leaving {
                     Some(how) if *how == stopping => "was stopped: start it".to_owned(),
-                    Some(how) => format!("is {how} and does not serve: look at its log and start it"),
-                    None => "does not serve: look at its log and start it".to_owned(),
+                    Some(how) => format!("is {how} and offline: check its log and start it"),
+                    None => "is offline: check its log and start it".to_owned(),
                 };
                 found.push(format!(
-                    "node {id} {how}; if it will not come back, `aquifer node decommission {id}`"
+                    "node {id} {how}; if it is permanently lost, run `aquifer node decommission {id}`"
                 ));
             }
             if *serves && *silent {
                 found.push(format!(
-                    "node {id} does not answer the leader of the metadata quorum: check that it runs, and its network"
+                    "node {id} does not respond to the leader of the metadata quorum: check that it is running, and check its network"
                 ));
             }
             if *lags {
                 found.push(format!(
-                    "node {id} lags in the metadata quorum: look at its load, its disk and its network"
+                    "node {id} lags behind the metadata quorum: check its load, disk and network"
                 ));
             }
         }
         if !self.without_leader.is_empty() {
             found.push(format!(
-                "{} without a leader, whose clients wait: {}; start the nodes that do not serve, and see `aquifer recover`",
+                "{} without a leader, unavailable to clients: {}; start the offline nodes, or see `aquifer recover --help`",
                 counted(self.without_leader.len()),
                 some(&self.without_leader)
             ));
         }
         if !self.incomplete.is_empty() {
             found.push(format!(
-                "{} with copies missing: {}",
+                "{} with out-of-sync replicas: {}",
                 counted(self.incomplete.len()),
                 some(&self.incomplete)
             ));

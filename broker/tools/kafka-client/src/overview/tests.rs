@@ -50,11 +50,11 @@ fn isolated() -> Health {
 
 #[test]
 fn a_lost_quorum_comes_first_and_dead_brokers_do_not_count_as_up() {
-    let dead = || Health::Unreachable("nobody listens there".to_owned());
+    let dead = || Health::Unreachable("connection refused".to_owned());
     let overview = with_health(&QuorumState::Lost("no majority".to_owned()), [isolated(), dead(), dead()]);
     let concerns = overview.concerns();
     assert_eq!((concerns.len(), concerns[0].as_str()), (2, "no majority"), "{concerns:?}");
-    assert!(concerns[1].starts_with("nodes 2, 3: no answer"), "{concerns:?}");
+    assert!(concerns[1].starts_with("nodes 2, 3: unreachable"), "{concerns:?}");
     assert_eq!(overview.nodes.iter().filter(|node| node.is_up()).count(), 1);
     assert_eq!(overview.unchecked()[0], "partition leaders and replicas (stale)");
     assert!(!overview.is_responsive());
@@ -72,7 +72,7 @@ fn silent_voters_are_down_rather_than_lagging() {
     let brokers = [broker(1, true), broker(2, true)];
     let one = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(2, 0, 100_000), silent_voter(3)] };
     let concerns = overview(&brokers, &one, &[]).concerns();
-    assert!(concerns.len() == 1 && concerns[0].starts_with("node 3 does not serve"), "{concerns:?}");
+    assert!(concerns.len() == 1 && concerns[0].starts_with("node 3 is offline"), "{concerns:?}");
     let two = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), silent_voter(2), silent_voter(3)] };
     let concerns = overview(&brokers, &two, &[]).concerns();
     assert!(concerns[0].starts_with("the metadata quorum is lost: 2 of its 3 voters"), "{concerns:?}");
@@ -114,7 +114,7 @@ fn each_trouble_is_told_with_what_to_do() {
     let quorum = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(3, 900, 1_000)] };
     let leaders = [None; 7];
     let found = overview(&[broker(1, true), broker(2, false)], &quorum, &[topic(&leaders)]).concerns();
-    assert!(found[0].starts_with("node 2 does not serve") && found[0].contains("decommission 2"));
+    assert!(found[0].starts_with("node 2 is offline") && found[0].contains("decommission 2"));
     assert!(found[1].starts_with("node 3 lags"), "{found:?}");
     assert!(found[2].starts_with("7 partitions without a leader") && found[2].contains("t-4, …"));
     assert_eq!(found.len(), 3);
@@ -130,8 +130,8 @@ fn who_is_leaving_is_told_and_needs_attention_only_when_down() {
     assert_eq!(
         overview.notes(),
         [
-            "node 1 is draining: 1 partition left that it leads",
-            "node 2 is drained: it leads nothing until `aquifer node resume 2`"
+            "node 1 is draining: it still leads 1 partition",
+            "node 2 is drained: it leads no partitions until you run `aquifer node resume 2`"
         ]
     );
     let concerns = overview.concerns();

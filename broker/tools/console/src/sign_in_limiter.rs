@@ -17,13 +17,13 @@ pub struct Delay(pub Duration);
 
 /// When the recent attempts began. They count from their start, so that a browser gains nothing by disconnecting.
 #[derive(Debug, Default)]
-pub(crate) struct Attempts {
+pub(crate) struct SignInLimiter {
     /// By a keyed hash, because a name can be as long as a form.
     began: Mutex<HashMap<u64, Instant>>,
     hasher: RandomState,
 }
 
-impl Attempts {
+impl SignInLimiter {
     /// Records an attempt; false if the previous one was too recent.
     pub(crate) fn begin(&self, address: IpAddr, user: &str, now: Instant) -> bool {
         let (key, mut began) = (self.hasher.hash_one((address, user)), self.lock());
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn an_attempt_delays_only_the_same_user_at_the_same_address() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let (attempts, now) = (SignInLimiter::default(), Instant::now());
         let (here, there) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
         assert!(attempts.begin(here, "ann", now) && !attempts.begin(here, "ann", now + RETRY_AFTER / 2));
         assert!(attempts.begin(here, "bob", now) && attempts.begin(there, "ann", now));
