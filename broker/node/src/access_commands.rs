@@ -21,9 +21,7 @@ use crate::node_commands::{say, socket};
 enum FileError {
     #[error("{path}: {source}")]
     Read { path: PathBuf, source: io::Error },
-    #[error(
-        "{path} has more than {MAX_BODY_BYTES} bytes: divide it, the parts can be applied one after the other"
-    )]
+    #[error("{path} is larger than {MAX_BODY_BYTES} bytes; split it and apply the parts one after another")]
     Long { path: PathBuf },
     #[error("{path}: {reason}")]
     Wrong { path: PathBuf, reason: String },
@@ -31,17 +29,17 @@ enum FileError {
 
 /// Runs a subcommand of `aquifer access` to its end.
 pub(crate) fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Error>> {
-    let AccessCommand::Apply(Apply { file, dry_run, format, way }) = command;
+    let AccessCommand::Apply(Apply { file, dry_run, format, admin }) = command;
     let bytes = read(file)?;
-    // What is wrong with it is told where it is, with its name.
+    // Validate the file locally, so that an error can name it.
     AccessSpec::read(&bytes).map_err(|reason| FileError::Wrong { path: file.clone(), reason })?;
     let path = if *dry_run { "/v1/access/preview" } else { "/v1/access" };
-    let client = AdminClient::new(socket(way)?);
+    let client = AdminClient::new(socket(admin)?);
     let changes: Changes = runtime()?.block_on(client.send(Method::POST, path, bytes))?;
     match (changes.changes.as_slice(), *format) {
-        ([], OutputFormat::Text) => show("nothing to change"),
+        ([], OutputFormat::Text) => show("no changes"),
         (all, _) => {
-            let preview = if *dry_run { "\nonly a preview: nothing was changed" } else { "" };
+            let preview = if *dry_run { "\ndry run: nothing was changed" } else { "" };
             say(*format, &changes, &(all.join("\n") + preview));
         }
     }

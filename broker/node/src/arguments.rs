@@ -22,63 +22,69 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a node, or several as real processes, with everything under one directory, to try Aquifer out.
+    /// Run a local node or cluster for evaluation, with all data in one directory.
     Quickstart(Quickstart),
-    /// Whether a cluster is well, and what to do if not.
+    /// Check the health of a cluster.
     Cluster(cluster::ClusterArguments),
-    /// Topics: list, describe, create, grow, delete.
+    /// List, describe, create, alter and delete topics.
     Topic(topic::TopicArguments),
-    /// Write lines to a topic.
+    /// Produce records to a topic, one per input line.
     Produce(produce::Produce),
-    /// Print the records of a topic.
+    /// Consume records from a topic and print them.
     Consume(consume::Consume),
-    /// Consumer groups: list, describe with lag, move their offsets, delete.
+    /// List, describe and delete consumer groups, and reset their offsets.
     Group(group::GroupArguments),
-    /// Options of topics, brokers and groups while they run: describe, alter.
+    /// Describe and alter the dynamic configuration of topics, brokers and groups.
     Config(config::ConfigArguments),
-    /// Who may do what: list, create, delete rules.
+    /// List, create and delete ACLs.
     Acl(acl::AclArguments),
-    /// Users who log in by SCRAM: list, create, delete.
+    /// List, create and delete SCRAM users.
     User(user::UserArguments),
-    /// How much users, clients and addresses may do: list, alter.
+    /// List and alter client quotas.
     Quota(quota::QuotaArguments),
-    /// Take a node out of service and back; ask whether it may stop. Any running node can be asked about any other.
+    /// Drain, resume, decommission and inspect nodes.
+    ///
+    /// These commands use the admin socket of a running node on this host, and can target any node of the cluster.
     #[command(subcommand)]
     Node(NodeCommand),
     /// Run a node in the foreground.
     Serve(Serve),
-    /// Check a configuration as `serve` would, without starting anything.
+    /// Validate a node's configuration without starting the node.
     Check(Check),
-    /// Look at this host, before a node is installed or while it runs: what is wrong, and what to do. Exits with 3 if a node could not
-    /// run well.
+    /// Diagnose this host and its node, and suggest fixes.
+    ///
+    /// Run it before installing a node or while the node is running. Exits with 3 if it finds a problem.
     Doctor(Doctor),
-    /// Collect what a report needs into one archive: configuration without secrets, states, metrics and logs of the node on this
-    /// machine.
+    /// Create a support bundle for the node on this host.
+    ///
+    /// The archive contains the configuration with secrets redacted, the node's state, its metrics and its logs.
     Bundle(Bundle),
-    /// What the takeover of a dead broker waits for; and giving up what only lost copies had.
+    /// Show what blocks the takeover of a failed broker, or force the takeover.
+    ///
+    /// Exits with 3 while the takeover is blocked.
     Recover(Recover),
-    /// Make a CA, and certificates for nodes' internal ports or for listeners of clients.
+    /// Create a CA and TLS certificates for internal ports and client listeners.
     Certs(Certs),
-    /// Users and ACLs of the cluster, through a running node.
+    /// Manage users and ACLs declaratively, through a node's admin socket.
     #[command(subcommand)]
     Access(AccessCommand),
-    /// Work with an object store.
+    /// Test an object store.
     #[command(subcommand)]
     Store(StoreCommand),
-    /// Print what a shell needs to complete these commands.
+    /// Print a shell completion script.
     Completion {
-        /// Which shell.
+        /// Shell to generate the script for.
         shell: Shell,
     },
-    /// Write the manual pages: of each command, and of the options in aquifer.properties(5).
+    /// Generate the man pages for all commands and for aquifer.properties(5).
     Man {
-        /// Where they go.
+        /// Output directory.
         #[arg(value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Print all options with their types, defaults and meaning.
+    /// Print all configuration options with their types, defaults and descriptions.
     Options {
-        /// How to print them.
+        /// Output format.
         #[arg(long, value_enum, default_value = "markdown")]
         format: Format,
     },
@@ -86,47 +92,47 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// A Java properties file; a Kafka broker's `server.properties` is a starting point.
+    /// Configuration file in Java properties format. A Kafka broker's `server.properties` works as a starting point.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Stop at once when the process that started this one ends: so do all others that it started.
+    /// Shut down immediately when the parent process exits.
     #[arg(long, hide = true)]
     pub(crate) end_with_parent: bool,
     #[command(flatten)]
-    pub(crate) sets: Sets,
+    pub(crate) overrides: ConfigOverrides,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Check {
-    /// The properties file that `serve` would be given.
+    /// Configuration file to validate.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) sets: Sets,
+    pub(crate) overrides: ConfigOverrides,
 }
 
 /// The node that is installed on this machine, or will be.
 #[derive(Debug, Args)]
 pub(crate) struct Installed {
-    /// Its properties file, with `secrets.env` beside it. Default: /etc/aquifer/aquifer.properties, or that of a quickstart in this
-    /// directory.
+    /// The node's configuration file; `secrets.env` in the same directory is read too. Default:
+    /// /etc/aquifer/aquifer.properties, or the file of a quickstart in the current directory.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) sets: Sets,
+    pub(crate) overrides: ConfigOverrides,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
     #[command(flatten)]
     pub(crate) installed: Installed,
-    /// Look only at what depends on who looks: another process has this one do so with the rights of the unit.
+    /// Run only the checks that depend on the user. The parent process sets this to run them as the systemd unit's user.
     #[arg(long, hide = true)]
     pub(crate) as_unit: bool,
-    /// Leave the object store alone. Otherwise some small objects are written and deleted there.
+    /// Skip the object store check, which writes and deletes a few small objects.
     #[arg(long)]
     pub(crate) skip_store: bool,
-    /// How to answer.
+    /// Output format.
     #[arg(long, value_enum, default_value = "text")]
     pub(crate) format: OutputFormat,
 }
@@ -135,100 +141,108 @@ pub(crate) struct Doctor {
 pub(crate) struct Bundle {
     #[command(flatten)]
     pub(crate) installed: Installed,
-    /// The archive. Default: aquifer-node-ID-TIME.tar.gz here.
+    /// Path of the archive. Default: aquifer-node-ID-TIME.tar.gz in the current directory.
     #[arg(long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// A file that the node logs to. Default: what a running node writes to, or the journal of the unit `aquifer`. May be repeated.
+    /// Log file to include. May be repeated. Default: the running node's log file, or the journal of the `aquifer` unit.
     #[arg(long = "log", value_name = "FILE")]
     pub(crate) logs: Vec<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Certs {
-    /// Where they go. A CA that is there already is used again.
+    /// Output directory. An existing CA in this directory is reused.
     #[arg(long, default_value = "certs")]
     pub(crate) dir: PathBuf,
-    /// Node ids, separated by commas: a certificate for the internal port of each.
+    /// Comma-separated node ids. Creates a certificate for each node's internal port.
     #[arg(long, value_name = "ID,…", value_delimiter = ',', required_unless_present = "host")]
     pub(crate) nodes: Vec<u32>,
-    /// All names and addresses of one host, separated by commas: a certificate for its TLS listeners, where clients connect.
+    /// Comma-separated names and IP addresses of one host. Creates a certificate for its client TLS listeners.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(crate) host: Vec<String>,
-    /// With --host: leave a certificate that has these names, and replace one that has others.
+    /// With --host: keep an existing certificate if it has exactly these names, and replace it otherwise.
     #[arg(long, requires = "host")]
     pub(crate) if_needed: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessCommand {
-    /// Make users and ACLs as a file wants them. What it does not name stays. docs/security.md has the form.
+    /// Create or update the users and ACLs that a file declares.
+    ///
+    /// Users and ACLs that the file does not mention are unchanged. See docs/security.md for the file format.
     Apply(Apply),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Apply {
-    /// A JSON file; `-` reads from standard input, where no password stays behind.
+    /// JSON file, or `-` for standard input, which keeps passwords off the disk.
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// Only tell what would change.
+    /// Show the changes without applying them.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// How to answer.
+    /// Output format.
     #[arg(long, value_enum, default_value = "text")]
     pub(crate) format: OutputFormat,
     #[command(flatten)]
-    pub(crate) way: Way,
+    pub(crate) admin: AdminSocketArgs,
 }
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Quickstart {
-    /// Where WAL, metadata and (unless --store is given) objects go. Kept between runs.
+    /// Directory for the WAL, the metadata and, unless --store is set, the objects. It is kept between runs.
     #[arg(long, default_value = QUICKSTART_DIR)]
     pub(crate) dir: PathBuf,
-    /// Where Kafka clients connect. Port 0 takes a free one.
+    /// Address for Kafka clients. Port 0 selects a free port.
     #[arg(long, value_name = "HOST:PORT", default_value = QUICKSTART_LISTEN)]
     pub(crate) listen: String,
-    /// How many nodes: several run as processes of their own, on ports from --listen upwards.
+    /// Number of nodes. Multiple nodes run as separate processes, on consecutive ports starting at --listen.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub(crate) nodes: u32,
-    /// With TLS, a user who logs in by SCRAM, and ACLs. It prints settings for clients. On one node.
+    /// Enable TLS, SCRAM authentication and ACLs, and print the client settings. Single node only.
     #[arg(long, conflicts_with_all = ["nodes", "demo"])]
     pub(crate) secure: bool,
-    /// The object store; default: a directory under --dir.
+    /// Object store URL. Default: a directory under --dir.
     #[arg(long, value_name = "URL")]
     pub(crate) store: Option<String>,
-    /// Create a topic, produce, consume and verify 100 000 records, then stop. On one node.
+    /// Create a topic, produce, consume and verify 100 000 records, then exit. Single node only.
     #[arg(long, conflicts_with = "nodes")]
     pub(crate) demo: bool,
     #[command(flatten)]
-    pub(crate) sets: Sets,
+    pub(crate) overrides: ConfigOverrides,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StoreCommand {
-    /// Measure and report what a store can and cannot do. Writes and deletes some objects below the URL.
+    /// Test the features and the performance of an object store. Writes and deletes a few objects under the URL.
     Probe {
-        /// `s3://bucket/prefix`, `hdfs://nameservice/path` or `file:///path`.
+        /// Object store URL: `s3://bucket/prefix`, `hdfs://nameservice/path` or `file:///path`.
         url: String,
-        /// A properties file with `store.*` options; other options in it are not looked at.
+        /// Properties file with `store.*` options. Other options are ignored.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
         #[command(flatten)]
-        sets: Sets,
+        overrides: ConfigOverrides,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Have others lead its partitions and give it nothing new until it is resumed. Waits until it leads nothing.
+    /// Move all partition leadership off a node, and wait until that is done.
+    ///
+    /// The node gets no new partitions until it is resumed.
     Drain(NodeWait),
-    /// Put it back into service after `drain` or `decommission`.
+    /// Return a node to service after `drain`, or cancel a `decommission` in progress.
     Resume(NodeTarget),
-    /// Drain it, take its vote, and forget it. Waits until nothing of it is left; then it may be switched off.
+    /// Permanently remove a node from the cluster.
+    ///
+    /// Drains the node, removes it from the metadata quorum and unregisters it. When the command succeeds, the host can
+    /// be switched off.
     Decommission(NodeWait),
-    /// How it stands with it: in service, drained, on its way out, and what it leads. Exits with 3 if the metadata quorum is lost.
+    /// Show a node's state and the number of partitions that it leads. Exits with 3 if the metadata quorum is lost.
     Status(NodeTarget),
-    /// Whether stopping it now would harm: exits 0 if not, 3 with every reason if so, 1 on an error.
+    /// Check whether a node can be stopped safely. Exits with 0 if it can, 3 with the reasons if it cannot, and 1 on an
+    /// error.
     SafeToStop(NodeTarget),
 }
 
@@ -236,19 +250,20 @@ pub(crate) enum NodeCommand {
 pub(crate) struct NodeTarget {
     /// The node's `node.id`.
     pub(crate) id: u32,
-    /// How to answer.
+    /// Output format.
     #[arg(long, value_enum, default_value = "text")]
     pub(crate) format: OutputFormat,
     #[command(flatten)]
-    pub(crate) way: Way,
+    pub(crate) admin: AdminSocketArgs,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
     #[command(flatten)]
     pub(crate) target: NodeTarget,
-    /// Take the broker over with the copies that answer, however few. Acknowledged records may be lost: what is given up is
-    /// printed. Also what only its spool and those of other dead brokers had. Only when those disks will not come back.
+    /// Force the takeover with the WAL copies that are available, however few, and discard data that only the spools of
+    /// failed brokers held. Acknowledged records may be lost; the command prints what was discarded. Use this only if
+    /// the failed disks are permanently lost.
     #[arg(long)]
     pub(crate) accept_loss: bool,
 }
@@ -257,28 +272,28 @@ pub(crate) struct Recover {
 pub(crate) struct NodeWait {
     #[command(flatten)]
     pub(crate) target: NodeTarget,
-    /// How long to wait. What was asked for goes on afterwards.
+    /// Maximum time to wait. The operation continues in the cluster after a timeout.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     pub(crate) timeout: u64,
 }
 
-/// Which running node is asked: its admin socket.
+/// The flags that locate the admin socket of a running node.
 #[derive(Debug, Args)]
-pub(crate) struct Way {
-    /// The properties file of a node on this machine, for its `metadata.dir`. Default: /etc/aquifer/aquifer.properties, or that of a
-    /// quickstart in this directory.
+pub(crate) struct AdminSocketArgs {
+    /// Configuration file of a node on this host, used to find the admin socket in its `metadata.dir`. Default:
+    /// /etc/aquifer/aquifer.properties, or the file of a quickstart in the current directory.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) sets: Sets,
-    /// The socket itself, instead of `admin.sock` in `metadata.dir`.
+    pub(crate) overrides: ConfigOverrides,
+    /// Path of the admin socket. Default: `admin.sock` in `metadata.dir`.
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Sets {
-    /// Give an option a value; goes before the file and the environment. May be repeated.
+pub(crate) struct ConfigOverrides {
+    /// Set a configuration option, overriding the file and the environment. May be repeated.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub(crate) assignments: Vec<String>,
 }

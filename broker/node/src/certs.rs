@@ -30,26 +30,28 @@ pub(crate) enum CertsError {
     #[error("{path}: {source}")]
     File { path: PathBuf, source: io::Error },
     #[error(
-        "{path} exists already; remove its directory first if node {node} should get a new certificate, or leave {node} out of --nodes"
+        "{path} already exists; to issue a new certificate for node {node}, remove its directory first, or \
+         else omit {node} from --nodes"
     )]
     Exists { path: PathBuf, node: u32 },
-    #[error("{path} exists already; remove its directory first if the host should get a new certificate")]
+    #[error("{path} already exists; to issue a new certificate for the host, remove its directory first")]
     HostExists { path: PathBuf },
     #[error(
-        "--host names '{0}': expected host names and IP addresses, such as broker-1.example.com,192.0.2.11"
+        "invalid name '{0}' in --host: expected host names and IP addresses, such as broker-1.example.com,192.0.2.11"
     )]
     NoName(String),
-    #[error("--nodes names {0} twice")]
+    #[error("node {0} is listed twice in --nodes")]
     Twice(u32),
-    #[error("--nodes names {0}: node ids go up to {max}", max = NodeId::MAX)]
+    #[error("invalid node id {0} in --nodes: the maximum is {max}", max = NodeId::MAX)]
     NoId(u32),
     #[error(
-        "{there} is there without {missing}: bring it from where the CA was made, or begin another CA with --dir and an empty directory"
+        "found {there} but not {missing}: copy the missing file from where the CA was created, or create a \
+         new CA in an empty directory with --dir"
     )]
     HalfCa { there: PathBuf, missing: PathBuf },
-    #[error("{path} is not the key of a CA that `aquifer certs` made: {source}")]
+    #[error("{path} is not a CA key created by `aquifer certs`: {source}")]
     Ca { path: PathBuf, source: rcgen::Error },
-    #[error("a certificate could not be made: {0}")]
+    #[error("cannot create a certificate: {0}")]
     Made(#[from] rcgen::Error),
 }
 
@@ -222,11 +224,11 @@ pub(crate) fn advice(dir: &Path, nodes: &[u32]) -> String {
         text.push_str(&format!("Copy {}/node-{node}/ to node {node}.\n", dir.display()));
     }
     text.push_str(&format!(
-        "\nIn each node's configuration, with DIR being where they were copied to:\n\n    \
+        "\nAdd to each node's configuration, replacing DIR with the copied directory:\n\n    \
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL\n    \
          listener.name.controller.ssl.keystore.location=DIR/keystore.pem\n    \
          listener.name.controller.ssl.truststore.location=DIR/truststore.pem\n\n\
-         Keep {} away from the nodes: whoever has it can make itself a node of the cluster.\n",
+         Do not copy {} to the nodes: anyone with this key can join the cluster as a node.\n",
         dir.join("ca.key").display()
     ));
     text
@@ -236,10 +238,10 @@ pub(crate) fn advice(dir: &Path, nodes: &[u32]) -> String {
 pub(crate) fn advice_for_host(keystore: &Path) -> String {
     let ca = keystore.parent().and_then(Path::parent).unwrap_or(Path::new(".")).join("ca.pem");
     format!(
-        "Copy {} to the host. In its configuration, with DIR being where it was copied to:\n\n    \
+        "Copy {} to the host. Add to its configuration, replacing DIR with the file's directory:\n\n    \
          ssl.keystore.location=DIR/keystore.pem\n    \
          ssl.keystore.type=PEM\n\n\
-         Clients trust it by {}: ssl.truststore.location and ssl.truststore.type=PEM in Java, ssl.ca.location elsewhere.\n",
+         Clients must trust {}: set ssl.truststore.location and ssl.truststore.type=PEM in Java, or ssl.ca.location in librdkafka.\n",
         keystore.display(),
         ca.display()
     )
@@ -279,7 +281,7 @@ mod tests {
             make_for_host(dir.path(), &names, false)
                 .expect_err("it is there")
                 .to_string()
-                .contains("exists already")
+                .contains("already exists")
         );
         let ca = dir.path().join("ca.pem");
         let files = TlsFiles { certificate: keystore.clone(), key: keystore, ca };
@@ -309,7 +311,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         make(dir.path(), &[1]).expect("made");
         let error = make(dir.path(), &[1]).expect_err("refused").to_string();
-        assert!(error.contains("node-1/keystore.pem exists already"), "{error}");
+        assert!(error.contains("node-1/keystore.pem already exists"), "{error}");
         make(dir.path(), &[2, 1]).expect_err("refused");
         assert!(!dir.path().join("node-2").exists(), "none is made where another is refused");
     }
@@ -318,12 +320,12 @@ mod tests {
     fn what_cannot_be_right_is_refused_with_a_remedy_and_leaves_nothing() {
         let dir = tempfile::tempdir().expect("a directory");
         let refused = |nodes: &[u32]| make(dir.path(), nodes).expect_err("refused").to_string();
-        assert_eq!(refused(&[3, 4, 3]), "--nodes names 3 twice");
-        assert!(refused(&[u32::MAX]).contains("node ids go up to"));
+        assert_eq!(refused(&[3, 4, 3]), "node 3 is listed twice in --nodes");
+        assert!(refused(&[u32::MAX]).contains("the maximum is"));
         assert_eq!(fs::read_dir(dir.path()).expect("it is there").count(), 0);
         make(dir.path(), &[1]).expect("made");
         fs::remove_file(dir.path().join("ca.key")).expect("it was made");
         let error = refused(&[2]);
-        assert!(error.contains("ca.key: bring it from where the CA was made"), "{error}");
+        assert!(error.contains("ca.key: copy the missing file from where the CA was created"), "{error}");
     }
 }

@@ -47,8 +47,8 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Quota(arguments) => ask(quota::run(&arguments)),
         Command::Produce(arguments) => ask(produce::run(&arguments)),
         Command::Consume(arguments) => ask(consume::run(&arguments)),
-        Command::Store(StoreCommand::Probe { url, config, sets }) => {
-            probe::run(&url, config.as_deref(), &sets)
+        Command::Store(StoreCommand::Probe { url, config, overrides }) => {
+            probe::run(&url, config.as_deref(), &overrides)
         }
         Command::Completion { shell } => {
             let mut script = Vec::new();

@@ -28,7 +28,7 @@ pub(crate) fn usual() -> Option<PathBuf> {
 
 /// Where a node's file was looked for in vain.
 pub(crate) fn nowhere() -> String {
-    format!("there is neither {CONFIG} nor a quickstart in ./{QUICKSTART_DIR}")
+    format!("found neither {CONFIG} nor a quickstart in ./{QUICKSTART_DIR}")
 }
 
 /// The file that is read.
@@ -81,7 +81,7 @@ fn read(of: &Installed, has_secrets: bool) -> Result<(RawConfig, Vec<(String, St
         }
     }
     given.environment(std::env::vars());
-    of.sets.assignments.iter().for_each(|assignment| given.set(assignment));
+    of.overrides.assignments.iter().for_each(|assignment| given.set(assignment));
     Ok((given, secrets))
 }
 
@@ -178,8 +178,8 @@ mod tests {
         fs::write(&config, "node.id=7\nstore.url=file:///s\n").expect("written");
         fs::write(dir.path().join(SECRETS), "AQUIFER_CONFIG_STORE_S3_SECRET_KEY=\"hush\"\n")
             .expect("written");
-        let sets = crate::arguments::Sets { assignments: vec!["node.id=8".to_owned()] };
-        let given = options(&Installed { config: Some(config), sets }).expect("both can be read");
+        let overrides = crate::arguments::ConfigOverrides { assignments: vec!["node.id=8".to_owned()] };
+        let given = options(&Installed { config: Some(config), overrides }).expect("both can be read");
         assert_eq!(given.get("store.s3.secret.key").map(|(value, _)| value), Some("hush"));
         assert_eq!(given.get("node.id").map(|(value, _)| value), Some("8"));
     }

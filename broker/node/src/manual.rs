@@ -12,17 +12,17 @@ use crate::arguments::Cli;
 /// The pages cannot be written.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write manual pages to {dir}: {source}", dir = dir.display())]
-pub(crate) struct Unwritten {
+pub(crate) struct WriteError {
     dir: PathBuf,
     source: io::Error,
 }
 
 /// Writes `aquifer.1`, a page for each command below it, and `aquifer.properties.5`.
-pub(crate) fn write(dir: &Path) -> Result<(), Unwritten> {
+pub(crate) fn write(dir: &Path) -> Result<(), WriteError> {
     let written = fs::create_dir_all(dir)
         .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
         .and_then(|()| fs::write(dir.join("aquifer.properties.5"), Format::Man.render()));
-    written.map_err(|source| Unwritten { dir: dir.to_owned(), source })
+    written.map_err(|source| WriteError { dir: dir.to_owned(), source })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `aquifer node …` and `aquifer recover`: a node goes out of service and comes back, asked of any node.
+//! `aquifer node …` and `aquifer recover`: node administration through the admin socket of any running node.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::arguments::{NodeCommand, NodeTarget, NodeWait, Recover, Way};
+use crate::arguments::{AdminSocketArgs, NodeCommand, NodeTarget, NodeWait, Recover};
 use crate::configuration::known;
 use crate::installed;
 
@@ -29,12 +29,13 @@ const NOT_NOW: u8 = 3;
 /// Pause between two looks at a node that is waited for.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
-/// Why a node is not where it was asked to be.
+/// A node did not reach the requested state in time.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "node {node} is not {wanted} after {limit:?}: {status}; it goes on, and the same command waits for it again"
+    "node {node} is not {wanted} after {limit:?}: {status}; the operation continues, and you can run the \
+     same command to wait again"
 )]
-struct Late {
+struct WaitTimeout {
     node: u32,
     wanted: State,
     limit: Duration,
@@ -59,7 +60,7 @@ pub(crate) fn run(command: &NodeCommand) -> Outcome {
             }
             NodeCommand::SafeToStop(target) => {
                 let verdict: Verdict = ask(target, Method::GET, "/safe-to-stop").await?;
-                say(target.format, &verdict, &told(&verdict));
+                say(target.format, &verdict, &verdict_text(&verdict));
                 Ok(if verdict.safe { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
             }
         }
@@ -72,42 +73,42 @@ pub(crate) fn recover(command: &Recover) -> Outcome {
     runtime()?.block_on(async {
         if command.accept_loss {
             let given_up: GivenUp = ask(target, Method::POST, "/accept-loss").await?;
-            say(target.format, &given_up, &surrendered(&given_up));
+            say(target.format, &given_up, &loss_text(&given_up));
             return Ok(ExitCode::SUCCESS);
         }
         let recovery: Recovery = ask(target, Method::GET, "/recovery").await?;
         let text = recovery
             .blocked
             .clone()
-            .unwrap_or_else(|| format!("nothing of node {} is waited for", target.id));
+            .unwrap_or_else(|| format!("no takeover of node {} is blocked", target.id));
         say(target.format, &recovery, &text);
         Ok(if recovery.blocked.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
     })
 }
 
-fn surrendered(given_up: &GivenUp) -> String {
+fn loss_text(given_up: &GivenUp) -> String {
     let gap =
         |Gap { topic, partition, first, last }: &Gap| format!("\n  {topic}-{partition} {first} to {last}");
     let gaps: String = given_up.gaps.iter().map(gap).collect();
-    let gaps = format!("these offsets were only in lost spools, and have no records any more:{gaps}");
+    let gaps = format!("these offsets were stored only in lost spools, and their records are lost:{gaps}");
     match (given_up.given_up.is_empty(), given_up.gaps.is_empty()) {
-        (true, true) => format!("nothing of node {} was given up: nothing of it was missing", given_up.node),
+        (true, true) => format!("no data of node {} was discarded, because none was missing", given_up.node),
         (true, false) => gaps,
-        (false, true) => cut_short(given_up),
-        (false, false) => format!("{}\n{gaps}", cut_short(given_up)),
+        (false, true) => wal_loss_text(given_up),
+        (false, false) => format!("{}\n{gaps}", wal_loss_text(given_up)),
     }
 }
 
-/// What was given up of the WAL.
-fn cut_short(given_up: &GivenUp) -> String {
-    let mut text = format!("given up of node {}:\n", given_up.node);
+/// Describes the WAL data that was discarded.
+fn wal_loss_text(given_up: &GivenUp) -> String {
+    let mut text = format!("discarded data of node {}:\n", given_up.node);
     for segment in &given_up.given_up {
         text.push_str(&format!("  {segment}\n"));
     }
     if given_up.partitions.is_empty() {
-        return text + "it led no partition: no topic has lost anything";
+        return text + "the node led no partitions, so no topic lost records";
     }
-    text.push_str("what was acknowledged from these offsets on is lost:");
+    text.push_str("acknowledged records from these offsets onwards are lost:");
     for GoesOn { topic, partition, offset } in &given_up.partitions {
         text.push_str(&format!("\n  {topic}-{partition} {offset}"));
     }
@@ -119,21 +120,24 @@ async fn ask<T: serde::de::DeserializeOwned>(
     method: Method,
     action: &str,
 ) -> Result<T, Box<dyn Error>> {
-    let client = AdminClient::new(socket(&target.way)?);
+    let client = AdminClient::new(socket(&target.admin)?);
     Ok(client.ask(method, &format!("/v1/nodes/{}{action}", target.id)).await?)
 }
 
 /// Where the admin socket is, by what the operator gave.
-pub(crate) fn socket(way: &Way) -> Result<PathBuf, Box<dyn Error>> {
-    if let Some(socket) = &way.socket {
+pub(crate) fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>> {
+    if let Some(socket) = &admin.socket {
         return Ok(socket.clone());
     }
-    let mut given = known(way.config.as_deref(), &way.sets)?;
-    if way.config.is_none() && given.get("metadata.dir").is_none() {
+    let mut given = known(admin.config.as_deref(), &admin.overrides)?;
+    if admin.config.is_none() && given.get("metadata.dir").is_none() {
         let usual = installed::usual().ok_or_else(|| {
-            format!("{}: --config names the file of a node on this machine", installed::nowhere())
+            format!(
+                "{}; specify the configuration file of a node on this host with --config",
+                installed::nowhere()
+            )
         })?;
-        given = known(Some(&usual), &way.sets)?;
+        given = known(Some(&usual), &admin.overrides)?;
     }
     Ok(metadata_dir(&given)?.join(SOCKET))
 }
@@ -152,7 +156,7 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
             shown = status;
         }
         if Instant::now() >= deadline {
-            return Err(Late { node: target.id, wanted, limit, status: shown }.into());
+            return Err(WaitTimeout { node: target.id, wanted, limit, status: shown }.into());
         }
         sleep(LOOK_AGAIN).await;
         match ask(target, Method::GET, "").await {
@@ -164,9 +168,12 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
     }
     let text = match wanted {
         State::Drained => {
-            format!("node {0} leads nothing and gets nothing new until `aquifer node resume {0}`", target.id)
+            format!(
+                "node {0} is drained: it leads no partitions until you run `aquifer node resume {0}`",
+                target.id
+            )
         }
-        _ => format!("node {} is forgotten; it may be switched off", target.id),
+        _ => format!("node {} is decommissioned and can be switched off", target.id),
     };
     say(target.format, &report, &text);
     Ok(ExitCode::SUCCESS)
@@ -177,14 +184,14 @@ fn status(report: &NodeReport, wanted: State) -> String {
     let NodeReport { leads, moving, live, state, left, .. } = report;
     match state {
         State::Draining | State::Decommissioning if !live && *leads > 0 => {
-            let wait = if *leads == 1 { "waits" } else { "wait" };
-            format!("its process is not alive, and {} {wait} for it: start it", Counted(*leads, "partition"))
+            let wait = if *leads == 1 { "is waiting" } else { "are waiting" };
+            format!("the node is down, and {} {wait} for it: start the node", Counted(*leads, "partition"))
         }
-        State::Draining => left_to_go(*leads, *moving),
-        State::Decommissioning if *leads > 0 => left_to_go(*leads, *moving),
+        State::Draining => drain_progress(*leads, *moving),
+        State::Decommissioning if *leads > 0 => drain_progress(*leads, *moving),
         State::Decommissioning => match left.first() {
             Some(first) => format!("{first}{}", if left.len() > 1 { ", and more" } else { "" }),
-            None => "nothing of it is left".to_owned(),
+            None => "no steps remain".to_owned(),
         },
         other => format!("{other}, not yet {wanted}"),
     }
@@ -194,8 +201,11 @@ fn described(report: &NodeReport) -> String {
     let NodeReport { node, state, live, voter, leads, .. } = report;
     let alive = if *live { "alive" } else { "not alive" };
     let votes = if *voter { ", a voter of the metadata quorum" } else { "" };
-    let waiting =
-        if !*live && *leads > 0 { "; their clients wait until it is back or taken over" } else { "" };
+    let waiting = if !*live && *leads > 0 {
+        "; they are unavailable until the node restarts or is taken over"
+    } else {
+        ""
+    };
     let leads = Counted(*leads, "partition");
     let first = match &report.quorum_lost {
         None => format!("node {node}: {state}, {alive}{votes}, leads {leads}{waiting}"),
@@ -203,28 +213,27 @@ fn described(report: &NodeReport) -> String {
     };
     let not_ready = report.not_ready.as_ref().map(|reason| format!("not ready: {reason}"));
     let spool = report.spool.filter(|spool| spool.store_away_s.is_some() || report.backlog.is_some());
-    let lines = [Some(first), not_ready, report.backlog.map(waits_for_store), spool.map(filling)];
+    let lines = [Some(first), not_ready, report.backlog.map(backlog_text), spool.map(spool_text)];
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
-fn waits_for_store(backlog: Backlog) -> String {
+fn backlog_text(backlog: Backlog) -> String {
     let Backlog { objects, bytes, unreadable_objects, stored_in_s } = backlog;
     let (objects, size) = (Counted(objects as usize, "object"), BinaryBytes(bytes));
-    let mut text = format!("not in the object store yet: {size} in {objects}, in the whole cluster");
+    let mut text = format!("spooled in the whole cluster, awaiting upload: {size} in {objects}");
     if let Some(seconds) = stored_in_s {
-        text += &format!("; it will have them in about {}", HumanDuration(Duration::from_secs(seconds)));
+        text += &format!("; the upload will finish in about {}", HumanDuration(Duration::from_secs(seconds)));
     }
     if unreadable_objects > 0 {
-        text += &format!("; no live broker holds {unreadable_objects} of them");
+        text += &format!("; no live broker holds {unreadable_objects} of the objects");
     }
     text
 }
 
-fn filling(spool: SpoolReport) -> String {
+fn spool_text(spool: SpoolReport) -> String {
     let SpoolReport { used_bytes, room_bytes, bound_by_ranges, store_away_s, full_in_s } = spool;
-    let room =
-        if room_bytes == 0 { "full".to_owned() } else { format!("room for {}", BinaryBytes(room_bytes)) };
-    let mut text = format!("its spool: {} used, {room}", BinaryBytes(used_bytes));
+    let room = if room_bytes == 0 { "full".to_owned() } else { format!("{} free", BinaryBytes(room_bytes)) };
+    let mut text = format!("local spool: {} used, {room}", BinaryBytes(used_bytes));
     if bound_by_ranges {
         text += " (wal.spool.max.ranges)";
     }
@@ -232,21 +241,24 @@ fn filling(spool: SpoolReport) -> String {
         text += &format!(", full in about {}", HumanDuration(Duration::from_secs(seconds)));
     }
     if let Some(seconds) = store_away_s {
-        text += &format!("; the store has been away for {}", HumanDuration(Duration::from_secs(seconds)));
+        text += &format!(
+            "; the object store has been unavailable for {}",
+            HumanDuration(Duration::from_secs(seconds))
+        );
     }
     text
 }
 
-fn left_to_go(leads: usize, moving: usize) -> String {
-    format!("{} left, {moving} on the way", Counted(leads, "partition"))
+fn drain_progress(leads: usize, moving: usize) -> String {
+    format!("{} left, {moving} being handed over", Counted(leads, "partition"))
 }
 
-fn told(verdict: &Verdict) -> String {
+fn verdict_text(verdict: &Verdict) -> String {
     if verdict.safe {
-        return format!("node {} may be stopped", verdict.node);
+        return format!("node {} is safe to stop", verdict.node);
     }
     let reasons: Vec<_> = verdict.reasons.iter().map(|reason| format!("  - {reason}")).collect();
-    format!("node {} must not be stopped now:\n{}", verdict.node, reasons.join("\n"))
+    format!("node {} is not safe to stop:\n{}", verdict.node, reasons.join("\n"))
 }
 
 /// Answers in the form that was asked for.
@@ -300,12 +312,12 @@ mod tests {
     #[test]
     fn the_progress_says_what_is_waited_for() {
         let moving = report(State::Draining, 5, true, &[]);
-        assert_eq!(status(&moving, State::Drained), "5 partitions left, 5 on the way");
+        assert_eq!(status(&moving, State::Drained), "5 partitions left, 5 being handed over");
         let last = report(State::Decommissioning, 1, true, &[]);
-        assert_eq!(status(&last, State::Decommissioned), "1 partition left, 1 on the way");
+        assert_eq!(status(&last, State::Decommissioned), "1 partition left, 1 being handed over");
         let dead = |leads| status(&report(State::Draining, leads, false, &[]), State::Drained);
-        assert_eq!(dead(5), "its process is not alive, and 5 partitions wait for it: start it");
-        assert_eq!(dead(1), "its process is not alive, and 1 partition waits for it: start it");
+        assert_eq!(dead(5), "the node is down, and 5 partitions are waiting for it: start the node");
+        assert_eq!(dead(1), "the node is down, and 1 partition is waiting for it: start the node");
         let voter = report(State::Decommissioning, 0, true, &["it is a voter", "a copy"]);
         assert_eq!(status(&voter, State::Decommissioned), "it is a voter, and more");
         let resumed = report(State::InService, 0, true, &[]);
@@ -320,11 +332,11 @@ mod tests {
             partitions: Vec::new(),
             gaps: Vec::new(),
         };
-        assert!(surrendered(&given_up).ends_with("\nit led no partition: no topic has lost anything"));
+        assert!(loss_text(&given_up).ends_with("\nthe node led no partitions, so no topic lost records"));
         given_up.partitions.push(GoesOn { topic: "t".to_owned(), partition: 1, offset: 70 });
-        assert!(surrendered(&given_up).ends_with("from these offsets on is lost:\n  t-1 70"));
+        assert!(loss_text(&given_up).ends_with("from these offsets onwards are lost:\n  t-1 70"));
         given_up.gaps.push(Gap { topic: "t".to_owned(), partition: 0, first: 5, last: 9 });
-        assert!(surrendered(&given_up).ends_with("have no records any more:\n  t-0 5 to 9"));
+        assert!(loss_text(&given_up).ends_with("their records are lost:\n  t-0 5 to 9"));
     }
 
     #[test]
@@ -345,12 +357,13 @@ mod tests {
         assert_eq!(
             described(&report).lines().skip(1).collect::<Vec<_>>(),
             [
-                "not in the object store yet: 3.00 GiB in 96 objects, in the whole cluster",
-                "its spool: 3.00 GiB used, room for 1.00 GiB, full in about 3 minutes; the store has been away for 10 minutes"
+                "spooled in the whole cluster, awaiting upload: 3.00 GiB in 96 objects",
+                "local spool: 3.00 GiB used, 1.00 GiB free, full in about 3 minutes; the object store has \
+                 been unavailable for 10 minutes"
             ]
         );
         let full = SpoolReport { room_bytes: 0, bound_by_ranges: true, ..spool };
-        assert_eq!(filling(full), "its spool: 3.00 GiB used, full (wal.spool.max.ranges)");
+        assert_eq!(spool_text(full), "local spool: 3.00 GiB used, full (wal.spool.max.ranges)");
     }
 
     #[test]
@@ -358,7 +371,7 @@ mod tests {
         let verdict = Verdict { node: NodeId(1), safe: false, reasons: vec!["a".to_owned()] };
         let text = serde_json::to_string(&verdict).expect("it encodes");
         assert_eq!(text, r#"{"node":1,"safe":false,"reasons":["a"]}"#);
-        assert_eq!(told(&verdict), "node 1 must not be stopped now:\n  - a");
+        assert_eq!(verdict_text(&verdict), "node 1 is not safe to stop:\n  - a");
         let text = serde_json::to_string(&report(State::InService, 3, true, &[])).expect("it encodes");
         assert_eq!(
             text,

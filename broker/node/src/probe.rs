@@ -8,7 +8,7 @@ use aquifer_daemon::{logging, runtime};
 use aquifer_runtime::{Clock, Random};
 use aquifer_settings::store_options;
 
-use crate::arguments::Sets;
+use crate::arguments::ConfigOverrides;
 use crate::configuration::given;
 
 /// A node waits longer for its store; who probes one wants to know.
@@ -16,20 +16,24 @@ const PROBE_RETRIES: Duration = Duration::from_secs(20);
 
 /// The probe found what Aquifer cannot do without; scripts look at the exit code.
 #[derive(Debug, thiserror::Error)]
-#[error("{url} is not a store for Aquifer: the lines that begin with FAILS say why")]
-struct Unusable {
+#[error("Aquifer cannot use the object store at {url}: see the lines marked FAILS")]
+struct UnusableStore {
     url: String,
 }
 
-pub(crate) fn run(url: &str, config: Option<&Path>, sets: &Sets) -> Outcome {
+pub(crate) fn run(url: &str, config: Option<&Path>, overrides: &ConfigOverrides) -> Outcome {
     // What a request needed in attempts stands in the report.
     logging::start("error");
-    let mut options = store_options(&given(config, sets)?)?;
+    let mut options = store_options(&given(config, overrides)?)?;
     options.retry.within = options.retry.within.min(PROBE_RETRIES);
     runtime()?.block_on(async {
         let store = aquifer_objects::open(url, &options, Clock::system(), Random::from_os()).await?;
         let report = aquifer_objects::probe(&store).await;
         show(&report.to_string());
-        if report.usable() { Ok(()) } else { Err(Unusable { url: aquifer_options::redact_url(url) }.into()) }
+        if report.usable() {
+            Ok(())
+        } else {
+            Err(UnusableStore { url: aquifer_options::redact_url(url) }.into())
+        }
     })
 }

@@ -23,7 +23,7 @@ pub(crate) fn serve(arguments: &Serve) -> Outcome {
     if arguments.end_with_parent {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::QUIT))?;
     }
-    let mut given = given(arguments.config.as_deref(), &arguments.sets)?;
+    let mut given = given(arguments.config.as_deref(), &arguments.overrides)?;
     let pages = pages.stay_if(fit_memory(&mut given, process_use::memory_limit()));
     for notice in given.notices() {
         info!("{notice}");
@@ -50,7 +50,7 @@ pub(crate) fn serve(arguments: &Serve) -> Outcome {
 
 /// Names, values and what they need of each other, keys and certificates; neither addresses nor the store are looked at.
 pub(crate) fn check(arguments: &Check) -> Outcome {
-    let mut given = given(arguments.config.as_deref(), &arguments.sets)?;
+    let mut given = given(arguments.config.as_deref(), &arguments.overrides)?;
     fit_memory(&mut given, process_use::memory_limit());
     given.notices().iter().for_each(|notice| show(notice));
     let settings = Settings::from_raw(&given)?;
@@ -61,7 +61,7 @@ pub(crate) fn check(arguments: &Check) -> Outcome {
     }
     settings.warnings.iter().for_each(|warning| show(&format!("warning: {warning}")));
     let verdict =
-        if settings.warnings.is_empty() { "is sound" } else { "is valid, but see the warnings above" };
+        if settings.warnings.is_empty() { "is valid" } else { "is valid, but see the warnings above" };
     show(&format!("the configuration of node {} {verdict}", settings.node));
     Ok(())
 }

@@ -108,7 +108,7 @@ fn three_processes_form_a_cluster_that_outlives_the_leader_of_its_quorum() {
     let first_http = nodes[0].http.clone();
     let second = command().output().expect("the binary runs");
     let said = String::from_utf8_lossy(&second.stderr).into_owned();
-    assert!(!second.status.success() && said.contains("a cluster runs in "), "{said}");
+    assert!(!second.status.success() && said.contains("a cluster is already running in "), "{said}");
 
     let lost = nodes.remove(until("a leader", || leader(&nodes)));
     send(lost.pid, Signal::KILL);

@@ -40,7 +40,7 @@ async fn a_bundle_has_everything_of_a_running_node_but_its_secrets() {
         "offsets.topic.num.partitions=5",
         "aquifer_wal_unoffloaded_bytes",
         "\"state\": \"in-service\"",
-        "it runs, in service",
+        "running, in service",
         "MemTotal",
         "something went wrong with (hidden) at http://(hidden)@host/",
     ] {
@@ -71,12 +71,12 @@ async fn the_log_is_found_and_what_is_not_found_is_said() {
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (said, _) = collect(dir.path(), &["--set", "node.id=7"]);
-    assert!(said.contains("It lacks") && said.contains("the log: "), "{said}");
+    assert!(said.contains("Could not collect") && said.contains("the log: "), "{said}");
 
     let mut node = Node::start(&dir.path().join("node"), &[]).await;
     let config = node.dir().join("node.properties").display().to_string();
     let (said, text) = collect(dir.path(), &["--config", &config]);
-    assert!(!said.contains("It lacks"), "{said}");
+    assert!(!said.contains("Could not collect"), "{said}");
     assert!(text.contains("serving node=1"), "the node's own log");
     node.stop().await;
     let (said, _) = collect(dir.path(), &["--config", &config]);

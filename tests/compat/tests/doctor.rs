@@ -46,7 +46,7 @@ async fn what_is_in_a_nodes_way_is_told_before_it_starts() {
     drop(taken);
     let (_, told) = look(&node, &[]);
     assert!(of(&told, &port).iter().any(|(state, _)| *state == "ok"), "{told}");
-    assert!(of(&told, "store")[0].1.ends_with("the node makes it"), "{told}");
+    assert!(of(&told, "store")[0].1.ends_with("a new cluster creates it"), "{told}");
     assert!(!dir.path().join("store").exists(), "it would belong to the wrong user");
     assert!(of(&told, "wal.dir").iter().any(|(_, text)| text.contains("a durable write takes")), "{told}");
 
@@ -55,8 +55,8 @@ async fn what_is_in_a_nodes_way_is_told_before_it_starts() {
 
     node.start_again().await;
     let (_, told) = look(&node, &[]);
-    assert_eq!(of(&told, "node"), [("ok", "it runs, in service")], "{told}");
-    assert!(of(&told, "store")[0].1.ends_with("takes objects and gives them back"), "{told}");
+    assert_eq!(of(&told, "node"), [("ok", "running, in service")], "{told}");
+    assert!(of(&told, "store")[0].1.ends_with("passed the write and read test"), "{told}");
     assert!(of(&told, &port).iter().all(|(state, _)| *state != "problem"), "a node's own port is no problem");
     node.stop().await;
     let left = walk(dir.path()).into_iter().filter(|name| name.contains("aquifer-doctor"));
@@ -98,7 +98,7 @@ async fn root_has_the_units_user_look_at_the_store() {
         serde_json::from_slice::<Value>(&output.stdout).expect("JSON")
     };
     let told = look();
-    assert!(of(&told, "user")[0].1.ends_with("as nobody, like the unit"), "{told}");
+    assert!(of(&told, "user")[0].1.ends_with("as nobody, the user of the systemd unit"), "{told}");
     assert!(
         of(&told, "store")[0].1.contains("access denied"),
         "root may write there, nobody may not: {told}"
@@ -108,7 +108,7 @@ async fn root_has_the_units_user_look_at_the_store() {
     let nobody = String::from_utf8_lossy(&nobody).trim().parse().expect("a number");
     chown(&store, Some(nobody), None).expect("root may");
     let told = look();
-    assert!(of(&told, "store")[0].1.ends_with("takes objects and gives them back"), "{told}");
+    assert!(of(&told, "store")[0].1.ends_with("passed the write and read test"), "{told}");
 }
 
 /// All paths below a directory.

@@ -140,7 +140,7 @@ async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices(
 
     let (code, said) = cluster.node_command(1, &["drain", "2"]).await;
     assert_eq!(code, 0, "{said}");
-    assert!(said.contains("leads nothing"), "{said}");
+    assert!(said.contains("is drained: it leads no partitions"), "{said}");
     let report = cluster.describe(3, 2).await;
     assert_eq!((report["state"].as_str(), report["leads"].as_u64()), (Some("drained"), Some(0)), "{report}");
     clients.more().await;
@@ -192,7 +192,7 @@ async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
     // Through itself, so that it must tell the end before it ends.
     let (code, said) = cluster.node_command(3, &["decommission", "3", "--timeout", "120"]).await;
     assert_eq!(code, 0, "{said}");
-    assert!(said.contains("it may be switched off"), "{said}");
+    assert!(said.contains("can be switched off"), "{said}");
     clients.more().await;
     let said = cluster.until_ended(3).await;
     assert!(said.contains("nothing of this node is left in the cluster"), "{said}");

@@ -81,7 +81,7 @@ fn a_configuration_is_checked_without_a_start() {
     };
     let (code, said) = check("log.dirs=/data");
     assert_eq!(code, Some(0), "{said}");
-    assert_says(&said, &["log.dirs", "does nothing here", "the configuration of node 7 is sound"]);
+    assert_says(&said, &["log.dirs", "does nothing here", "the configuration of node 7 is valid\n"]);
     let (code, said) = check("num.partition=3");
     assert_eq!(code, Some(1), "{said}");
     assert_says(&said, &["num.partition", "did you mean 'num.partitions'"]);

@@ -156,16 +156,19 @@ async fn aquifers_own_commands_work_as_told_and_find_the_node_by_themselves() {
         let place = dir.path().join(format!("of-{}", secure.len()));
         fs::create_dir(&place).expect("made");
         let node = Quickstart::start(&place.join("aquifer-quickstart"), secure).await;
-        node.until_said("Ctrl-C stops it").await;
+        node.until_said("Ctrl-C stops the node").await;
         assert_eq!(node.try_the_command_with(" topic create ").await, "created topic 'greetings'\n");
         node.try_the_command_with(" produce ").await;
         assert_eq!(node.try_the_command_with(" consume ").await, "hello\n");
         assert!(node.try_the_command_with(" group describe ").await.contains("lag: 0"));
-        assert!(node.try_the_command_with(" cluster status").await.contains("all is well"));
+        assert!(node.try_the_command_with(" cluster status").await.contains(": healthy\n"));
         assert!(beside(&place, &["node", "status", "1"]).await.contains("in service"));
-        assert!(beside(&place, &["doctor"]).await.contains("it runs, in service"));
+        assert!(beside(&place, &["doctor"]).await.contains("running, in service"));
         let report = beside(&place, &["bundle"]).await;
-        assert!(report.contains("a report of node 1") && !report.contains("It lacks"), "{report}");
+        assert!(
+            report.contains("support bundle for node 1") && !report.contains("Could not collect"),
+            "{report}"
+        );
         node.stop().await;
     }
 }
@@ -179,7 +182,7 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().join("it's here");
     let first = Quickstart::start(&dir, &["--secure"]).await;
-    first.until_said("Ctrl-C stops it").await;
+    first.until_said("Ctrl-C stops the node").await;
     let address = first.address.clone();
     first.try_the_command_with("kcat -F").await;
     assert_eq!(first.try_the_command_with("-C -t greetings").await, "hello\n");
@@ -225,7 +228,7 @@ async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_s
     let first = Quickstart::start_at(0, &dir, &nodes).await;
     first.try_the_command_with("kcat -P").await;
     first.try_the_command_with("kill -9").await;
-    first.until_said("Node 3 has ended").await;
+    first.until_said("Node 3 exited").await;
     let log = dir.with_extension("again");
     let mut again = Process::start("node 3", &first.command_with("serve --config"), &log).expect("it starts");
     let said = || fs::read_to_string(&log).unwrap_or_default();
@@ -240,7 +243,7 @@ async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_s
     let output = ended(&dir, &[&nodes[..], &["--listen", "127.0.0.1:0"]].concat()).await;
     let said = text(&output);
     assert!(
-        !output.status.success() && said.contains("node 3 of ") && said.contains("runs already"),
+        !output.status.success() && said.contains("node 3 of ") && said.contains("is already running"),
         "{said}"
     );
     again.kill();
@@ -256,7 +259,7 @@ async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_s
     for other in [&["--nodes", "5"][..], &[]] {
         let output = ended(&dir, &[&["--listen", "127.0.0.1:0"], other].concat()).await;
         let said = text(&output);
-        assert!(!output.status.success() && said.contains("has a cluster of 3 nodes"), "{said}");
+        assert!(!output.status.success() && said.contains("contains a cluster of 3 nodes"), "{said}");
         assert!(said.contains("quickstart --nodes 3 --dir"), "{said}");
     }
 }
@@ -270,8 +273,8 @@ async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is
     let three = ["--nodes", "3", "--listen"];
     let cases = [
         (&["127.0.0.1:0", "--set", "num.partitions=many", "--set", "a=b"][..], "2 things are wrong"),
-        (&["127.0.0.1:0", "--set", "wal.dir=/w"], "is each node's own"),
-        (&["127.0.0.1:65535"], "9 ports from this one upwards"),
+        (&["127.0.0.1:0", "--set", "wal.dir=/w"], "sets it separately for each node"),
+        (&["127.0.0.1:65535"], "9 consecutive ports"),
         (&["0.0.0.0:9092"], "that clients can connect to"),
         (&["9092"], "expected HOST:PORT"),
     ];
@@ -297,7 +300,7 @@ async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason(
     let output = ended(dir.path(), &["--nodes", "3", "--listen", &listen]).await;
     let said = text(&output);
     assert!(!output.status.success(), "{said}");
-    for words in ["ended before it was ready", "cannot listen on", "another process may use the port"] {
+    for words in ["exited before it was ready", "cannot listen on", "another process may use the port"] {
         assert!(said.contains(words), "'{words}' is not in:\n{said}");
     }
 }

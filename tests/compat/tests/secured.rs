@@ -83,7 +83,7 @@ async fn the_first_user_comes_with_the_cluster_and_others_from_a_file() {
         (output.status.success(), String::from_utf8_lossy(&said).into_owned())
     };
     let (_, preview) = apply(&["--dry-run"]);
-    let preview = preview.strip_suffix("only a preview: nothing was changed\n").expect("it says what it is");
+    let preview = preview.strip_suffix("dry run: nothing was changed\n").expect("it says what it is");
     assert_eq!(preview.lines().count(), 3, "{preview}");
     assert_eq!(apply(&[]), (true, preview.to_owned()));
     assert_eq!(

@@ -153,7 +153,7 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
         until_told(&cluster, asked, about, "trustworthy copies answer").await;
         let output = recover(&cluster, asked, about, true).await;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(output.status.success() && said.contains("given up of node"), "{said}");
+        assert!(output.status.success() && said.contains("discarded data of node"), "{said}");
     }
     for node in [1, 3] {
         cluster.until_ready(node).await;

@@ -242,7 +242,7 @@ impl Site {
         self.steady.mark().await;
         match event {
             Event::Restart => self.trio.stop(id).await,
-            Event::Drain => self.ask("drain", id, "leads nothing").await,
+            Event::Drain => self.ask("drain", id, "is drained: it leads no partitions").await,
             Event::NewDisk | Event::Kill => self.trio.kill(id),
         }
         self.goes_on().await;
@@ -303,7 +303,7 @@ impl Site {
         let objects = until_metric(node, WAITING_OBJECTS, LIMIT, |objects| objects > 0).await;
         let bytes = until_metric(node, WAITING_BYTES, LIMIT, |bytes| bytes > 0).await;
         let status = node.node_command(&["status", "1"]).await;
-        assert!(status.contains("not in the object store yet") && status.contains("its spool"), "{status}");
+        assert!(status.contains("awaiting upload") && status.contains("local spool"), "{status}");
         self.steady.mark().await;
         store.comes_back().await;
         let start = Instant::now();

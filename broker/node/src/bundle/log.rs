@@ -54,7 +54,7 @@ async fn journal(unit: &str) -> Result<String, String> {
     ask.args(["--unit", unit, "--lines", MOST_LINES, "--no-pager", "--output", "short-iso-precise"]);
     let said = timeout(JOURNAL_LIMIT, ask.kill_on_drop(true).output())
         .await
-        .map_err(|_| format!("journalctl did not end within {JOURNAL_LIMIT:?}"))?
+        .map_err(|_| format!("journalctl did not finish within {JOURNAL_LIMIT:?}"))?
         .map_err(|error| format!("journalctl: {error}"))?;
     let lines = String::from_utf8_lossy(&said.stdout);
     // Remarks of its own, as in `-- No entries --`.
@@ -64,7 +64,7 @@ async fn journal(unit: &str) -> Result<String, String> {
     let reason = String::from_utf8_lossy(&said.stderr);
     let reason =
         reason.lines().find(|line| !line.is_empty()).map_or(String::new(), |line| format!(" ({line})"));
-    Err(format!("the journal has nothing of {unit}{reason}"))
+    Err(format!("the journal has no entries for {unit}{reason}"))
 }
 
 #[cfg(test)]

@@ -37,8 +37,8 @@ const OF_HOST: [&str; 6] = ["meminfo", "loadavg", "cpuinfo", "diskstats", "press
 
 /// The archive cannot be written.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot write {path}: {source}; --output names another place")]
-struct Unwritten {
+#[error("cannot write {path}: {source}; choose another path with --output")]
+struct WriteError {
     path: PathBuf,
     source: io::Error,
 }
@@ -55,23 +55,24 @@ pub(crate) fn run(bundle: &Bundle) -> Outcome {
     let time = humantime::format_rfc3339_seconds(now).to_string().replace([':', '-'], "");
     let name = format!("aquifer-node-{}-{time}", node.as_deref().unwrap_or("unknown"));
     let path = bundle.output.clone().unwrap_or_else(|| PathBuf::from(format!("{name}.tar.gz")));
-    let unwritten = |source| Unwritten { path: path.clone(), source };
-    let archive = Archive::create(&path, name, secrets).map_err(unwritten)?;
+    let write_error = |source| WriteError { path: path.clone(), source };
+    let archive = Archive::create(&path, name, secrets).map_err(write_error)?;
     let missing =
-        runtime()?.block_on(collect(archive, &given, node.as_deref(), bundle)).map_err(unwritten)?;
-    show(&told(&path, node.as_deref(), &missing));
+        runtime()?.block_on(collect(archive, &given, node.as_deref(), bundle)).map_err(write_error)?;
+    show(&summary(&path, node.as_deref(), &missing));
     Ok(())
 }
 
-/// What is in the archive, and what somebody would miss there.
-fn told(path: &Path, node: Option<&str>, missing: &[String]) -> String {
-    let of = node.map_or_else(|| "this machine, but no node".to_owned(), |node| format!("node {node}"));
-    let mut text = format!("{}: a report of {of}.\n", path.display());
+/// The summary of an archive, with the parts that could not be collected.
+fn summary(path: &Path, node: Option<&str>, missing: &[String]) -> String {
+    let of =
+        node.map_or_else(|| "this host (no node is configured)".to_owned(), |node| format!("node {node}"));
+    let mut text = format!("Wrote a support bundle for {of} to {}\n", path.display());
     if !missing.is_empty() {
-        text.push_str("It lacks\n");
+        text.push_str("Could not collect:\n");
         missing.iter().for_each(|what| text.push_str(&format!("  - {what}\n")));
     }
-    text + "Passwords and keys are left out; names of topics, users and hosts are not: look through it before you give it away."
+    text + "Passwords and keys are redacted, but the names of topics, users and hosts are not. Review the bundle before you share it."
 }
 
 /// Fills the archive; says what was not found.
@@ -85,7 +86,7 @@ async fn collect(
     let mut missing = Vec::new();
     if given.is_blank() {
         missing.push(format!(
-            "the configuration: {}. --config names the node's properties file",
+            "the configuration: {}. Specify the node's properties file with --config",
             installed::nowhere()
         ));
     }
@@ -107,7 +108,7 @@ async fn collect(
         match log::find(config.as_deref(), process).await {
             Ok(text) => archive.add("log/node.txt", &text)?,
             Err(reason) => {
-                missing.push(format!("the log: {reason}. --log names the file that the node writes"));
+                missing.push(format!("the log: {reason}. Specify the node's log file with --log"));
             }
         }
     }
@@ -147,8 +148,8 @@ async fn of_node(archive: &mut Archive, client: &AdminClient, node: &str) -> io:
     archive.add("node/metrics.txt", state["metrics"].as_str().unwrap_or_default())?;
     archive.add("node/ready.txt", state["not_ready"].as_str().unwrap_or("ready"))?;
     for (name, path) in [("status", ""), ("safe-to-stop", "/safe-to-stop"), ("recovery", "/recovery")] {
-        let told: Result<Value, _> = client.ask(Method::GET, &format!("/v1/nodes/{node}{path}")).await;
-        let text = told.map_or_else(|error| error.to_string(), |told| format!("{told:#}"));
+        let response: Result<Value, _> = client.ask(Method::GET, &format!("/v1/nodes/{node}{path}")).await;
+        let text = response.map_or_else(|error| error.to_string(), |response| format!("{response:#}"));
         archive.add(&format!("node/{name}.json"), &text)?;
     }
     Ok(None)

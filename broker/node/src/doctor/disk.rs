@@ -16,7 +16,7 @@ const METADATA_BYTES: u64 = 1 << 30;
 const SLOW_US: u64 = 4_000;
 
 /// A directory that a node writes.
-pub(super) struct Place<'a> {
+pub(super) struct DataDir<'a> {
     pub(super) option: &'static str,
     pub(super) path: &'a Path,
     pub(super) engine: Engine,
@@ -24,7 +24,7 @@ pub(super) struct Place<'a> {
     pub(super) needed: u64,
 }
 
-impl Place<'static> {
+impl DataDir<'static> {
     /// Where packages put a node.
     pub(super) fn packaged() -> Self {
         Self {
@@ -36,7 +36,7 @@ impl Place<'static> {
     }
 }
 
-impl<'a> Place<'a> {
+impl<'a> DataDir<'a> {
     pub(super) fn metadata(path: &'a Path) -> Self {
         Self { option: "metadata.dir", path, engine: Engine::Threads, needed: METADATA_BYTES }
     }
@@ -53,12 +53,16 @@ impl<'a> Place<'a> {
                 let free = disk.f_bavail.saturating_mul(disk.f_frsize);
                 if free < self.needed {
                     let found = format!(
-                        "{} has {} left, and the node needs {}",
+                        "{} has {} of free space, and the node needs {}",
                         existing.display(),
                         BinaryBytes(free),
                         BinaryBytes(self.needed)
                     );
-                    findings.problem(subject, found, "free space, or name a directory on a larger disk");
+                    findings.problem(
+                        subject,
+                        found,
+                        "free up disk space, or use a directory on a larger disk",
+                    );
                 }
             }
             Err(error) => findings.refusal(subject, format!("{}: {error}", existing.display())),
@@ -76,7 +80,7 @@ impl<'a> Place<'a> {
             let (path, user) = (self.path.display(), &unit.user);
             findings.problem(
                 self.option,
-                format!("{path} does not belong to the user '{user}', as whom the unit runs"),
+                format!("{path} is not owned by '{user}', the user of the systemd unit"),
                 format!("chown -R {user}: {path}"),
             );
         }
@@ -103,20 +107,24 @@ fn judge(subject: &str, info: &DeviceInfo, findings: &mut Findings) {
     let found = format!("{} on {device}, a durable write takes {commit_us} us", info.filesystem);
     match info.filesystem.as_str() {
         "tmpfs" => {
-            return findings.problem(subject, "it lies in memory (tmpfs)", "name a directory on a disk");
+            return findings.problem(
+                subject,
+                "the directory is in memory (tmpfs)",
+                "use a directory on a disk",
+            );
         }
         "nfs" => {
             return findings.problem(
                 subject,
-                "it lies on another machine (nfs)",
-                "name a directory on a local disk",
+                "the directory is on a network file system (nfs)",
+                "use a directory on a local disk",
             );
         }
         "overlayfs" => {
             return findings.warn(
                 subject,
-                format!("{found}: it goes with the container"),
-                "mount a volume on ext4 or XFS there",
+                format!("{found}; the data is lost when the container is removed"),
+                "mount an ext4 or XFS volume at this path",
             );
         }
         _ => {}
@@ -124,20 +132,25 @@ fn judge(subject: &str, info: &DeviceInfo, findings: &mut Findings) {
     if info.may_ignore_flushes() {
         findings.problem(
             subject,
-            format!("{found}, which no device needs so little for: it has a volatile cache, and does not seem to flush it"),
+            format!("{found}, which is implausibly fast: the device has a volatile write cache and appears to ignore flushes"),
             format!(
-                "a power cut may take acknowledged records. Switch the cache off (`nvme set-feature /dev/{device} -f 6 -v 0`, \
-                 `hdparm -W 0 /dev/{device}`); in a virtual machine set the disk's cache mode to none or writethrough"
+                "a power failure may lose acknowledged records. Disable the write cache (`nvme set-feature /dev/{device} -f 6 -v 0`, \
+                 `hdparm -W 0 /dev/{device}`); in a virtual machine, set the disk's cache mode to none or writethrough"
             ),
         );
     } else if commit_us >= SLOW_US {
         let remedy = match subject {
-            "metadata.dir" => "elections and changes of topics wait for it: see who else writes there",
-            _ => "each acknowledgement waits for it: use an NVMe, or see who else writes there",
+            "metadata.dir" => {
+                "this latency delays elections and topic changes: check for other processes that write to the disk"
+            }
+            _ => {
+                "this latency delays every acknowledgement: use an NVMe disk, or check for other processes \
+                 that write to the disk"
+            }
         };
         findings.warn(subject, found, remedy);
     } else if !["ext4", "xfs"].contains(&info.filesystem.as_str()) {
-        findings.warn(subject, found, "ext4 and XFS are what is tested");
+        findings.warn(subject, found, "use ext4 or XFS; other file systems are not tested");
     } else {
         findings.fine(subject, found);
     }

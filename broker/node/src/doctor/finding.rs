@@ -85,8 +85,8 @@ impl fmt::Display for Findings {
             }
         }
         match (self.count(State::Problem), self.count(State::Warning)) {
-            (0, 0) => write!(f, "\nThis host is fit for a node."),
-            (0, warnings) => write!(f, "\nA node can run here. Warnings: {warnings}."),
+            (0, 0) => write!(f, "\nNo problems found. This host can run a node."),
+            (0, warnings) => write!(f, "\nThis host can run a node. Warnings: {warnings}."),
             (problems, warnings) => write!(f, "\nProblems: {problems}, warnings: {warnings}."),
         }
     }

@@ -26,9 +26,9 @@ pub(super) async fn look(node: Option<u32>, findings: &mut Findings) {
     memory(process_use::memory_limit(), findings);
     match node {
         Some(process) => {
-            files(process_use::max_fds(&process.to_string()), "the node may open", findings);
+            files(process_use::max_fds(&process.to_string()), "the node's limit is", findings);
         }
-        None => files(read("/proc/sys/fs/nr_open").parse().ok(), "a process may open", findings),
+        None => files(read("/proc/sys/fs/nr_open").parse().ok(), "the per-process limit is", findings),
     }
     clock(synchronised().await, findings);
 }
@@ -36,11 +36,11 @@ pub(super) async fn look(node: Option<u32>, findings: &mut Findings) {
 fn memory(limit: Option<u64>, findings: &mut Findings) {
     const SUBJECT: &str = "memory";
     let Some(limit) = limit else { return };
-    let found = format!("{} for a process", BinaryBytes(limit));
+    let found = format!("{} available to the process", BinaryBytes(limit));
     if limit < LEAST_MEMORY {
-        findings.problem(SUBJECT, found, "give the machine or the container at least 1 GiB");
+        findings.problem(SUBJECT, found, "give the host or the container at least 1 GiB");
     } else if limit < FULL_MEMORY {
-        findings.warn(SUBJECT, found, "with less than 1 GiB a node works with smaller caches and limits");
+        findings.warn(SUBJECT, found, "with less than 1 GiB, a node reduces its caches and limits");
     } else {
         findings.fine(SUBJECT, found);
     }
@@ -55,7 +55,8 @@ fn files(most: Option<u64>, who: &str, findings: &mut Findings) {
             SUBJECT,
             found,
             format!(
-                "each connection takes one. Raise LimitNOFILE= of the unit, fs.nr_open or the container's limit to {OPEN_FILES}"
+                "each connection uses a file descriptor. Raise the unit's LimitNOFILE=, fs.nr_open or the \
+                 container's limit to {OPEN_FILES}"
             ),
         ),
         _ => findings.fine(SUBJECT, found),
@@ -65,11 +66,12 @@ fn files(most: Option<u64>, who: &str, findings: &mut Findings) {
 fn clock(is_synchronised: Option<bool>, findings: &mut Findings) {
     const SUBJECT: &str = "clock";
     match is_synchronised {
-        Some(true) => findings.fine(SUBJECT, "it is synchronised"),
+        Some(true) => findings.fine(SUBJECT, "synchronised"),
         Some(false) => findings.warn(
             SUBJECT,
-            "nobody sets it",
-            "set up NTP, such as chrony or systemd-timesyncd: records have times, and S3 refuses requests that are 15 minutes off",
+            "not synchronised",
+            "set up NTP, such as chrony or systemd-timesyncd: record timestamps depend on the clock, and \
+             S3 rejects requests if it is 15 minutes off",
         ),
         // In a container it is the host's business.
         None => {}

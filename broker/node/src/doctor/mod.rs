@@ -38,7 +38,7 @@ use aquifer_daemon::process_use;
 use aquifer_daemon::runtime;
 use aquifer_settings::{Problems, RawConfig, Settings, StorageSettings, fit_memory};
 
-use disk::Place;
+use disk::DataDir;
 pub(crate) use finding::{Finding, Findings, State};
 use unit::{Unit, me};
 
@@ -52,7 +52,7 @@ const USER: &str = "user";
 const STORE: &str = "store";
 
 #[derive(Serialize)]
-struct Told<'a> {
+struct DoctorReport<'a> {
     fit: bool,
     findings: &'a [Finding],
 }
@@ -70,8 +70,8 @@ pub(crate) fn run(doctor: &Doctor) -> Result<ExitCode, Box<dyn Error>> {
     match doctor.format {
         OutputFormat::Text => show(&findings.to_string()),
         OutputFormat::Json => {
-            let told = Told { fit, findings: &findings.0 };
-            show(&serde_json::to_string(&told).expect("texts always encode"));
+            let report = DoctorReport { fit, findings: &findings.0 };
+            show(&serde_json::to_string(&report).expect("texts always encode"));
         }
     }
     Ok(if fit { ExitCode::SUCCESS } else { ExitCode::from(NOT_FIT) })
@@ -84,11 +84,11 @@ pub(crate) async fn look(installed: &Installed, skip_store: bool) -> Findings {
     let settings = match installed::options(installed) {
         Ok(given) if given.is_blank() => {
             let found = format!(
-                "{}: with --config FILE ports, names and the store are looked at too",
+                "{}; pass --config FILE to also check ports, host names and the object store",
                 installed::nowhere()
             );
             findings.fine("configuration", found);
-            Place::packaged().look(None, &mut findings).await;
+            DataDir::packaged().look(None, &mut findings).await;
             None
         }
         Ok(given) => check(given).map_err(|problems| findings.refusal("configuration", problems)).ok(),
@@ -99,7 +99,8 @@ pub(crate) async fn look(installed: &Installed, skip_store: bool) -> Findings {
     };
     if let Some(settings) = &settings {
         let from = config.as_ref().map(|config| format!(", from {}", config.display()));
-        findings.fine("configuration", format!("of node {}{}", settings.node, from.unwrap_or_default()));
+        findings
+            .fine("configuration", format!("valid for node {}{}", settings.node, from.unwrap_or_default()));
         for warning in settings.warnings.iter().chain(&aquifer_daemon::file_modes::warnings(settings)) {
             findings.notice("configuration", warning);
         }
@@ -115,15 +116,16 @@ pub(crate) async fn look(installed: &Installed, skip_store: bool) -> Findings {
         None => None,
     };
     disks(&settings, running.is_some(), unit.as_ref(), &mut findings).await;
-    match look_with_rights(installed, skip_store, unit.as_ref(), &mut findings).await {
+    match check_as_unit_user(installed, skip_store, unit.as_ref(), &mut findings).await {
         Some(found) => findings.0.extend(found.0),
-        None => of_user(&settings, running.is_some(), skip_store, &mut findings).await,
+        None => user_dependent_checks(&settings, running.is_some(), skip_store, &mut findings).await,
     }
     findings
 }
 
-/// What the unit's user finds, if this is root and that is somebody else. Says who looked.
-async fn look_with_rights(
+/// Runs the user-dependent checks as the unit's user, if this process is root and that user is not. Reports which user
+/// ran them.
+async fn check_as_unit_user(
     installed: &Installed,
     skip_store: bool,
     unit: Option<&Unit>,
@@ -131,40 +133,41 @@ async fn look_with_rights(
 ) -> Option<Findings> {
     let me = me().await;
     match unit {
-        Some(unit) if unit.user == me => findings.fine(USER, format!("looks as {me}, like the unit")),
+        Some(unit) if unit.user == me => findings.fine(USER, format!("checks ran as {me}, the user of the systemd unit")),
         Some(unit) if rustix::process::geteuid().is_root() => match unit.look(installed, skip_store).await {
             Ok(found) => {
                 let user = &unit.user;
                 findings.fine(
                     USER,
-                    format!("looks at keys, ports, names and the store as {user}, like the unit"),
+                    format!("keys, ports, host names and the object store were checked as {user}, the user of the systemd unit"),
                 );
                 return Some(found);
             }
             Err(reason) => findings.warn(
                 USER,
-                format!("looks as {me}, as it cannot as {}, like the unit: {reason}", unit.user),
-                "keys and the store may look other than to the node: docs/operate.md has another way",
+                format!("checks ran as {me}, because switching to {}, the user of the systemd unit, failed: {reason}", unit.user),
+                "the node may have different access to the keys and the object store; see docs/operate.md \
+                 for another way to check",
             ),
         },
         Some(unit) => findings.warn(
             USER,
-            format!("looks as {me}, and the unit runs as {}", unit.user),
-            format!("run this as root: it then looks with the rights of {}", unit.user),
+            format!("checks ran as {me}, but the systemd unit runs as {}", unit.user),
+            format!("run this command as root, so that it can check with the permissions of {}", unit.user),
         ),
-        None => findings.fine(USER, format!("looks as {me}")),
+        None => findings.fine(USER, format!("checks ran as {me}")),
     }
     None
 }
 
-/// What [`of_user`] finds in a process that has the rights of the unit.
+/// What [`user_dependent_checks`] finds in a process that has the rights of the unit.
 async fn look_as_unit(installed: &Installed, skip_store: bool) -> Findings {
     let mut findings = Findings::default();
     let given = installed::options_as_unit(installed).map_err(|error| error.to_string());
     match given.and_then(|given| check(given).map_err(|problems| problems.to_string())) {
         Ok(settings) => {
             let runs = process_of(&settings.metadata_dir.join(SOCKET)).await.is_some();
-            of_user(&settings, runs, skip_store, &mut findings).await;
+            user_dependent_checks(&settings, runs, skip_store, &mut findings).await;
         }
         Err(error) => findings.refusal("configuration", error),
     }
@@ -186,15 +189,15 @@ async fn disks(settings: &Settings, runs: bool, unit: Option<&Unit>, findings: &
             let mirror = if settings.cluster.alone { 0 } else { storage.mirror.capacity_bytes };
             storage.wal.capacity_bytes + mirror
         };
-        Place { option: "wal.dir", path: &storage.wal_dir, engine: storage.engine, needed }
+        DataDir { option: "wal.dir", path: &storage.wal_dir, engine: storage.engine, needed }
             .look(unit, findings)
             .await;
     }
-    Place::metadata(&settings.metadata_dir).look(unit, findings).await;
+    DataDir::metadata(&settings.metadata_dir).look(unit, findings).await;
 }
 
 /// What depends on who looks.
-async fn of_user(settings: &Settings, runs: bool, skip_store: bool, findings: &mut Findings) {
+async fn user_dependent_checks(settings: &Settings, runs: bool, skip_store: bool, findings: &mut Findings) {
     let keys = keys::look(settings);
     keys.problems.iter().for_each(|problem| findings.refusal("keys", problem));
     keys.notices.iter().for_each(|notice| findings.notice("keys", notice));
@@ -211,24 +214,33 @@ async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
     let report: Result<NodeReport, _> =
         AdminClient::new(socket).ask(Method::GET, &format!("/v1/nodes/{}", settings.node)).await;
     if let Some(seconds) = report.as_ref().ok().and_then(|report| report.spool?.store_away_s) {
-        let found = format!("the node cannot use it and keeps records in the spool (outage: {seconds} s)");
-        findings.problem(STORE, found, "the node's log has the reason; see docs/outages.md");
+        let found = format!(
+            "the object store is unavailable to the node, which is spooling records (outage: {seconds} s)"
+        );
+        findings.problem(STORE, found, "check the node's log for the cause; see docs/outages.md");
     }
     match report {
         Ok(NodeReport { quorum_lost: Some(lost), .. }) => {
             findings.first_problem("quorum", lost);
-            findings.notice("node", "it runs; its state in the cluster is stale without the quorum");
+            findings.notice(
+                "node",
+                "running; its state in the cluster is stale because the metadata quorum is lost",
+            );
         }
         Ok(NodeReport { live: true, not_ready: Some(reason), .. }) => {
-            findings.notice("node", format!("it runs, but is not ready: {reason}"));
+            findings.notice("node", format!("running, but not ready: {reason}"));
         }
-        Ok(report) if report.live => findings.fine("node", format!("it runs, {}", report.state)),
+        Ok(report) if report.live => findings.fine("node", format!("running, {}", report.state)),
         Ok(report) => findings.warn(
             "node",
-            format!("it runs, {}, and the others take it for dead", report.state),
-            "its log says what it waits for",
+            format!("running, {}, but the cluster considers it dead", report.state),
+            "check the node's log to see what it is waiting for",
         ),
-        Err(error) => findings.warn("node", format!("it runs: {error}"), "its log says what it waits for"),
+        Err(error) => findings.warn(
+            "node",
+            format!("running, but its status is unavailable: {error}"),
+            "check the node's log to see what it is waiting for",
+        ),
     }
     Some(process)
 }
@@ -255,8 +267,10 @@ async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
             ),
             false => findings.warn(
                 STORE,
-                format!("not checked: {directory} does not exist. For a new cluster the node makes it"),
-                "to join an existing cluster, mount its store there first",
+                format!(
+                    "not checked: {directory} does not exist. The first node of a new cluster creates it"
+                ),
+                "to join an existing cluster, mount its object store at this path first",
             ),
         };
     }
@@ -265,7 +279,13 @@ async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
     let opened = aquifer_objects::open(&storage.url, &options, Clock::system(), Random::from_os()).await;
     let store = match opened {
         Ok(store) => store,
-        Err(error) => return findings.problem(STORE, error, "docs/stores.md has what each store needs"),
+        Err(error) => {
+            return findings.problem(
+                STORE,
+                error,
+                "see docs/stores.md for the requirements of each object store",
+            );
+        }
     };
     if was_used && store.head_once(MARKER).await.is_err_and(|error| error.kind == ErrorKind::NotFound) {
         let found = format!("{} has no '{MARKER}' object: it is empty or not mounted", store.url());
@@ -281,7 +301,7 @@ async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
             true => ". Not checked: whether it matches the metadata, which the node verifies at its start",
             false => "",
         };
-        return findings.fine(STORE, format!("{} takes objects and gives them back{unchecked}", report.url));
+        return findings.fine(STORE, format!("{} passed the write and read test{unchecked}", report.url));
     }
     for check in report.checks {
         match check.outcome {
@@ -291,7 +311,8 @@ async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
                 STORE,
                 format!("{}: {detail}", check.name),
                 format!(
-                    "`aquifer store probe {}` tries everything, docs/stores.md has what each store needs",
+                    "run `aquifer store probe {}` for a full test, and see docs/stores.md for the \
+                     requirements of each object store",
                     report.url
                 ),
             ),

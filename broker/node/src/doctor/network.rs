@@ -35,8 +35,8 @@ pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Fin
     if let Some(address) = settings.http.listen.as_ref().filter(|_| !runs)
         && lives(address).await
     {
-        let found = format!("the node is starting: it answers at {address} (http.listen)");
-        findings.warn("node", found, "its log says what it waits for");
+        let found = format!("starting: it responds at {address} (http.listen)");
+        findings.warn("node", found, "check the node's log to see what it is waiting for");
         runs = true;
     }
     let first_number = |file: &str| {
@@ -47,7 +47,7 @@ pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Fin
     for address in own(settings) {
         port(&address, runs, &range, findings);
     }
-    for address in told(settings) {
+    for address in advertised_addresses(settings) {
         name(&address, !settings.cluster.alone, findings).await;
     }
     // Concurrently: each host that is switched off takes the whole limit.
@@ -90,7 +90,7 @@ fn own(settings: &Settings) -> Vec<Address> {
 }
 
 /// Where clients and other nodes are sent.
-fn told(settings: &Settings) -> Vec<Address> {
+fn advertised_addresses(settings: &Settings) -> Vec<Address> {
     let advertised = settings.listeners.iter().map(|listener| {
         let (host, port) =
             listener.advertised.clone().unwrap_or_else(|| (listener.host.clone(), listener.port));
@@ -108,13 +108,13 @@ fn port(address: &Address, runs: bool, range: &std::ops::Range<u16>, findings: &
     if !range.contains(port) {
         let (found, remedy) = if *port < range.start {
             (
-                "it is for privileged processes, and the unit is none",
-                format!("choose one from {}", range.start),
+                "this is a privileged port, and the systemd unit is unprivileged",
+                format!("choose port {} or higher", range.start),
             )
         } else {
             (
-                "it may be taken by an outgoing connection while the node restarts",
-                format!("choose one below {}, or set net.ipv4.ip_local_reserved_ports", range.end),
+                "this is an ephemeral port, which an outgoing connection may take while the node restarts",
+                format!("choose a port below {}, or set net.ipv4.ip_local_reserved_ports", range.end),
             )
         };
         findings.warn(&subject, format!("{found} ({option})"), remedy);
@@ -127,13 +127,13 @@ fn port(address: &Address, runs: bool, range: &std::ops::Range<u16>, findings: &
         Ok(_) => findings.fine(&subject, format!("free ({option})")),
         Err(error) if error.kind() == ErrorKind::AddrInUse => findings.problem(
             &subject,
-            format!("another program uses it ({option})"),
-            format!("`ss -ltnp sport = :{port}` names it: wait if it is this node, which starts; otherwise stop it, or choose another port"),
+            format!("in use by another process ({option})"),
+            format!("find the process with `ss -ltnp sport = :{port}`. If it is this node starting up, wait; otherwise stop it or choose another port"),
         ),
         Err(error) if error.kind() == ErrorKind::AddrNotAvailable => findings.problem(
             &subject,
-            format!("{host} is no address of this machine ({option})"),
-            "correct the address, or leave it out to listen on all",
+            format!("{host} is not an address of this host ({option})"),
+            "correct the address, or omit it to listen on all interfaces",
         ),
         Err(error) => findings.refusal(&subject, format!("{host}: {error} ({option})")),
     }
@@ -146,20 +146,21 @@ async fn name(address: &Address, has_others: bool, findings: &mut Findings) {
         Ok(Ok(found)) => found.collect::<Vec<_>>(),
         Ok(Err(_)) => Vec::new(),
         Err(_) => {
-            let found = format!("no answer within {ANSWER_LIMIT:?} ({option})");
-            return findings.problem(host, found, "look at /etc/resolv.conf and the name server");
+            let found = format!("the DNS lookup timed out after {ANSWER_LIMIT:?} ({option})");
+            return findings.problem(host, found, "check /etc/resolv.conf and the name server");
         }
     };
     if found.is_empty() {
-        let remedy = "enter it in DNS or /etc/hosts, here and on all clients, or use an address";
-        findings.problem(host, format!("the name is unknown here ({option})"), remedy);
+        let remedy =
+            "add the name to DNS, or to /etc/hosts on this host and all clients, or use an IP address";
+        findings.problem(host, format!("the name does not resolve on this host ({option})"), remedy);
     } else if has_others && found.iter().all(|address| address.ip().is_loopback()) {
         // As Debian's installer writes a host's own name into /etc/hosts.
-        let found = format!("it means this machine itself, {} ({option})", found[0].ip());
+        let found = format!("resolves to the loopback address {} ({option})", found[0].ip());
         findings.warn(
             host,
             found,
-            "others would connect to themselves: use an address that they reach, and see /etc/hosts",
+            "other hosts would connect to themselves: use an address that they can reach, and check /etc/hosts",
         );
     } else {
         findings.fine(host, format!("{} ({option})", found[0].ip()));
@@ -171,13 +172,13 @@ async fn controller(address: &str, runs: bool, findings: &mut Findings) {
     const OPTION: &str = "controller.quorum.bootstrap.servers";
     let subject = format!("controller {address}");
     let reason = match timeout(ANSWER_LIMIT, TcpStream::connect(address)).await {
-        Ok(Ok(_)) => return findings.fine(&subject, "it answers"),
+        Ok(Ok(_)) => return findings.fine(&subject, "reachable"),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no answer within {ANSWER_LIMIT:?}"),
+        Err(_) => format!("no response within {ANSWER_LIMIT:?}"),
     };
     let remedy = match runs {
-        true => "start that node, or mend the network between them",
-        false => "start that node; if it is running, correct the network or the address",
+        true => "start that node, or repair the network connection to it",
+        false => "start that node; if it is running, check the network and the address",
     };
     findings.warn(&subject, format!("{reason} ({OPTION})"), remedy);
 }

@@ -29,7 +29,7 @@ pub(super) struct Unit {
 
 /// What the other process says.
 #[derive(Deserialize)]
-struct Told {
+struct DoctorReport {
     findings: Vec<Finding>,
 }
 
@@ -49,16 +49,16 @@ impl Unit {
 
     /// Has a process with this user's rights look, and with the variables that the unit is given.
     pub(super) async fn look(&self, of: &Installed, skip_store: bool) -> Result<Findings, String> {
-        let told = |error: &dyn Display| error.to_string();
-        let program = std::env::current_exe().map_err(|error| told(&error))?;
-        let (_, variables) = installed::with_secrets(of).map_err(|error| told(&error))?;
+        let to_text = |error: &dyn Display| error.to_string();
+        let program = std::env::current_exe().map_err(|error| to_text(&error))?;
+        let (_, variables) = installed::with_secrets(of).map_err(|error| to_text(&error))?;
         let mut ask = Command::new("setpriv");
         ask.args(["--reuid", &self.uid.to_string(), "--regid", &self.gid.to_string(), "--init-groups"]);
         ask.arg("--no-new-privs").arg(program).args(["doctor", "--as-unit", "--format", "json"]);
         if let Some(config) = installed::file(of) {
-            ask.arg("--config").arg(std::path::absolute(config).map_err(|error| told(&error))?);
+            ask.arg("--config").arg(std::path::absolute(config).map_err(|error| to_text(&error))?);
         }
-        for set in &of.sets.assignments {
+        for set in &of.overrides.assignments {
             ask.args(["--set", set]);
         }
         if skip_store {
@@ -68,10 +68,10 @@ impl Unit {
         ask.env_clear().envs(variables).env("PATH", path).env("USER", &self.user).env("LOGNAME", &self.user);
         let Output { stdout, stderr, .. } = timeout(LOOK_LIMIT, ask.kill_on_drop(true).output())
             .await
-            .map_err(|_| format!("no answer within {LOOK_LIMIT:?}"))?
+            .map_err(|_| format!("no response within {LOOK_LIMIT:?}"))?
             .map_err(|error| format!("setpriv: {error}"))?;
-        match serde_json::from_slice::<Told>(&stdout) {
-            Ok(told) => Ok(Findings(told.findings)),
+        match serde_json::from_slice::<DoctorReport>(&stdout) {
+            Ok(report) => Ok(Findings(report.findings)),
             Err(_) => Err(String::from_utf8_lossy(&stderr).trim().to_owned()),
         }
     }

@@ -1,4 +1,4 @@
-//! What a quickstart tells a person to try: commands that can be pasted as they are.
+//! The output of a quickstart, with example commands that can be pasted unchanged.
 
 use std::path::Path;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(crate) fn quoted(word: &str) -> String {
 }
 
 /// How clients find the cluster.
-pub(crate) enum Way<'a> {
+pub(crate) enum ClientTarget<'a> {
     /// By the address of a broker.
     Address(&'a str),
     /// By a file for Kafka's clients, already quoted.
@@ -36,12 +36,12 @@ pub(crate) enum Way<'a> {
 }
 
 /// Aquifer's own commands for a first look at a cluster.
-pub(crate) fn commands(way: &Way<'_>) -> String {
+pub(crate) fn commands(target: &ClientTarget<'_>) -> String {
     let program = program();
-    let connect = match way {
-        Way::Address(QUICKSTART_LISTEN) => String::new(),
-        Way::Address(address) => format!(" --bootstrap-server {address}"),
-        Way::File(file) => format!(" --command-config {file}"),
+    let connect = match target {
+        ClientTarget::Address(QUICKSTART_LISTEN) => String::new(),
+        ClientTarget::Address(address) => format!(" --bootstrap-server {address}"),
+        ClientTarget::File(file) => format!(" --command-config {file}"),
     };
     format!(
         "    {program} topic create greetings --if-not-exists{connect}\n    \
@@ -56,7 +56,7 @@ pub(crate) fn greeting(took: Duration, kafka: &str, http: Option<&str>, store: &
     let at = |path: &str| http.map_or_else(|| "off".to_owned(), |address| format!("http://{address}{path}"));
     let (console, metrics) = (at("/"), at("/metrics"));
     format!(
-        "\n  Aquifer is ready. It took {:.2} s.\n\n    \
+        "\n  Aquifer is ready. Startup took {:.2} s.\n\n    \
          Kafka     {kafka}\n    \
          console   {console}\n    \
          metrics   {metrics}\n    \
@@ -70,12 +70,12 @@ pub(crate) fn greeting(took: Duration, kafka: &str, http: Option<&str>, store: &
 /// What to try with an open node.
 pub(crate) fn advice(kafka: &str) -> String {
     format!(
-        "\n  Try, in another terminal:\n\n{}\n  \
-         All clients for Kafka work as well, such as kcat:\n\n    \
+        "\n  Try these commands in another terminal:\n\n{}\n  \
+         Any Kafka client works too, for example kcat:\n\n    \
          echo hello | kcat -P -b {kafka} -t greetings\n    \
          kcat -C -b {kafka} -t greetings -e\n\n  \
-         Ctrl-C stops it; the records stay.\n",
-        commands(&Way::Address(kafka))
+         Ctrl-C stops the node; the records are kept.\n",
+        commands(&ClientTarget::Address(kafka))
     )
 }
 
@@ -90,18 +90,18 @@ pub(crate) fn cluster_greeting(entries: &[NodeEntry], dir: &Path) -> String {
     text.push_str(&format!(
         "\n    console   http://{}/\n    \
          files     {}\n\n  \
-         A record is on the disks of up to three nodes before it is acknowledged (wal.mode mirror).\n\n  \
-         Try, in another terminal:\n\n\
+         Each record is written to the disks of up to three nodes before it is acknowledged (wal.mode=mirror).\n\n  \
+         Try these commands in another terminal:\n\n\
          {}\n  \
-         Lose a node, with kcat for a client:\n\n    \
+         Test a node failure, using kcat as the client:\n\n    \
          echo hello | kcat -P -b {} -t greetings\n    \
-         kill -9 {}        # node {} dies\n    \
-         kcat -C -b {first} -t greetings -e        # others lead its partitions\n    \
-         {}        # and comes back, in that terminal\n\n  \
-         Ctrl-C stops all of them; the records stay.\n",
+         kill -9 {}        # kill node {}\n    \
+         kcat -C -b {first} -t greetings -e        # other nodes take over its partitions\n    \
+         {}        # restart it in that terminal\n\n  \
+         Ctrl-C stops all nodes; the records are kept.\n",
         first.http(),
         dir.display(),
-        commands(&Way::Address(first.kafka())),
+        commands(&ClientTarget::Address(first.kafka())),
         bootstrap.join(","),
         last.pid(),
         last.id(),
@@ -114,8 +114,8 @@ pub(crate) fn cluster_greeting(entries: &[NodeEntry], dir: &Path) -> String {
 /// What to say when one of several nodes has ended.
 pub(crate) fn ended(id: u32, how: &str, dir: &Path) -> String {
     format!(
-        "\n  Node {id} has ended ({how}); its log is {}/node-{id}/log. To start it again, in another terminal:\n\n    \
-         {}\n\n  It is that terminal's then: Ctrl-C here stops the others.",
+        "\n  Node {id} exited ({how}); its log is {}/node-{id}/log. To restart it, run in another terminal:\n\n    \
+         {}\n\n  Ctrl-C in this terminal then stops only the other nodes.",
         dir.display(),
         serve_again(&file_of(dir, id))
     )
@@ -139,8 +139,8 @@ mod tests {
 
     #[test]
     fn commands_name_the_cluster_unless_it_is_where_they_look_anyway() {
-        assert!(!commands(&Way::Address(QUICKSTART_LISTEN)).contains("--bootstrap-server"));
-        let other = commands(&Way::Address("127.0.0.1:7"));
+        assert!(!commands(&ClientTarget::Address(QUICKSTART_LISTEN)).contains("--bootstrap-server"));
+        let other = commands(&ClientTarget::Address("127.0.0.1:7"));
         assert!(other.lines().all(|line| line.ends_with(" --bootstrap-server 127.0.0.1:7")), "{other}");
     }
 }

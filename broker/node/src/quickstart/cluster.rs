@@ -65,22 +65,24 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 #[derive(Debug, thiserror::Error)]
 enum ClusterError {
     #[error(
-        "--listen {0}: an IP address that clients can connect to and a port, such as 127.0.0.1:9092, are needed for several nodes"
+        "--listen {0}: multiple nodes require an IP address that clients can connect to and a port, such as 127.0.0.1:9092"
     )]
     Listen(String),
-    #[error("--listen {listen}: {nodes} nodes take {ports} ports from this one upwards, and there are none above {last}", last = u16::MAX)]
+    #[error("--listen {listen}: {nodes} nodes need {ports} consecutive ports, which would exceed port {last}", last = u16::MAX)]
     Ports { listen: String, nodes: u32, ports: u32 },
-    #[error("option '{name}' ({origin}) is each node's own: `quickstart --nodes` gives it a value")]
-    Own { name: String, origin: Origin },
-    #[error("{path} is not what `quickstart --nodes` writes ({reason}); give another directory with --dir")]
-    Record { path: String, reason: String },
-    #[error("a cluster runs in {dir}; stop it, or give this one another directory with --dir")]
-    InUse { dir: String },
     #[error(
-        "node {id} of {dir} runs already, as one that was started again in another terminal does: stop it there first"
+        "option '{name}' ({origin}) cannot be set: `quickstart --nodes` sets it separately for each node"
     )]
+    Own { name: String, origin: Origin },
+    #[error(
+        "{path} is not a valid state file of `quickstart --nodes` ({reason}); choose another directory with --dir"
+    )]
+    Record { path: String, reason: String },
+    #[error("a cluster is already running in {dir}; stop it, or choose another directory with --dir")]
+    InUse { dir: String },
+    #[error("node {id} in {dir} is already running, possibly in another terminal; stop it first")]
     Runs { id: u32, dir: String },
-    #[error("node {id} ended before it was ready; the end of {log}:\n{tail}")]
+    #[error("node {id} exited before it was ready; last lines of {log}:\n{tail}")]
     Ended { id: u32, log: String, tail: String },
     #[error("node {id} is not ready after {READY_LIMIT:?}: {reason}; its log is {log}")]
     NotReady { id: u32, reason: String, log: String },
@@ -125,19 +127,19 @@ impl fmt::Display for NodeEntry {
 }
 
 #[derive(Serialize)]
-struct Written<'a> {
+struct StateFile<'a> {
     nodes: &'a [NodeEntry],
 }
 
 /// What of it is read again.
 #[derive(Deserialize)]
-struct Read {
+struct StoredState {
     nodes: Vec<serde_json::Value>,
 }
 
 /// What earlier runs left in a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum ExistingData {
     Nothing,
     /// A single node.
     One,
@@ -146,18 +148,19 @@ pub(crate) enum Found {
 }
 
 /// Looks what is there.
-pub(crate) fn found(dir: &Path) -> Outcome<Found> {
+pub(crate) fn found(dir: &Path) -> Outcome<ExistingData> {
     let path = dir.join(RECORD);
     let unfit = |reason: String| ClusterError::Record { path: path.display().to_string(), reason };
     match fs::read(&path) {
         Ok(bytes) => {
-            let read: Read = serde_json::from_slice(&bytes).map_err(|error| unfit(error.to_string()))?;
-            Ok(Found::Several(u32::try_from(read.nodes.len()).ok()))
+            let read: StoredState =
+                serde_json::from_slice(&bytes).map_err(|error| unfit(error.to_string()))?;
+            Ok(ExistingData::Several(u32::try_from(read.nodes.len()).ok()))
         }
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unfit(error.to_string()).into()),
-        Err(_) if dir.join("metadata").exists() => Ok(Found::One),
-        Err(_) if dir.join("node-1").join("metadata").exists() => Ok(Found::Several(None)),
-        Err(_) => Ok(Found::Nothing),
+        Err(_) if dir.join("metadata").exists() => Ok(ExistingData::One),
+        Err(_) if dir.join("node-1").join("metadata").exists() => Ok(ExistingData::Several(None)),
+        Err(_) => Ok(ExistingData::Nothing),
     }
 }
 
@@ -263,7 +266,7 @@ impl LocalCluster {
 
     fn write(&self) -> Outcome<()> {
         let staged = self.dir.join(RECORD).with_extension("json.new");
-        fs::write(&staged, serde_json::to_vec_pretty(&Written { nodes: &self.entries })?)?;
+        fs::write(&staged, serde_json::to_vec_pretty(&StateFile { nodes: &self.entries })?)?;
         Ok(fs::rename(staged, self.dir.join(RECORD))?)
     }
 
@@ -296,9 +299,9 @@ impl LocalCluster {
                 continue;
             }
             let log = log_path(&self.dir, *id).display().to_string();
-            show(&format!("  Waiting for node {id} to end; its log is {log}"));
+            show(&format!("  Waiting for node {id} to exit; its log is {log}"));
             if timeout(STOP_LIMIT, child.wait()).await.is_err() {
-                show(&format!("  Node {id} did not end within {STOP_LIMIT:?}: it is killed."));
+                show(&format!("  Node {id} did not exit within {STOP_LIMIT:?}; killing it."));
                 let _ = child.kill().await;
             }
         }
@@ -414,7 +417,7 @@ async fn readiness(http: &str) -> Result<(), String> {
         Ok(Ok(answer)) if answer.starts_with("HTTP/1.1 200") => Ok(()),
         Ok(Ok(answer)) => Err(answer.lines().last().unwrap_or_default().to_owned()),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("no answer".to_owned()),
+        Err(_) => Err("no response".to_owned()),
     }
 }
 
@@ -422,9 +425,9 @@ async fn readiness(http: &str) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn plan(dir: &Path, listen: &str, nodes: u32, sets: &[&str]) -> Plan {
+    fn plan(dir: &Path, listen: &str, nodes: u32, overrides: &[&str]) -> Plan {
         let mut given = RawConfig::default();
-        sets.iter().for_each(|set| given.set(set));
+        overrides.iter().for_each(|set| given.set(set));
         let (dir, listen, store) = (dir.to_owned(), listen.to_owned(), "file:///s".to_owned());
         Plan { dir, listen, nodes, store, given, memory_bytes: Some(6 << 30) }
     }
@@ -432,8 +435,8 @@ mod tests {
     #[test]
     fn a_node_finds_its_options_in_its_file_and_what_the_operator_gave_counts() {
         let dir = tempfile::tempdir().expect("a directory");
-        let sets = ["wal.size=64MiB", "store.s3.region=a=b c\\d:é"];
-        let plan = plan(dir.path(), "127.0.0.1:9092", 3, &sets);
+        let overrides = ["wal.size=64MiB", "store.s3.region=a=b c\\d:é"];
+        let plan = plan(dir.path(), "127.0.0.1:9092", 3, &overrides);
         let ports = ports(&plan).expect("fit");
         let path = dir.path().join("server.properties");
         options_file::write(&path, &options(&plan, 2, &ports[1], &["a:1".to_owned()])).expect("written");
@@ -456,7 +459,7 @@ mod tests {
         assert!(refused("0.0.0.0:9092").contains("that clients can connect to"));
         assert_eq!(
             refused("127.0.0.1:65530"),
-            "--listen 127.0.0.1:65530: 3 nodes take 9 ports from this one upwards, and there are none above 65535"
+            "--listen 127.0.0.1:65530: 3 nodes need 9 consecutive ports, which would exceed port 65535"
         );
         let beyond = ports(&plan(dir, "192.0.2.1:9092", 3, &[])).expect("fit");
         assert_eq!(beyond[2].kafka.to_string(), "192.0.2.1:9094");
@@ -470,7 +473,7 @@ mod tests {
         let error = started.err().expect("refused").to_string();
         assert_eq!(
             error,
-            "option 'wal.dir' (--set) is each node's own: `quickstart --nodes` gives it a value"
+            "option 'wal.dir' (--set) cannot be set: `quickstart --nodes` sets it separately for each node"
         );
     }
 
@@ -478,14 +481,14 @@ mod tests {
     fn what_earlier_runs_left_is_recognised() {
         let dir = tempfile::tempdir().expect("a directory");
         let look = || found(dir.path()).map_err(|error| error.to_string());
-        assert_eq!(look(), Ok(Found::Nothing));
+        assert_eq!(look(), Ok(ExistingData::Nothing));
         fs::create_dir_all(dir.path().join("node-1/metadata")).expect("made");
-        assert_eq!(look(), Ok(Found::Several(None)));
+        assert_eq!(look(), Ok(ExistingData::Several(None)));
         fs::create_dir(dir.path().join("metadata")).expect("made");
-        assert_eq!(look(), Ok(Found::One));
+        assert_eq!(look(), Ok(ExistingData::One));
         fs::write(dir.path().join(RECORD), r#"{"nodes":[{"id":1},{"id":2},{"id":3}]}"#).expect("written");
-        assert_eq!(look(), Ok(Found::Several(Some(3))));
+        assert_eq!(look(), Ok(ExistingData::Several(Some(3))));
         fs::write(dir.path().join(RECORD), "{").expect("written");
-        assert!(look().expect_err("unreadable").contains("give another directory with --dir"));
+        assert!(look().expect_err("unreadable").contains("choose another directory with --dir"));
     }
 }

@@ -21,7 +21,7 @@ const PARTITIONS: i32 = 4;
 /// What went wrong in the demo itself.
 #[derive(Debug, thiserror::Error)]
 enum DemoError {
-    #[error("partition {partition}, offset {offset}: the record is not the one that was written")]
+    #[error("partition {partition}, offset {offset}: the consumed record differs from the produced record")]
     Different { partition: i32, offset: i64 },
     #[error("partition {partition} ends at offset {end}, expected {expected}")]
     Short { partition: i32, end: i64, expected: i64 },
@@ -135,8 +135,8 @@ fn summary(topic: &str, written: Duration, read: Duration) {
         let seconds = time.as_secs_f64();
         format!("    {what:8}  {megabytes:.0} MB in {seconds:.2} s, {:.0} MB/s", megabytes / seconds)
     };
-    println!("\n  Verified: all {} records came back, in order, byte for byte.\n", HumanCount(RECORDS));
-    println!("{}; each batch acknowledged when it was durable", line("written", written));
+    println!("\n  Verified: all {} records were read back in order, byte for byte.\n", HumanCount(RECORDS));
+    println!("{}; each batch was durable before it was acknowledged", line("written", written));
     println!("{}", line("read", read));
     println!("    topic     {topic}, {PARTITIONS} partitions, one request at a time\n");
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use tokio::time::{Duration, Instant, timeout};
 
 use self::advice::{advice, called, cluster_greeting, ended, greeting, quoted};
-use self::cluster::{Found, LocalCluster, Plan, found};
+use self::cluster::{ExistingData, LocalCluster, Plan, found};
 use self::security::QuickstartSecurity;
 use crate::arguments::{QUICKSTART_DIR, QUICKSTART_LISTEN, Quickstart};
 use crate::configuration::given;
@@ -34,13 +34,15 @@ const TELL_AFTER: Duration = Duration::from_secs(1);
 /// What is wrong with what was asked for.
 #[derive(Debug, thiserror::Error)]
 enum QuickstartError {
-    #[error("cannot make the directory {dir} (--dir): {source}")]
+    #[error("cannot create the directory {dir} (--dir): {source}")]
     Directory { dir: String, source: io::Error },
     #[error("cannot write {path}: {source}")]
     Log { path: String, source: io::Error },
     #[error("--listen {0}: expected HOST:PORT, such as {QUICKSTART_LISTEN}")]
     Listen(String),
-    #[error("{dir} has {there}; start that with\n\n    {command}\n\nor give another directory with --dir")]
+    #[error(
+        "{dir} contains {there}; start it with\n\n    {command}\n\nor choose another directory with --dir"
+    )]
     Other { dir: String, there: String, command: String },
 }
 
@@ -69,26 +71,26 @@ fn directory(dir: &Path) -> Result<PathBuf, QuickstartError> {
 }
 
 /// What an earlier run left is gone on with as it was, or not at all: its nodes know each other by their number and ports.
-fn check_found(arguments: &Quickstart, found: Found) -> Result<(), QuickstartError> {
+fn check_found(arguments: &Quickstart, found: ExistingData) -> Result<(), QuickstartError> {
     let (there, nodes) = match found {
-        Found::One if arguments.nodes > 1 => ("a single node".to_owned(), Some(1)),
-        Found::Several(Some(nodes)) if arguments.nodes != nodes => {
+        ExistingData::One if arguments.nodes > 1 => ("a single node".to_owned(), Some(1)),
+        ExistingData::Several(Some(nodes)) if arguments.nodes != nodes => {
             (format!("a cluster of {nodes} nodes"), Some(nodes))
         }
-        Found::Several(None) if arguments.nodes == 1 => {
-            ("nodes of a cluster that was never ready".to_owned(), None)
+        ExistingData::Several(None) if arguments.nodes == 1 => {
+            ("a cluster that never became ready".to_owned(), None)
         }
-        Found::Nothing | Found::One | Found::Several(_) => return Ok(()),
+        ExistingData::Nothing | ExistingData::One | ExistingData::Several(_) => return Ok(()),
     };
     let command = again(arguments, nodes);
     Err(QuickstartError::Other { dir: arguments.dir.display().to_string(), there, command })
 }
 
 /// A node stays secured, or open, as it began: its users are made with its cluster.
-fn check_secured(arguments: &Quickstart, found: Found, secured: bool) -> Result<(), QuickstartError> {
+fn check_secured(arguments: &Quickstart, found: ExistingData, secured: bool) -> Result<(), QuickstartError> {
     let there = match (found, secured) {
         (_, true) if !arguments.secure => "a secured node",
-        (Found::One, false) if arguments.secure => "a node that is open to everybody",
+        (ExistingData::One, false) if arguments.secure => "a node without authentication",
         _ => return Ok(()),
     };
     let fitting = Quickstart { secure: secured, ..arguments.clone() };
@@ -99,7 +101,7 @@ fn check_secured(arguments: &Quickstart, found: Found, secured: bool) -> Result<
 fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     let log_levels = log_to(&dir.join(options_file::LOG))?;
     let pages = SmallPages::begin();
-    let mut given = given(None, &arguments.sets)?;
+    let mut given = given(None, &arguments.overrides)?;
     let below = |name: &str| dir.join(name).display().to_string();
     let store = arguments.store.clone().unwrap_or_else(|| format!("file://{}", below("store")));
     let host = arguments.listen.rsplit_once(':').map_or("", |(host, _)| host);
@@ -143,7 +145,10 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
         stopped(node, *result.as_ref().unwrap_or(&Stop::Graceful), signals).await?;
         if arguments.demo && result.is_ok() {
             let go_on = again(arguments, Some(1));
-            show(&format!("  The records stay in {}. To go on:\n\n    {go_on}\n", dir.display()));
+            show(&format!(
+                "  The records are kept in {}. To start the node again:\n\n    {go_on}\n",
+                dir.display()
+            ));
         }
         result.map(drop)
     })
@@ -162,7 +167,7 @@ async fn stopped(node: Node, how: Stop, signals: StopSignals) -> Outcome {
     match timeout(TELL_AFTER, &mut stopping).await {
         Ok(stopped) => stopped,
         Err(_) => {
-            show("  Stopping: what is in the write-ahead log goes to the store first.");
+            show("  Stopping: uploading the write-ahead log to the object store first.");
             stopping.await
         }
     }
@@ -172,7 +177,7 @@ async fn stopped(node: Node, how: Stop, signals: StopSignals) -> Outcome {
 async fn several(arguments: &Quickstart, dir: PathBuf) -> Outcome {
     // Each node has a log of its own.
     logging::start("warn");
-    let given = given(None, &arguments.sets)?;
+    let given = given(None, &arguments.overrides)?;
     check_values(&given)?;
     let store = arguments.store.clone().unwrap_or_else(|| format!("file://{}", dir.join("store").display()));
     let (listen, nodes) = (arguments.listen.clone(), arguments.nodes);
@@ -191,14 +196,14 @@ async fn several(arguments: &Quickstart, dir: PathBuf) -> Outcome {
     tokio::select! {
         () = cluster.stop() => {}
         // Whoever asks again does not want to wait: what is acknowledged outlives that, too.
-        _ = stop.received() => show("  Killing those that still run."),
+        _ = stop.received() => show("  Killing the remaining nodes."),
     }
     Ok(())
 }
 
 /// The command that starts so many nodes in the same directory, and in the same way otherwise but for the demo.
 fn again(arguments: &Quickstart, nodes: Option<u32>) -> String {
-    let Quickstart { dir, listen, nodes: _, secure, store, demo: _, sets } = arguments;
+    let Quickstart { dir, listen, nodes: _, secure, store, demo: _, overrides } = arguments;
     let mut words = vec![called(), "quickstart".to_owned()];
     if *secure {
         words.push("--secure".to_owned());
@@ -218,7 +223,7 @@ fn again(arguments: &Quickstart, nodes: Option<u32>) -> String {
     if let Some(store) = store {
         option("--store", aquifer_options::redact_url(store));
     }
-    for assignment in &sets.assignments {
+    for assignment in &overrides.assignments {
         let shown = match assignment.split_once('=') {
             Some((name, _)) if is_credential(name.trim()) => format!("{}=…", name.trim()),
             Some((name, value)) => format!("{name}={}", aquifer_settings::redacted(name.trim(), value)),
@@ -270,23 +275,23 @@ mod tests {
     #[test]
     fn what_is_there_is_gone_on_with_as_it_was_or_refused_with_the_command_that_fits() {
         let refused =
-            |words: &str, found: Found| check_found(&arguments(words), found).unwrap_err().to_string();
-        let five = refused("--nodes 5 --dir d", Found::Several(Some(3)));
+            |words: &str, found: ExistingData| check_found(&arguments(words), found).unwrap_err().to_string();
+        let five = refused("--nodes 5 --dir d", ExistingData::Several(Some(3)));
         assert!(
-            five.starts_with("d has a cluster of 3 nodes; ") && five.contains("--nodes 3 --dir d"),
+            five.starts_with("d contains a cluster of 3 nodes; ") && five.contains("--nodes 3 --dir d"),
             "{five}"
         );
-        let one = refused("--dir d", Found::Several(Some(3)));
+        let one = refused("--dir d", ExistingData::Several(Some(3)));
         assert!(one.contains("--nodes 3 --dir d"), "{one}");
-        let several = refused("--nodes 3 --dir d", Found::One);
+        let several = refused("--nodes 3 --dir d", ExistingData::One);
         assert!(several.contains("a single node") && several.contains("quickstart --dir d"), "{several}");
-        assert!(refused("--dir d", Found::Several(None)).contains("--nodes N --dir d"));
+        assert!(refused("--dir d", ExistingData::Several(None)).contains("--nodes N --dir d"));
         for (words, found) in [
-            ("", Found::Nothing),
-            ("--nodes 3", Found::Nothing),
-            ("", Found::One),
-            ("--nodes 3", Found::Several(Some(3))),
-            ("--nodes 3", Found::Several(None)),
+            ("", ExistingData::Nothing),
+            ("--nodes 3", ExistingData::Nothing),
+            ("", ExistingData::One),
+            ("--nodes 3", ExistingData::Several(Some(3))),
+            ("--nodes 3", ExistingData::Several(None)),
         ] {
             assert!(check_found(&arguments(words), found).is_ok(), "{words}");
         }
@@ -297,15 +302,16 @@ mod tests {
         let refused = |words: &str, found, secured| {
             check_secured(&arguments(words), found, secured).map_err(|error| error.to_string())
         };
-        let open = refused("--dir d", Found::One, true).expect_err("it would be open");
+        let open = refused("--dir d", ExistingData::One, true).expect_err("it would be open");
         assert!(open.contains("a secured node") && open.contains("quickstart --secure --dir d"), "{open}");
-        let secured = refused("--secure --dir d", Found::One, false).expect_err("its user would be missing");
-        assert!(secured.contains("open to everybody") && !secured.contains("--secure"), "{secured}");
+        let secured =
+            refused("--secure --dir d", ExistingData::One, false).expect_err("its user would be missing");
+        assert!(secured.contains("without authentication") && !secured.contains("--secure"), "{secured}");
         for (words, found, there) in [
-            ("--secure", Found::Nothing, false),
-            ("--secure", Found::Nothing, true),
-            ("--secure", Found::One, true),
-            ("", Found::One, false),
+            ("--secure", ExistingData::Nothing, false),
+            ("--secure", ExistingData::Nothing, true),
+            ("--secure", ExistingData::One, true),
+            ("", ExistingData::One, false),
         ] {
             assert_eq!(refused(words, found, there), Ok(()), "{words}");
         }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use aquifer_runtime::Random;
 
 use crate::certs::{self, CertsError};
-use crate::quickstart::advice::{Way, commands, quoted};
+use crate::quickstart::advice::{ClientTarget, commands, quoted};
 
 /// Its directory below that of the quickstart.
 const DIR: &str = "security";
@@ -115,21 +115,21 @@ impl QuickstartSecurity {
         let [properties, conf] = [properties, conf].map(|path| quoted(&path.display().to_string()));
         let indented = |text: &str| text.lines().map(|line| format!("    {line}\n")).collect::<String>();
         Ok(format!(
-            "\n  Clients need TLS and a password; the user {ADMIN} may do everything. In the console, sign in as {ADMIN} with\n\n    \
+            "\n  Clients must use TLS and SCRAM. The user {ADMIN} is a super user. Sign in to the console as {ADMIN} with this password:\n\n    \
              {}\n\n  \
-             Java, and Kafka's tools with --command-config {properties}\n\n{}\n  \
-             librdkafka, and kcat with -F {conf}\n\n{}\n  \
-             Try, in another terminal:\n\n\
+             Settings for Java clients, and for Kafka's tools with --command-config {properties}\n\n{}\n  \
+             Settings for librdkafka, and for kcat with -F {conf}\n\n{}\n  \
+             Try these commands in another terminal:\n\n\
              {}\n  \
-             The same with others:\n\n    \
+             With other clients:\n\n    \
              echo hello | kcat -F {conf} -P -t greetings\n    \
              kcat -F {conf} -C -t greetings -e\n    \
              kafka-acls.sh --bootstrap-server {bootstrap} --command-config {properties} --list\n\n  \
-             Ctrl-C stops it; the records, the certificates and the password stay.\n",
+             Ctrl-C stops the node; the records, the certificates and the password are kept.\n",
             self.password,
             indented(&java),
             indented(&librdkafka),
-            commands(&Way::File(&properties)),
+            commands(&ClientTarget::File(&properties)),
         ))
     }
 

@@ -6,7 +6,7 @@ use aquifer_kafka_client::{Acl, AclFilter, AclOperation, AclPattern, AclPermissi
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::connect::{Change, Connect};
+use crate::connect::{Change, ConnectionArgs};
 use crate::table::Table;
 
 /// The only name that the cluster has in ACLs.
@@ -18,58 +18,59 @@ pub struct AclArguments {
     #[command(subcommand)]
     command: AclCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Subcommand)]
 enum AclCommand {
-    /// The rules, or those about these resources and principals.
+    /// List ACLs, optionally filtered by resource, principal, operation or host.
     #[command(alias = "ls")]
-    List(Rules),
-    /// Allow something, or deny it.
+    List(AclArgs),
+    /// Create one ACL for each combination of resource, principal and operation.
     Create {
         #[command(flatten)]
-        rules: Rules,
-        /// Forbid it, whatever other rules allow.
+        rules: AclArgs,
+        /// Create deny ACLs instead of allow ACLs. A deny ACL overrides any allow ACL.
         #[arg(long)]
         deny: bool,
     },
-    /// Delete the rules that match: those that allow.
+    /// Delete the allow ACLs that match the given filters.
     Delete {
         #[command(flatten)]
-        rules: Rules,
-        /// Those that forbid instead.
+        rules: AclArgs,
+        /// Delete deny ACLs instead of allow ACLs.
         #[arg(long)]
         deny: bool,
     },
 }
 
-/// Rules by what they are about.
+/// The flags that describe or select ACLs.
 #[derive(Debug, Args)]
-struct Rules {
-    /// A topic; `*` for all. May be repeated, as all of these.
+struct AclArgs {
+    /// Topic name, or `*` for all topics. May be repeated.
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
-    /// A consumer group.
+    /// Consumer group id, or `*` for all groups. May be repeated.
     #[arg(long, value_name = "NAME")]
     group: Vec<String>,
-    /// A producer's transactional id.
+    /// Transactional id, or `*` for all ids. May be repeated.
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
-    /// The cluster itself.
+    /// The cluster resource.
     #[arg(long)]
     cluster: bool,
-    /// All resources whose names begin so.
+    /// Treat resource names as prefixes.
     #[arg(long)]
     prefixed: bool,
-    /// Whom it is about, as in `User:ann`; `User:*` for everybody.
+    /// Principal, such as `User:ann`, or `User:*` for all users. May be repeated.
     #[arg(long, value_name = "TYPE:NAME")]
     principal: Vec<String>,
-    /// What they do: read, write, create, describe, all, and so on.
-    #[arg(long, value_name = "WORD,…", value_delimiter = ',')]
+    /// Comma-separated operations: all, read, write, create, delete, alter, describe, describe-configs, alter-configs,
+    /// cluster-action, idempotent-write, create-tokens, describe-tokens or two-phase-commit.
+    #[arg(long, value_name = "OPERATION,…", value_delimiter = ',')]
     operation: Vec<AclOperation>,
-    /// The client's IP address, or a network such as 192.0.2.0/24. Users of the web console need permission from both the browser's
-    /// address and the node's.
+    /// Client IP address, or a network such as 192.0.2.0/24. Users of the web console need permission from both the
+    /// browser's address and the node's.
     #[arg(long, value_name = "ADDRESS")]
     host: Option<String>,
 }
@@ -106,12 +107,12 @@ pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
             client.create_acls(&wanted).await?;
             connect.say_changes(wanted.iter().map(|acl| {
                 let is_new = !present.contains(acl);
-                Ok(change(acl, is_new, if is_new { "created" } else { "is there already" }))
+                Ok(change(acl, is_new, if is_new { "created" } else { "already exists" }))
             }))?;
         }
         AclCommand::Delete { rules, deny } => {
             if rules.is_empty() {
-                return Err("say which rules: --topic, --group, --principal, …".into());
+                return Err("specify the ACLs to delete with at least one filter, such as --topic, --group or --principal".into());
             }
             let mut deleted = Vec::new();
             for mut filter in rules.filters() {
@@ -121,7 +122,7 @@ pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
                 deleted.extend(client.delete_acls(&filter).await?);
             }
             if deleted.is_empty() {
-                let nothing = Change::new("", false, "no rule matches".to_owned());
+                let nothing = Change::new("", false, "no matching ACLs".to_owned());
                 return Ok(connect.say_changes([Ok(nothing)])?);
             }
             connect.say_changes(deleted.iter().map(|acl| Ok(change(acl, true, "deleted"))))?;
@@ -131,12 +132,14 @@ pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
 }
 
 fn change(acl: &Acl, changed: bool, what: &str) -> Change {
-    let Acl { resource, name, principal, operation, permission, .. } = acl;
+    let Acl { resource, name, principal, pattern, host, operation, permission } = acl;
     let rule = format!("{permission} {principal} {operation} on {resource} '{name}'");
-    Change::new(&rule, changed, format!("{what}: {rule}"))
+    let prefixed = if *pattern == AclPattern::Prefixed { " (prefixed)" } else { "" };
+    let from = if host == "*" { String::new() } else { format!(" from host {host}") };
+    Change::new(&rule, changed, format!("{what}: {rule}{prefixed}{from}"))
 }
 
-impl Rules {
+impl AclArgs {
     fn is_empty(&self) -> bool {
         self.resources().is_empty()
             && self.principal.is_empty()
@@ -192,7 +195,7 @@ impl Rules {
             })
         });
         complete.collect::<Option<_>>().ok_or(
-            "a rule needs a resource (--topic, --group, --transactional-id or --cluster), --principal and --operation",
+            "an ACL requires a resource (--topic, --group, --transactional-id or --cluster), --principal and --operation",
         )
     }
 }
@@ -218,15 +221,15 @@ fn listed(rules: &[Listed]) -> String {
         let Listed { principal, permission, operation, resource, name, pattern, host } = rule;
         table.row([principal, permission, operation, resource, name, pattern, host].map(Clone::clone));
     }
-    if table.is_empty() { "no rule matches".to_owned() } else { table.to_string() }
+    if table.is_empty() { "no matching ACLs".to_owned() } else { table.to_string() }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn rules() -> Rules {
-        Rules {
+    fn rules() -> AclArgs {
+        AclArgs {
             topic: vec!["a".to_owned(), "b".to_owned()],
             group: Vec::new(),
             transactional_id: Vec::new(),
@@ -247,8 +250,23 @@ mod tests {
     }
 
     #[test]
+    fn a_confirmation_names_the_host_and_the_pattern() {
+        let message = |rules: AclArgs| {
+            change(&rules.acls(AclPermission::Allow).expect("complete")[0], true, "created").message
+        };
+        assert_eq!(
+            message(AclArgs { prefixed: false, ..rules() }),
+            "created: allow User:ann read on topic 'a'"
+        );
+        assert_eq!(
+            message(AclArgs { host: Some("192.0.2.7".to_owned()), ..rules() }),
+            "created: allow User:ann read on topic 'a' (prefixed) from host 192.0.2.7"
+        );
+    }
+
+    #[test]
     fn a_rule_without_a_principal_is_refused_and_a_filter_without_one_matches_all() {
-        let rules = Rules { principal: Vec::new(), ..rules() };
+        let rules = AclArgs { principal: Vec::new(), ..rules() };
         assert!(rules.acls(AclPermission::Allow).is_err());
         assert!(rules.filters().iter().all(|filter| filter.principal.is_none()));
     }

@@ -6,17 +6,18 @@ use std::process::ExitCode;
 
 use aquifer_kafka_client::{Client, ClientError, Health, NodeOverview};
 use aquifer_runtime::Clock;
+use aquifer_types::Counted;
 use clap::{Args, Subcommand};
 use futures::future::{join, join_all};
 use indicatif::BinaryBytes;
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
-use crate::connect::Connect;
-use crate::node_page::{NodePage, Visitor};
+use crate::connect::ConnectionArgs;
+use crate::node_page::{NodeHttpClient, NodePage};
 use crate::table::{NONE, Table, cell};
 
-/// What `cluster status` exits with when something needs attention.
+/// The exit code of `cluster status` when the cluster needs attention.
 const NOT_WELL: u8 = 3;
 /// The outcome of a health check that found the node ready.
 const READY: &str = "ready";
@@ -27,26 +28,28 @@ pub struct ClusterArguments {
     #[command(subcommand)]
     command: ClusterCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Whether all is well, and what to do if not. Exits with 3 if something needs attention.
+    /// Show the health of the cluster, with advice for each problem. Exits with 3 if the cluster needs attention.
     Status {
-        /// The `http.listen` of nodes: adds what waits for upload, and the readiness of controllers that are no brokers.
+        /// HTTP addresses (`http.listen`) of nodes to query as well. Adds each node's upload backlog, and the readiness
+        /// of dedicated controllers.
         ///
-        /// With `https://` before it a port is reached over TLS, and trusted by ssl.truststore.* of the --command-config file.
+        /// Prefix an address with `https://` to use TLS. The certificate is verified with ssl.truststore.* from the
+        /// --command-config file.
         #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
         http: Vec<String>,
-        /// The file with their `http.password`, its first line; `-` for standard input.
+        /// File whose first line is the nodes' `http.password`, or `-` for standard input.
         #[arg(long, value_name = "FILE", requires = "http")]
         http_password_file: Option<PathBuf>,
     },
 }
 
 /// All that is known of a cluster at one moment.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Status {
     well: bool,
     attention: Vec<String>,
@@ -72,6 +75,9 @@ struct Status {
     bytes: Option<i64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pages: Vec<NodePage>,
+    /// Whether every live broker returned a health check, and one of them reported a problem with the object store.
+    #[serde(skip)]
+    store_problem_reported: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -96,8 +102,8 @@ struct NodeStatus {
 pub async fn run(arguments: &ClusterArguments) -> Result<ExitCode, Box<dyn Error>> {
     let ClusterCommand::Status { http, http_password_file } = &arguments.command;
     let client = arguments.connect.client()?;
-    let visitor = Visitor::new(&arguments.connect, http, http_password_file.as_deref())?;
-    let pages = join_all(http.iter().map(|address| visitor.read(address)));
+    let http_client = NodeHttpClient::new(&arguments.connect, http, http_password_file.as_deref())?;
+    let pages = join_all(http.iter().map(|address| http_client.read(address)));
     let (status, pages) = join(Box::pin(Status::look(&client)), pages).await;
     let status = status?.with_pages(pages);
     arguments.connect.say(&status, status.text());
@@ -116,6 +122,10 @@ impl Status {
             false => None,
         };
         let attention = overview.concerns();
+        let brokers = overview.nodes.iter().filter(|node| node.serves && node.address.is_some());
+        let reports: Option<Vec<_>> = brokers.map(|node| node.health.report()).collect();
+        let store_problem_reported =
+            reports.is_some_and(|reports| reports.iter().any(|report| !report.store.is_empty()));
         Ok(Self {
             well: attention.is_empty(),
             attention,
@@ -132,11 +142,18 @@ impl Status {
             hidden,
             bytes: sizes.map(|sizes| sizes.values().sum()),
             pages: Vec::new(),
+            store_problem_reported,
         })
     }
 
     fn with_pages(mut self, pages: Vec<NodePage>) -> Self {
-        self.attention.extend(pages.iter().flat_map(concerns));
+        for page in &pages {
+            self.attention.extend(concerns(page));
+            // The health checks include the same spool figures.
+            if !self.store_problem_reported {
+                self.attention.extend(spool_concerns(page));
+            }
+        }
         self.checked.extend(pages.iter().map(|page| format!("the HTTP port {}", page.address)));
         Self { well: self.attention.is_empty(), pages, ..self }
     }
@@ -145,8 +162,8 @@ impl Status {
         match self {
             Self { stale: true, .. } => "the metadata quorum is lost",
             Self { well: false, .. } => "needs attention",
-            _ if self.not_checked.is_empty() => "all is well",
-            _ => "no problem found, but not everything was checked",
+            _ if self.not_checked.is_empty() => "healthy",
+            _ => "no problems found, but some checks could not run",
         }
     }
 
@@ -169,7 +186,8 @@ impl Status {
                 cell(node.quorum),
             ]);
         }
-        text.push_str(&format!("\n{nodes}\n{} topics, {} partitions", self.topics, self.partitions));
+        let (topics, partitions) = (Counted(self.topics, "topic"), Counted(self.partitions, "partition"));
+        text.push_str(&format!("\n{nodes}\n{topics}, {partitions}"));
         if let Some(bytes) = self.bytes.and_then(|bytes| u64::try_from(bytes).ok()) {
             text.push_str(&format!(", {}", BinaryBytes(bytes)));
         }
@@ -179,7 +197,7 @@ impl Status {
         }
         if !self.hidden.is_empty() {
             text.push_str(&format!(
-                "\nnot shown: {}, and topics that you may not see. An ACL would have to allow you Describe on the cluster",
+                "\nnot shown: {} (requires Describe permission on the cluster), and topics that you are not authorized to describe",
                 self.hidden.join(", ")
             ));
         }
@@ -236,7 +254,7 @@ impl NodeStatus {
     }
 }
 
-/// What needs attention on a node, by its own word.
+/// The problems that a node reports on its HTTP port.
 fn concerns(page: &NodePage) -> Vec<String> {
     let mut found = Vec::new();
     if let Some(reason) = &page.not_ready {
@@ -246,15 +264,43 @@ fn concerns(page: &NodePage) -> Vec<String> {
         && bytes > limit / 2
     {
         found.push(format!(
-            "{}: {} wait for upload, and from {} on producers wait: look at the object store",
+            "{}: the upload backlog is {}, and producers are blocked when it reaches {}: check the object store",
             page.address,
             BinaryBytes(bytes),
             BinaryBytes(limit)
         ));
     }
+    found
+}
+
+/// The problems that a node's spool metrics show.
+fn spool_concerns(page: &NodePage) -> Vec<String> {
     let [away_s, room_bytes, unreadable] =
         [page.store_away_s, page.spool_room_bytes, page.unreadable_objects].map(Option::unwrap_or_default);
     let of_spool = aquifer_kafka_client::spool_concerns(away_s > 0, room_bytes, unreadable);
-    found.extend(of_spool.iter().map(|concern| format!("{}: {concern}", page.address)));
-    found
+    of_spool.iter().map(|concern| format!("{}: {concern}", page.address)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_single_topic_is_counted_in_the_singular() {
+        let text = Status { topics: 1, partitions: 1, ..Status::default() }.text();
+        assert!(text.contains("\n1 topic, 1 partition\n"), "{text}");
+    }
+
+    #[test]
+    fn a_store_outage_is_reported_once() {
+        let page =
+            || NodePage { address: "a:9644".to_owned(), store_away_s: Some(30), ..NodePage::default() };
+        let outage = "node 1: the object store is unavailable".to_owned();
+        let checked =
+            Status { attention: vec![outage.clone()], store_problem_reported: true, ..Status::default() };
+        assert_eq!(checked.with_pages(vec![page()]).attention, [outage]);
+
+        let unchecked = Status::default().with_pages(vec![page()]);
+        assert!(!unchecked.well && unchecked.attention[0].starts_with("a:9644: "), "{unchecked:?}");
+    }
 }

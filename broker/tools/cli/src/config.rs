@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::assignment::Assignment;
-use crate::connect::{Change, Connect};
+use crate::connect::{Change, ConnectionArgs};
 use crate::table::{Table, cell};
 
 /// The arguments of `aquifer config`.
@@ -16,30 +16,30 @@ pub struct ConfigArguments {
     #[command(subcommand)]
     command: ConfigCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// The options that were set for it; --all for all that are in force.
+    /// Show the configuration overrides of a topic, broker, group or client metrics subscription.
     Describe {
         #[command(flatten)]
         target: Target,
-        /// Also those that have their default, or come from a broker's file.
+        /// Also show default values and values from the broker's configuration file.
         #[arg(long)]
         all: bool,
     },
-    /// Set options while brokers run, or give them their default back.
+    /// Set or delete configuration overrides without a restart.
     Alter {
         #[command(flatten)]
         target: Target,
-        /// Give an option a value; may be repeated.
+        /// Set an option. May be repeated.
         #[arg(long = "set", value_name = "NAME=VALUE", required_unless_present = "deletions")]
         values: Vec<Assignment>,
-        /// Give an option its default back; may be repeated.
+        /// Delete an override, so that the option returns to its default. May be repeated.
         #[arg(long = "delete", value_name = "NAME")]
         deletions: Vec<String>,
-        /// Only look whether it would work.
+        /// Validate the request without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
@@ -47,12 +47,12 @@ enum ConfigCommand {
 
 #[derive(Debug, Args)]
 struct Target {
-    /// `topic`, `broker`, `group` or `client-metrics`.
+    /// Resource type: `topic`, `broker`, `group` or `client-metrics`.
     kind: ResourceKind,
-    /// Its name or id.
+    /// Resource name, or broker id.
     #[arg(required_unless_present_any = ["all_brokers"])]
     name: Option<String>,
-    /// What holds for each broker that has no value of its own.
+    /// Select the cluster-wide default for brokers instead of one broker.
     #[arg(long, conflicts_with = "name")]
     all_brokers: bool,
 }
@@ -105,11 +105,11 @@ async fn alter(
             _ => false,
         };
         let message = match (value, same) {
-            (Some(value), true) => format!("{name} is {value} already"),
-            (None, true) => format!("{name} has its default already"),
-            (_, false) if dry_run => format!("{name} could be changed"),
-            (Some(_), false) => format!("{name} is set"),
-            (None, false) => format!("{name} has its default again"),
+            (Some(value), true) => format!("{name} is already set to {value}"),
+            (None, true) => format!("{name} already has its default value"),
+            (_, false) if dry_run => format!("{name} would be changed (dry run)"),
+            (Some(_), false) => format!("set {name}"),
+            (None, false) => format!("reset {name} to its default"),
         };
         Change::new(name, !same && !dry_run, message)
     });
@@ -119,7 +119,7 @@ async fn alter(
 impl Target {
     fn resource(&self) -> Result<Resource, String> {
         if self.all_brokers && self.kind != ResourceKind::Broker {
-            return Err("--all-brokers goes with `broker`".to_owned());
+            return Err("--all-brokers requires the resource type `broker`".to_owned());
         }
         Ok(Resource { kind: self.kind, name: self.name.clone().unwrap_or_default() })
     }
@@ -138,7 +138,7 @@ fn described(entries: &[Entry]) -> String {
         table.row([entry.name.clone(), cell(entry.value.as_ref()), cell(entry.source.as_ref())]);
     }
     if table.is_empty() {
-        "no option was set; --all shows what is in force".to_owned()
+        "no overrides are set; use --all to show all effective values".to_owned()
     } else {
         table.to_string()
     }

@@ -11,26 +11,28 @@ use crate::show;
 use crate::{DEFAULT_ADDRESS, OutputFormat};
 
 /// The heading of these options, which all commands have.
-const WHICH: &str = "Cluster and answer";
+const HEADING: &str = "Connection and output options";
 /// Variables for who does not want to name the same cluster each time.
 const SERVERS: &str = "AQUIFER_BOOTSTRAP_SERVER";
 const CONFIG: &str = "AQUIFER_COMMAND_CONFIG";
 
-/// Which cluster is asked, and how it answers.
+/// The connection and output flags of all commands that use the Kafka protocol.
 #[derive(Debug, Args)]
-pub(crate) struct Connect {
-    /// Brokers to begin with. Default: $AQUIFER_BOOTSTRAP_SERVER, those of the --command-config file, or 127.0.0.1:9092.
-    #[arg(long, short = 'b', value_name = "HOST:PORT,…", value_delimiter = ',', global = true, help_heading = WHICH)]
+pub(crate) struct ConnectionArgs {
+    /// Brokers for the initial connection. Default: $AQUIFER_BOOTSTRAP_SERVER, bootstrap.servers in the --command-config
+    /// file, or 127.0.0.1:9092.
+    #[arg(long, short = 'b', value_name = "HOST:PORT,…", value_delimiter = ',', global = true, help_heading = HEADING)]
     pub(crate) bootstrap_server: Vec<String>,
-    /// A properties file for Kafka's clients or for kcat: security.protocol, sasl.*, ssl.*. Default: $AQUIFER_COMMAND_CONFIG.
-    #[arg(long, value_name = "FILE", global = true, help_heading = WHICH)]
+    /// Client properties file in Kafka or kcat format, for security.protocol, sasl.* and ssl.*. Default:
+    /// $AQUIFER_COMMAND_CONFIG.
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
     pub(crate) command_config: Option<PathBuf>,
-    /// How to answer.
-    #[arg(long, value_enum, default_value = "text", global = true, help_heading = WHICH)]
+    /// Output format.
+    #[arg(long, value_enum, default_value = "text", global = true, help_heading = HEADING)]
     pub(crate) format: OutputFormat,
 }
 
-impl Connect {
+impl ConnectionArgs {
     /// What the --command-config file says.
     pub(super) fn config(&self) -> Result<ClientConfig, ConfigError> {
         Ok(self.file()?.config)

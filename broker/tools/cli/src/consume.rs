@@ -10,53 +10,54 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
 use crate::OutputFormat;
-use crate::connect::Connect;
+use crate::connect::ConnectionArgs;
 use crate::progress::Progress;
-use crate::reading::Reading;
+use crate::reading::OffsetTracker;
 use crate::record::JsonRecord;
 use crate::table::NONE;
 
 /// The arguments of `aquifer consume`.
 #[derive(Debug, Args)]
 pub struct Consume {
-    /// What to read.
+    /// Topic to consume from.
     topic: String,
-    /// Only these partitions.
+    /// Partitions to consume from. Default: all partitions.
     #[arg(long = "partition", short, value_name = "NUMBER,…", value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// Go on where this group is, and keep how far it has come. The group must have no members. Where it has read nothing yet, the
-    /// options below say where to begin.
+    /// Resume from this consumer group's committed offsets, and commit progress to it. The group must have no active
+    /// members. For partitions without a committed offset, --from-beginning, --offset or --from-time sets the start.
     #[arg(long, short = 'g', value_name = "GROUP")]
     group: Option<String>,
     #[command(flatten)]
     start: Start,
-    /// End after so many records.
+    /// Exit after this many records.
     #[arg(long, short = 'n', value_name = "NUMBER")]
     max_messages: Option<u64>,
-    /// End behind the records that are there now. Without it, new ones are waited for.
+    /// Exit at the current end of the partitions instead of waiting for new records.
     #[arg(long)]
     until_end: bool,
-    /// Whether records of transactions that are open or were aborted are read too. Default: isolation.level of the
-    /// --command-config file, or read_uncommitted.
+    /// Whether to read the records of open and aborted transactions. Default: isolation.level in the --command-config
+    /// file, or read_uncommitted.
     #[arg(long, value_enum, value_name = "LEVEL")]
     isolation_level: Option<Isolation>,
-    /// What to print before each value, separated by tabs.
-    #[arg(long, value_enum, value_name = "PART,…", value_delimiter = ',')]
-    show: Vec<Part>,
+    /// Fields to print before each value, separated by tabs.
+    #[arg(long, value_enum, value_name = "FIELD,…", value_delimiter = ',')]
+    show: Vec<RecordField>,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 struct Start {
-    /// Begin with the oldest records. Default: with new ones.
+    /// Start at the earliest offset. Default: consume only new records.
     #[arg(long)]
     from_beginning: bool,
-    /// Begin at this offset; -5 means the last five records of each partition.
+    /// Start at this offset. A negative number counts from the end: -5 reads the last five records of each partition.
     #[arg(long, short, value_name = "NUMBER", allow_hyphen_values = true)]
     offset: Option<i64>,
-    /// Begin with the first record since then: 2026-01-31T18:30:00Z, 2h (ago), or milliseconds since 1970.
+    /// Start at the first record at or after this time: a timestamp (2026-01-31T18:30:00Z), an age (2h), or milliseconds
+    /// since the Unix epoch.
     #[arg(long, value_name = "TIME")]
     from_time: Option<When>,
 }
@@ -65,18 +66,23 @@ struct Start {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 enum Isolation {
-    /// All records.
+    /// Read all records.
     ReadUncommitted,
-    /// Those of committed transactions, and those without one.
+    /// Read only committed and non-transactional records.
     ReadCommitted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Part {
+enum RecordField {
+    /// The record timestamp.
     Time,
+    /// The partition number.
     Partition,
+    /// The offset.
     Offset,
+    /// The headers, as comma-separated NAME=VALUE pairs.
     Headers,
+    /// The key.
     Key,
 }
 
@@ -95,7 +101,7 @@ pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
         committed.retain(|place, _| starts.contains_key(place));
         starts.extend(committed.into_iter().map(|(place, at)| (place, at.offset)));
     }
-    let mut reading = Reading::begin(&client, group, &starts).await?;
+    let mut tracker = OffsetTracker::begin(&client, group, &starts).await?;
     let there = starts.iter().map(|(place, start)| (ends[place] - start).max(0).unsigned_abs()).sum();
     let most = consume.max_messages.unwrap_or(u64::MAX);
     let total = if consume.until_end { most.min(there) } else { most };
@@ -136,10 +142,10 @@ pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
             true => (place, (*next).min(ends[place])),
             false => (place, *next),
         });
-        reading.advance(&consume.topic, &records, positions);
-        reading.keep_if_due().await?;
+        tracker.advance(&consume.topic, &records, positions);
+        tracker.keep_if_due().await?;
     }
-    reading.keep().await?;
+    tracker.keep().await?;
     progress.end();
     Ok(())
 }
@@ -214,7 +220,7 @@ impl Consume {
     }
 }
 
-impl Part {
+impl RecordField {
     fn of(self, record: &ConsumedRecord) -> Bytes {
         match self {
             Self::Time => time_text(record.timestamp_ms).into(),

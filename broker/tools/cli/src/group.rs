@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
-use crate::connect::{Change, Connect};
+use crate::connect::{Change, ConnectionArgs};
 use crate::table::{NONE, Table, cell};
 
 /// The arguments of `aquifer group`.
@@ -19,28 +19,28 @@ pub struct GroupArguments {
     #[command(subcommand)]
     command: GroupCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    /// All groups.
+    /// List consumer groups.
     #[command(alias = "ls")]
     List,
-    /// How far groups have read each partition, how much is left, and who reads it.
+    /// Show the committed offset, lag and consumer of each partition of a group.
     Describe {
-        /// Their names.
+        /// Group ids.
         #[arg(required = true, value_name = "GROUP")]
         names: Vec<String>,
     },
-    /// Have a group without members go on from other offsets. Shows them; --execute sets them.
+    /// Reset the offsets of a group that has no active members. Without --execute, only previews the new offsets.
     Reset(Reset),
-    /// Delete groups without members, with the offsets that they have committed.
+    /// Delete groups and their committed offsets. The groups must have no active members.
     Delete {
-        /// Their names.
+        /// Group ids.
         #[arg(required = true, value_name = "GROUP")]
         names: Vec<String>,
-        /// Names without a group are no error.
+        /// Do not fail if a group does not exist.
         #[arg(long)]
         if_exists: bool,
     },
@@ -48,15 +48,15 @@ enum GroupCommand {
 
 #[derive(Debug, Args)]
 struct Reset {
-    /// Its name.
+    /// Group id.
     #[arg(value_name = "GROUP")]
     name: String,
-    /// A topic, or some of its partitions; may be repeated. Default: all that the group has read.
+    /// Topic, or partitions of a topic, to reset. May be repeated. Default: all partitions with a committed offset.
     #[arg(long = "topic", value_name = "TOPIC[:PARTITION,…]")]
     topics: Vec<Selection>,
     #[command(flatten)]
     to: Target,
-    /// Set the offsets.
+    /// Commit the new offsets instead of previewing them.
     #[arg(long)]
     execute: bool,
 }
@@ -64,19 +64,20 @@ struct Reset {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct Target {
-    /// To the first record that is still there.
+    /// Reset to the earliest offset.
     #[arg(long)]
     to_earliest: bool,
-    /// Behind the last record.
+    /// Reset to the latest offset.
     #[arg(long)]
     to_latest: bool,
-    /// To this offset.
+    /// Reset to this offset.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// By so many records from where it is, back if negative.
+    /// Move the committed offset by this many records; a negative number moves it back.
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     shift_by: Option<i64>,
-    /// To the first record since then: 2026-01-31T18:30:00Z, 2h (ago), or milliseconds since 1970.
+    /// Reset to the first record at or after this time: a timestamp (2026-01-31T18:30:00Z), an age (2h), or milliseconds
+    /// since the Unix epoch.
     #[arg(long, value_name = "TIME")]
     to_time: Option<When>,
 }
@@ -138,14 +139,14 @@ struct Progress {
 }
 
 #[derive(Debug, Serialize)]
-struct ResetAnswer {
+struct ResetResult {
     changed: bool,
     executed: bool,
-    offsets: Vec<Moved>,
+    offsets: Vec<OffsetChange>,
 }
 
 #[derive(Debug, Serialize)]
-struct Moved {
+struct OffsetChange {
     topic: String,
     partition: i32,
     before: Option<i64>,
@@ -181,7 +182,7 @@ pub async fn run(arguments: &GroupArguments) -> Result<(), Box<dyn Error>> {
             for name in names {
                 let change = match client.delete_group(name).await {
                     Err(error) if *if_exists && error.code() == Some(ResponseError::GroupIdNotFound) => {
-                        Ok(Change::new(name, false, format!("there is no group '{name}'")))
+                        Ok(Change::new(name, false, format!("group '{name}' does not exist")))
                     }
                     deleted => deleted.map(|()| Change::new(name, true, format!("deleted group '{name}'"))),
                 };
@@ -236,12 +237,14 @@ fn progress(
     }
 }
 
-async fn run_reset(client: &Client, reset: &Reset) -> Result<ResetAnswer, Box<dyn Error>> {
+async fn run_reset(client: &Client, reset: &Reset) -> Result<ResetResult, Box<dyn Error>> {
     let committed = client.committed(&reset.name).await?;
     let committed: BTreeMap<_, _> = committed.into_iter().map(|(place, at)| (place, at.offset)).collect();
     let places = selected(client, &reset.topics, &committed).await?;
     if places.is_empty() {
-        return Err(format!("group '{}' has committed nothing: name topics with --topic", reset.name).into());
+        return Err(
+            format!("group '{}' has no committed offsets; specify topics with --topic", reset.name).into()
+        );
     }
     let begins = client.offsets(&places, At::Begin).await?;
     let ends = client.offsets(&places, At::End).await?;
@@ -258,7 +261,7 @@ async fn run_reset(client: &Client, reset: &Reset) -> Result<ResetAnswer, Box<dy
             Target { to_offset: Some(offset), .. } => *offset,
             Target { shift_by: Some(number), .. } => {
                 let at = committed.get(place);
-                at.ok_or_else(|| format!("{place}: nothing was committed that could be shifted"))?
+                at.ok_or_else(|| format!("{place}: there is no committed offset to shift"))?
                     .saturating_add(*number)
             }
             Target { .. } => at_time[place],
@@ -272,11 +275,11 @@ async fn run_reset(client: &Client, reset: &Reset) -> Result<ResetAnswer, Box<dy
         .into_iter()
         .map(|(place, after)| {
             let before = committed.get(&place).copied();
-            Moved { topic: place.topic, partition: place.partition, before, after }
+            OffsetChange { topic: place.topic, partition: place.partition, before, after }
         })
         .collect();
     let changed = reset.execute && offsets.iter().any(|moved| moved.before != Some(moved.after));
-    Ok(ResetAnswer { changed, executed: reset.execute, offsets })
+    Ok(ResetResult { changed, executed: reset.execute, offsets })
 }
 
 /// The partitions that are meant: those named, or all that the group has committed.
@@ -305,7 +308,7 @@ fn listed(groups: &[Listed]) -> String {
         let protocol = if group.protocol.is_empty() { NONE.to_owned() } else { group.protocol.clone() };
         table.row([group.group.clone(), protocol, cell(group.state.as_ref())]);
     }
-    if table.is_empty() { "there are no groups".to_owned() } else { table.to_string() }
+    if table.is_empty() { "no groups found".to_owned() } else { table.to_string() }
 }
 
 fn described(group: &Described) -> String {
@@ -323,15 +326,15 @@ fn described(group: &Described) -> String {
     }
     let Described { group: name, state, members, lag, .. } = group;
     let lag = match (lag, &group.caveat) {
-        (None, None) => "not known, as nothing was committed".to_owned(),
-        (None, Some(caveat)) => format!("not known ({caveat})"),
+        (None, None) => "unknown (no committed offsets)".to_owned(),
+        (None, Some(caveat)) => format!("unknown ({caveat})"),
         (Some(lag), None) => lag.to_string(),
         (Some(lag), Some(caveat)) => format!("{lag}, {caveat}"),
     };
     format!("group '{name}': {state}, members: {members}, lag: {lag}\n{table}")
 }
 
-fn moved(answer: &ResetAnswer) -> String {
+fn moved(answer: &ResetResult) -> String {
     let mut table = Table::new(["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
     for moved in &answer.offsets {
         table.row([
@@ -341,7 +344,11 @@ fn moved(answer: &ResetAnswer) -> String {
             moved.after.to_string(),
         ]);
     }
-    let end = if answer.executed { "set" } else { "nothing is changed yet: --execute sets these offsets" };
+    let end = if answer.executed {
+        "the offsets were reset"
+    } else {
+        "dry run: add --execute to commit these offsets"
+    };
     format!("{table}{end}")
 }
 

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::connect::Connect;
+use crate::connect::ConnectionArgs;
 use crate::user::read_password;
 
 /// How long one answer may take.
@@ -26,7 +26,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 const MOST_BYTES: usize = 16 << 20;
 
 /// A node by its own word.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct NodePage {
     /// The port that was asked.
     pub(crate) address: String,
@@ -46,18 +46,18 @@ pub(crate) struct NodePage {
     pub(crate) unreadable_objects: Option<u64>,
 }
 
-/// Who asks nodes, with what they may ask for.
-pub(super) struct Visitor {
+/// Reads the HTTP ports of nodes.
+pub(super) struct NodeHttpClient {
     tls: Option<ClientTls>,
     password: Option<Secret>,
 }
 
 const TLS: &str = "https://";
 
-impl Visitor {
+impl NodeHttpClient {
     /// `addresses` are those that will be asked.
     pub(super) fn new(
-        connect: &Connect,
+        connect: &ConnectionArgs,
         addresses: &[String],
         password: Option<&Path>,
     ) -> Result<Self, Box<dyn Error>> {
@@ -78,15 +78,18 @@ impl Visitor {
             match told {
                 StatusCode::OK => {}
                 StatusCode::UNAUTHORIZED => {
-                    return Err("it wants its http.password: --http-password-file".to_owned());
+                    return Err(
+                        "authentication required; pass http.password with --http-password-file".to_owned()
+                    );
                 }
-                other => return Err(format!("/metrics answers {other}")),
+                other => return Err(format!("/metrics returned {other}")),
             }
             let ready = status == StatusCode::OK;
             Ok::<_, String>((Some(reason.trim().to_owned()).filter(|_| !ready), metrics))
         };
-        let (not_ready, metrics) =
-            asked.await.unwrap_or_else(|error| (Some(format!("its HTTP port: {error}")), String::new()));
+        let (not_ready, metrics) = asked
+            .await
+            .unwrap_or_else(|error| (Some(format!("cannot query its HTTP port: {error}")), String::new()));
         NodePage {
             address: address.to_owned(),
             not_ready,
@@ -101,7 +104,7 @@ impl Visitor {
 
     async fn get(&self, address: &str, path: &str) -> Result<(StatusCode, String), String> {
         let answered = timeout(LIMIT, self.exchange(address, path)).await;
-        answered.map_err(|_| format!("no answer within {LIMIT:?}"))?.map_err(|error| error.to_string())
+        answered.map_err(|_| format!("no response within {LIMIT:?}"))?.map_err(|error| error.to_string())
     }
 
     async fn exchange(&self, address: &str, path: &str) -> Exchanged {

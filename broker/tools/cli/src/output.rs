@@ -27,7 +27,7 @@ pub fn report(error: &dyn Error) {
     while let Some(error) = cause {
         let text = error.to_string();
         if !shown.contains(&text) {
-            eprintln!("  because: {}", printable(&text));
+            eprintln!("  caused by: {}", printable(&text));
         }
         shown = text;
         cause = error.source();

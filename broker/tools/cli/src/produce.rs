@@ -21,7 +21,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, BufReader};
 use tokio::time::timeout;
 
 use crate::assignment::Assignment;
-use crate::connect::Connect;
+use crate::connect::ConnectionArgs;
 use crate::progress::Progress;
 use crate::record::JsonRecord;
 use crate::text_input::without_bom;
@@ -36,30 +36,31 @@ const LINGER: Duration = Duration::from_millis(5);
 /// The arguments of `aquifer produce`.
 #[derive(Debug, Args)]
 pub struct Produce {
-    /// Where the records go.
+    /// Topic to produce to.
     topic: String,
-    /// A file with one record a line; default: standard input.
+    /// Input file with one record per line. Default: standard input.
     file: Option<PathBuf>,
-    /// To this partition; default: by key, as Java's producers do.
+    /// Partition to produce to. Default: chosen by key, as the Java producer does.
     #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// The key of all records.
+    /// Key for all records.
     #[arg(long, short)]
     key: Option<String>,
-    /// What stands between key and value in each line.
+    /// Separator between the key and the value in each line.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["key", "json"])]
     key_separator: Option<String>,
-    /// A header of all records; may be repeated.
+    /// Header to add to all records. May be repeated.
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", conflicts_with = "json")]
     headers: Vec<Assignment>,
-    /// Each line is JSON as `aquifer consume --format json` prints it: value (null for a tombstone), and perhaps key, headers and time.
+    /// Read each line as JSON in the format of `aquifer consume --format json`: `value` (null for a tombstone), and
+    /// optionally `key`, `headers` and `time`.
     #[arg(long, conflicts_with = "key")]
     json: bool,
-    /// How to compress.
+    /// Compression codec.
     #[arg(long, value_enum, default_value = "none")]
     compression: Codec,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -84,15 +85,15 @@ impl From<Codec> for Compression {
 }
 
 #[derive(Debug, Serialize)]
-struct Answer {
+struct ProduceSummary {
     topic: String,
     records: usize,
-    partitions: Vec<Part>,
+    partitions: Vec<PartitionSummary>,
 }
 
 /// What went to a partition.
 #[derive(Debug, Serialize)]
-struct Part {
+struct PartitionSummary {
     partition: i32,
     records: usize,
     /// Offset of the first record.
@@ -101,14 +102,14 @@ struct Part {
 
 /// Why the input was not written to its end.
 #[derive(Debug)]
-enum Stop {
+enum ProduceError {
     /// This line cannot be read. All lines before it are written.
     BadLine { line: usize, reason: String },
     /// The cluster did not acknowledge all records of these lines. All lines before them are written.
     Unacknowledged { first: usize, last: usize, reason: String },
 }
 
-impl Stop {
+impl ProduceError {
     /// The error, with what the user needs to continue without writing a record twice.
     fn message(&self, topic: &str, written: usize) -> String {
         let wrote = format!("wrote {} to topic '{topic}'", Counted(written, "record"));
@@ -129,7 +130,7 @@ pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     let producer = Producer::new(&client, &produce.topic, produce.compression.into()).await;
     let mut producer = producer.map_err(|error| match error.code() {
         Some(ResponseError::UnknownTopicOrPartition) => {
-            format!("{error}; `aquifer topic create {}` makes it", produce.topic)
+            format!("{error}; create the topic with `aquifer topic create {}`", produce.topic)
         }
         _ => error.to_string(),
     })?;
@@ -139,13 +140,13 @@ pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     // Somebody who types sees what was typed.
     let typed = produce.file.is_none() && std::io::stdin().is_terminal();
     let progress = if typed { Progress::none() } else { Progress::bytes("writing", size) };
-    let mut parts = BTreeMap::<i32, Part>::new();
+    let mut parts = BTreeMap::<i32, PartitionSummary>::new();
     let written = produce.write(Lines::new(input), &mut producer, &progress, &mut parts).await;
     progress.end();
-    let parts: Vec<Part> = parts.into_values().collect();
+    let parts: Vec<PartitionSummary> = parts.into_values().collect();
     let records = parts.iter().map(|part| part.records).sum();
     written.map_err(|stop| stop.message(&produce.topic, records))?;
-    let answer = Answer { topic: produce.topic.clone(), records, partitions: parts };
+    let answer = ProduceSummary { topic: produce.topic.clone(), records, partitions: parts };
     produce
         .connect
         .say(&answer, format!("wrote {} to topic '{}'", Counted(records, "record"), produce.topic));
@@ -159,12 +160,13 @@ impl Produce {
         mut lines: Lines<impl AsyncBufRead + Unpin>,
         producer: &mut Producer<'_>,
         progress: &Progress,
-        parts: &mut BTreeMap<i32, Part>,
-    ) -> Result<(), Stop> {
+        parts: &mut BTreeMap<i32, PartitionSummary>,
+    ) -> Result<(), ProduceError> {
         loop {
             let first = lines.number + 1;
             let batch = lines.next_batch().await;
-            let batch = batch.map_err(|error| Stop::BadLine { line: first, reason: error.to_string() })?;
+            let batch =
+                batch.map_err(|error| ProduceError::BadLine { line: first, reason: error.to_string() })?;
             if batch.is_empty() {
                 return Ok(());
             }
@@ -174,7 +176,7 @@ impl Produce {
                 match self.record(line, text) {
                     Ok(record) => records.extend(record),
                     Err(reason) => {
-                        bad = Some(Stop::BadLine { line, reason });
+                        bad = Some(ProduceError::BadLine { line, reason });
                         break;
                     }
                 }
@@ -182,9 +184,10 @@ impl Produce {
             }
             let sent = producer.send(self.partition, &records).await;
             for written in
-                sent.map_err(|error| Stop::Unacknowledged { first, last, reason: error.to_string() })?
+                sent.map_err(|error| ProduceError::Unacknowledged { first, last, reason: error.to_string() })?
             {
-                let new = Part { partition: written.partition, records: 0, offset: written.offset };
+                let new =
+                    PartitionSummary { partition: written.partition, records: 0, offset: written.offset };
                 parts.entry(written.partition).or_insert(new).records += written.records;
             }
             bad.map_or(Ok(()), Err)?;
@@ -220,7 +223,7 @@ impl Produce {
             None => (self.key.clone().map(Bytes::from), line),
             Some(separator) => {
                 let at = line.windows(separator.len().max(1)).position(|part| part == separator.as_bytes());
-                let at = at.ok_or_else(|| format!("there is no '{separator}' behind a key"))?;
+                let at = at.ok_or_else(|| format!("the key separator '{separator}' is missing"))?;
                 (Some(line.slice(..at)), line.slice(at + separator.len()..))
             }
         };

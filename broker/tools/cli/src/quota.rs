@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::assignment::Assignment;
-use crate::connect::{Change, Connect};
+use crate::connect::{Change, ConnectionArgs};
 use crate::table::Table;
 
 /// The arguments of `aquifer quota`.
@@ -17,38 +17,38 @@ pub struct QuotaArguments {
     #[command(subcommand)]
     command: QuotaCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Subcommand)]
 enum QuotaCommand {
-    /// All quotas.
+    /// List client quotas.
     #[command(alias = "ls")]
     List,
-    /// Limit users, clients or addresses, or stop limiting them.
+    /// Set or delete the quotas of a user, client id or IP address.
     Alter {
         #[command(flatten)]
-        who: Who,
-        /// A limit: producer_byte_rate, consumer_byte_rate, request_percentage, …; may be repeated.
+        who: EntityArgs,
+        /// Set a quota, such as producer_byte_rate, consumer_byte_rate or request_percentage. May be repeated.
         #[arg(long = "set", value_name = "NAME=NUMBER", required_unless_present = "deletions")]
         values: Vec<Assignment>,
-        /// Take a limit away; may be repeated.
+        /// Delete a quota. May be repeated.
         #[arg(long = "delete", value_name = "NAME")]
         deletions: Vec<String>,
     },
 }
 
-/// `*` is everybody without a quota of their own.
+/// The entity that a quota applies to. `*` selects the default quota.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
-struct Who {
-    /// A user; `*` for all without a limit of their own.
+struct EntityArgs {
+    /// User name, or `*` for the default quota of users.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// A `client.id`; with --user, of that user.
+    /// Client id, or `*` for the default quota of client ids. With --user, applies only to that user's clients.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// An address that connects.
+    /// Client IP address, or `*` for the default quota of addresses.
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["user", "client_id"])]
     ip: Option<String>,
 }
@@ -73,7 +73,7 @@ pub async fn run(arguments: &QuotaArguments) -> Result<(), Box<dyn Error>> {
         QuotaCommand::Alter { who, values, deletions } => {
             let mut changes = BTreeMap::new();
             for Assignment { name, value } in values {
-                let number: f64 = value.parse().map_err(|_| format!("{name}: '{value}' is no number"))?;
+                let number: f64 = value.parse().map_err(|_| format!("{name}: '{value}' is not a number"))?;
                 changes.insert(name.clone(), Some(number));
             }
             changes.extend(deletions.iter().map(|name| (name.clone(), None)));
@@ -95,17 +95,17 @@ async fn alter(
     let changes = wanted.iter().map(|(name, value)| {
         let same = present.get(name) == value.as_ref();
         let message = match (value, same) {
-            (Some(value), true) => format!("{name} of {} is {value} already", shown(entity)),
-            (Some(value), false) => format!("{name} of {} is {value} now", shown(entity)),
-            (None, true) => format!("{} has no {name}", shown(entity)),
-            (None, false) => format!("{} has no {name} any more", shown(entity)),
+            (Some(value), true) => format!("{name} for {} is already {value}", shown(entity)),
+            (Some(value), false) => format!("set {name} for {} to {value}", shown(entity)),
+            (None, true) => format!("{name} is not set for {}", shown(entity)),
+            (None, false) => format!("deleted {name} for {}", shown(entity)),
         };
         Change::new(name, !same, message)
     });
     Ok(changes.collect())
 }
 
-impl Who {
+impl EntityArgs {
     fn entity(&self) -> QuotaEntity {
         let parts = [("user", &self.user), ("client-id", &self.client_id), ("ip", &self.ip)];
         let given = parts.into_iter().filter_map(|(kind, name)| Some((kind.to_owned(), name.clone()?)));
@@ -125,5 +125,5 @@ fn listed(quotas: &[Quota]) -> String {
             table.row([shown(&quota.entity), name.clone(), value.to_string()]);
         }
     }
-    if table.is_empty() { "there are no quotas".to_owned() } else { table.to_string() }
+    if table.is_empty() { "no quotas found".to_owned() } else { table.to_string() }
 }

@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant};
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
 
 /// A group's place in each partition that is read.
-pub(super) struct Reading<'a> {
+pub(super) struct OffsetTracker<'a> {
     client: &'a Client,
     /// Without one nothing is kept.
     group: Option<&'a str>,
@@ -18,7 +18,7 @@ pub(super) struct Reading<'a> {
     kept_at: Instant,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> OffsetTracker<'a> {
     /// Begins at `starts`.
     ///
     /// # Errors

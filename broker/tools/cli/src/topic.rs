@@ -4,13 +4,14 @@ use std::error::Error;
 use std::time::Duration;
 
 use aquifer_kafka_client::{Client, ClientError, NewTopic, Topic};
+use aquifer_types::Counted;
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::assignment::Assignment;
-use crate::connect::{Change, Connect};
+use crate::connect::{Change, ConnectionArgs};
 use crate::table::{Table, cell};
 
 /// How often, and after which pause, brokers are asked again for what all of them will know soon.
@@ -23,60 +24,60 @@ pub struct TopicArguments {
     #[command(subcommand)]
     command: TopicCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Subcommand)]
 enum TopicCommand {
-    /// All topics.
+    /// List topics.
     #[command(alias = "ls")]
     List {
-        /// Also those in which brokers keep something of their own.
+        /// Include internal topics.
         #[arg(long)]
         internal: bool,
     },
-    /// The partitions of topics: who leads them, and who has copies.
+    /// Show the leader and replicas of each partition of a topic.
     Describe {
-        /// Their names.
+        /// Topic names.
         #[arg(required = true, value_name = "TOPIC")]
         names: Vec<String>,
     },
-    /// Make topics.
+    /// Create topics.
     Create {
-        /// Their names.
+        /// Topic names.
         #[arg(required = true, value_name = "TOPIC")]
         names: Vec<String>,
-        /// How many partitions; default: the cluster's `num.partitions`.
+        /// Number of partitions. Default: the cluster's `num.partitions`.
         #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// How many copies of each; default: the cluster's `default.replication.factor`.
+        /// Replication factor. Default: the cluster's `default.replication.factor`.
         #[arg(long, short, value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
-        /// An option of the topic; may be repeated.
+        /// Topic configuration override. May be repeated.
         #[arg(long = "config", short, value_name = "NAME=VALUE")]
         configs: Vec<Assignment>,
-        /// Leave a topic of that name as it is.
+        /// Do not fail if a topic already exists; leave it unchanged.
         #[arg(long)]
         if_not_exists: bool,
-        /// Only look whether it would work.
+        /// Validate the request without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Give a topic more partitions.
+    /// Increase the partition count of a topic.
     Alter {
-        /// Its name.
+        /// Topic name.
         #[arg(value_name = "TOPIC")]
         name: String,
-        /// How many it has afterwards; they cannot become fewer.
+        /// New total number of partitions. The count cannot be reduced.
         #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: i32,
     },
-    /// Delete topics with all their records.
+    /// Delete topics and all their records.
     Delete {
-        /// Their names.
+        /// Topic names.
         #[arg(required = true, value_name = "TOPIC")]
         names: Vec<String>,
-        /// Names without a topic are no error.
+        /// Do not fail if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
     },
@@ -138,7 +139,7 @@ pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
             for name in names {
                 let change = match client.delete_topic(name).await {
                     Err(error) if *if_exists && is(&error, ResponseError::UnknownTopicOrPartition) => {
-                        Ok(Change::new(name, false, format!("there is no topic '{name}'")))
+                        Ok(Change::new(name, false, format!("topic '{name}' does not exist")))
                     }
                     deleted => deleted.map(|()| Change::new(name, true, format!("deleted topic '{name}'"))),
                 };
@@ -158,10 +159,12 @@ fn create_change(
 ) -> Result<Change, ClientError> {
     match created {
         Err(error) if if_not_exists && is(&error, ResponseError::TopicAlreadyExists) => {
-            Ok(Change::new(name, false, format!("topic '{name}' is there already")))
+            Ok(Change::new(name, false, format!("topic '{name}' already exists")))
         }
         Err(error) => Err(error),
-        Ok(()) if dry_run => Ok(Change::new(name, false, format!("topic '{name}' could be created"))),
+        Ok(()) if dry_run => {
+            Ok(Change::new(name, false, format!("topic '{name}' would be created (dry run)")))
+        }
         Ok(()) => Ok(Change::new(name, true, format!("created topic '{name}'"))),
     }
 }
@@ -170,7 +173,11 @@ async fn grow(client: &Client, name: &str, partitions: i32) -> Result<Change, Cl
     let topics = client.metadata(Some(&[name])).await?.topics;
     let present = topics.first().map_or(0, |topic| topic.partitions.len());
     if i32::try_from(present) == Ok(partitions) {
-        return Ok(Change::new(name, false, format!("topic '{name}' has {present} partitions already")));
+        return Ok(Change::new(
+            name,
+            false,
+            format!("topic '{name}' already has {}", Counted(present, "partition")),
+        ));
     }
     match client.grow_topic(name, partitions).await {
         // Who told of the partitions may have been behind.
@@ -180,12 +187,16 @@ async fn grow(client: &Client, name: &str, partitions: i32) -> Result<Change, Cl
             return Ok(Change::new(
                 name,
                 false,
-                format!("topic '{name}' has {partitions} partitions already"),
+                format!("topic '{name}' already has {partitions} partitions"),
             ));
         }
         grown => grown?,
     }
-    Ok(Change::new(name, true, format!("topic '{name}' has {partitions} partitions now, before {present}")))
+    Ok(Change::new(
+        name,
+        true,
+        format!("increased the partition count of topic '{name}' from {present} to {partitions}"),
+    ))
 }
 
 /// Whether the topic turns out to have so many partitions.
@@ -233,7 +244,7 @@ fn listed(topics: &[DescribedTopic]) -> String {
             leaderless.to_string(),
         ]);
     }
-    if table.is_empty() { "there are no topics".to_owned() } else { table.to_string() }
+    if table.is_empty() { "no topics found".to_owned() } else { table.to_string() }
 }
 
 fn described(topics: &[DescribedTopic]) -> String {

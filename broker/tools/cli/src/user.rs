@@ -12,7 +12,7 @@ use aquifer_kafka_client::{Client, ClientError, DEFAULT_ITERATIONS};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::connect::{Change, Connect};
+use crate::connect::{Change, ConnectionArgs};
 use crate::table::Table;
 use crate::text_input::without_bom;
 
@@ -22,38 +22,38 @@ pub struct UserArguments {
     #[command(subcommand)]
     command: UserCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Subcommand)]
 enum UserCommand {
-    /// All users who log in by SCRAM.
+    /// List SCRAM users.
     #[command(alias = "ls")]
     List,
-    /// Make a user, or give one a new password. It is asked for unless a file has it.
+    /// Create a SCRAM user, or change a user's password. Prompts for the password unless --password-file is set.
     Create {
-        /// Their name.
+        /// User name.
         #[arg(value_name = "USER")]
         name: String,
-        /// The file with the password, its first line; `-` for standard input.
+        /// File whose first line is the password, or `-` for standard input.
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
-        /// How they may log in; default: SCRAM-SHA-256 and SCRAM-SHA-512.
+        /// SCRAM mechanisms to create credentials for. Default: SCRAM-SHA-256 and SCRAM-SHA-512.
         #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = mechanism)]
         mechanism: Vec<ScramMechanism>,
-        /// How often the password is hashed: more cost who guesses it, and each login.
+        /// Number of SCRAM hash iterations. A higher number slows down both password guessing and each login.
         #[arg(long, default_value_t = DEFAULT_ITERATIONS)]
         iterations: NonZeroU32,
-        /// Leave a user of that name with their password.
+        /// Keep the current password if the user already exists.
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// Delete users. Their ACLs stay.
+    /// Delete users. Their ACLs are not deleted.
     Delete {
-        /// Their names.
+        /// User names.
         #[arg(required = true, value_name = "USER")]
         names: Vec<String>,
-        /// Names without a user are no error.
+        /// Do not fail if a user does not exist.
         #[arg(long)]
         if_exists: bool,
     },
@@ -81,7 +81,7 @@ pub async fn run(arguments: &UserArguments) -> Result<(), Box<dyn Error>> {
         UserCommand::Create { name, password_file, mechanism, iterations, if_not_exists } => {
             let known = client.users().await?.iter().any(|user| user.name == *name);
             if known && *if_not_exists {
-                let there = Change::new(name, false, format!("user '{name}' is there already"));
+                let there = Change::new(name, false, format!("user '{name}' already exists"));
                 return Ok(connect.say_changes([Ok(there)])?);
             }
             let password = match password_file {
@@ -91,7 +91,7 @@ pub async fn run(arguments: &UserArguments) -> Result<(), Box<dyn Error>> {
             let mechanisms = if mechanism.is_empty() { &ScramMechanism::ALL[..] } else { mechanism };
             client.set_password(name, &password, mechanisms, *iterations).await?;
             let message = if known {
-                format!("user '{name}' has a new password")
+                format!("changed the password of user '{name}'")
             } else {
                 format!("created user '{name}'")
             };
@@ -112,7 +112,7 @@ async fn delete(client: &Client, name: &str, if_exists: bool) -> Result<Change, 
     let users = client.users().await?;
     let mechanisms: Vec<_> = match users.iter().find(|user| user.name == name) {
         Some(user) => user.mechanisms.iter().map(|(mechanism, _)| *mechanism).collect(),
-        None if if_exists => return Ok(Change::new(name, false, format!("there is no user '{name}'"))),
+        None if if_exists => return Ok(Change::new(name, false, format!("user '{name}' does not exist"))),
         // The broker says what is wrong.
         None => ScramMechanism::ALL.to_vec(),
     };
@@ -144,15 +144,16 @@ pub(super) fn read_password(path: &Path) -> Result<String, String> {
 /// Asks twice on the terminal, without showing what is typed.
 fn ask_password(user: &str) -> Result<String, String> {
     let ask = |question: String| {
-        rpassword::prompt_password(question)
-            .map_err(|error| format!("no terminal to ask for a password: {error}; give a --password-file"))
+        rpassword::prompt_password(question).map_err(|error| {
+            format!("cannot prompt for a password without a terminal: {error}; use --password-file")
+        })
     };
-    let password = ask(format!("Password of '{user}': "))?;
+    let password = ask(format!("Password for '{user}': "))?;
     if password.is_empty() {
-        return Err("an empty password cannot log in".to_owned());
+        return Err("the password must not be empty".to_owned());
     }
-    if ask("Again: ".to_owned())? != password {
-        return Err("the two passwords differ".to_owned());
+    if ask("Confirm password: ".to_owned())? != password {
+        return Err("the passwords do not match".to_owned());
     }
     Ok(password)
 }
@@ -162,7 +163,7 @@ fn listed(users: &[Listed]) -> String {
     for user in users {
         table.row([user.user.clone(), user.mechanisms.join(", ")]);
     }
-    if table.is_empty() { "no user logs in by SCRAM".to_owned() } else { table.to_string() }
+    if table.is_empty() { "no SCRAM users found".to_owned() } else { table.to_string() }
 }
 
 #[cfg(test)]

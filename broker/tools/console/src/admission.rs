@@ -49,16 +49,24 @@ impl AccessDenied {
         match self {
             Self::Password => "Enter the password that is set in http.password.",
             Self::Remote => {
-                "This cluster has no authentication, so the console accepts requests only from the node's own host. Run `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644, set http.password and http.security.protocol=SSL, or enable SASL authentication for clients."
+                "This cluster has no authentication, so the console accepts requests only from the node's \
+                 own host. Run `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644, set \
+                 http.password and http.security.protocol=SSL, or enable SASL authentication for clients."
             }
             Self::Forwarded => {
-                "This cluster has no authentication, so the console does not accept requests through a proxy. Run `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644, set http.password, or enable SASL authentication for clients."
+                "This cluster has no authentication, so the console does not accept requests through a \
+                 proxy. Run `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644, set \
+                 http.password, or enable SASL authentication for clients."
             }
             Self::ForeignName => {
-                "This cluster has no authentication, so the console accepts no host name other than localhost. Use 127.0.0.1 or localhost, set http.password, or enable SASL authentication for clients."
+                "This cluster has no authentication, so the console accepts no host name other than \
+                 localhost. Use 127.0.0.1 or localhost, set http.password, or enable SASL authentication \
+                 for clients."
             }
             Self::Plain => {
-                "The console does not accept passwords over an unencrypted connection. Set http.security.protocol=SSL and use https, or run `ssh -L 9644:127.0.0.1:9644 HOST` and open http://127.0.0.1:9644."
+                "The console does not accept passwords over an unencrypted connection. Set \
+                 http.security.protocol=SSL and use https, or run `ssh -L 9644:127.0.0.1:9644 HOST` and \
+                 open http://127.0.0.1:9644."
             }
         }
     }

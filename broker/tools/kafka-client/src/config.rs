@@ -68,7 +68,8 @@ pub enum ConfigError {
     Jaas(#[from] JaasError),
     /// There is no user or no password to log in with.
     #[error(
-        "sasl.jaas.config is missing or has no username and password; set it to org.apache.kafka.common.security.scram.ScramLoginModule required username=\"…\" password=\"…\";"
+        "sasl.jaas.config is missing or has no username and password; set it to \
+         org.apache.kafka.common.security.scram.ScramLoginModule required username=\"…\" password=\"…\";"
     )]
     NoLogin,
     /// A way to log in that this client has not.

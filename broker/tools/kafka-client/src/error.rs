@@ -134,7 +134,8 @@ fn refusal(code: ResponseError, message: Option<&str>) -> String {
 fn remedy(code: ResponseError) -> Option<&'static str> {
     match code {
         ResponseError::SecurityDisabled => Some(
-            "ACLs require authorizer.class.name on the brokers; `aquifer quickstart --secure` starts a cluster with ACLs enabled",
+            "ACLs require authorizer.class.name on the brokers; `aquifer quickstart --secure` starts a \
+             cluster with ACLs enabled",
         ),
         _ => None,
     }

@@ -15,7 +15,8 @@ pub fn spool_concerns(is_store_unavailable: bool, room_bytes: u64, unreadable_ob
     let unreadable = (unreadable_objects > 0).then(|| {
         let objects = Counted(unreadable_objects as usize, "object");
         format!(
-            "{objects} not yet uploaded to the object store, with no spool replica on a live broker: start the nodes that are down"
+            "{objects} not yet uploaded to the object store, with no spool replica on a live broker: start \
+             the nodes that are down"
         )
     });
     away.into_iter().chain(unreadable).collect()

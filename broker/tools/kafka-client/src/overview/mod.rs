@@ -265,15 +265,20 @@ impl Overview {
         let nodes = self.nodes.iter().filter(|node| node.serves);
         let leaving = nodes.filter_map(|node| Some((node.id, node.leads, node.leaving?)));
         let notes = leaving.map(|(id, leads, how)| match how {
-            how if how == stopping => format!("node {id} is stopping: other nodes are taking over its partitions"),
+            how if how == stopping => {
+                format!("node {id} is stopping: other nodes are taking over its partitions")
+            }
             how if how == draining => {
                 format!("node {id} is draining: it still leads {}", counted(leads))
             }
             how if how == drained => {
-                format!("node {id} is drained: it leads no partitions until you run `aquifer node resume {id}`")
+                format!(
+                    "node {id} is drained: it leads no partitions until you run `aquifer node resume {id}`"
+                )
             }
             _ => format!(
-                "node {id} is being decommissioned: run `aquifer node status {id}` to see the remaining steps, or `aquifer node resume {id}` to cancel"
+                "node {id} is being decommissioned: run `aquifer node status {id}` to see the remaining \
+                 steps, or `aquifer node resume {id}` to cancel"
             ),
         });
         notes.collect()
@@ -304,7 +309,8 @@ impl Overview {
             }
             if *serves && *silent {
                 found.push(format!(
-                    "node {id} does not respond to the leader of the metadata quorum: check that it is running, and check its network"
+                    "node {id} does not respond to the leader of the metadata quorum: check that it is \
+                     running, and check its network"
                 ));
             }
             if *lags {
