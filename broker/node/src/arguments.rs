@@ -14,7 +14,7 @@ pub(crate) const QUICKSTART_LISTEN: &str = aquifer_cli::DEFAULT_ADDRESS;
 
 /// Kafka for private datacenters: stateless brokers over the object store you already run.
 #[derive(Debug, Parser)]
-#[command(name = "aquifer", version, propagate_version = true)]
+#[command(name = "aquifer", version = crate::version::VERSION, propagate_version = true)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,

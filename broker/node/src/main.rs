@@ -17,6 +17,7 @@ mod options_file;
 mod probe;
 mod quickstart;
 mod serve;
+mod version;
 
 use std::process::ExitCode;
 

@@ -12,6 +12,7 @@ use tracing::info;
 
 use crate::arguments::{Check, Serve};
 use crate::configuration::given;
+use crate::version::BUILD;
 
 /// How long calls to the operating system that are under way may take when the process ends.
 const LAST_CALLS: Duration = Duration::from_secs(2);
@@ -31,7 +32,7 @@ pub(crate) fn serve(arguments: &Serve) -> Outcome {
     let settings = Settings::from_raw(&given)?;
     let runtime = runtime()?;
     let outcome = runtime.block_on(async {
-        let (node, mut signals) = started(settings, pages, log_levels).await?;
+        let (node, mut signals) = started(BUILD, settings, pages, log_levels).await?;
         notify(READY);
         let how = match until_stopped(&node, &mut signals).await {
             Ok(how) => how,

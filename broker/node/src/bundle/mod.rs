@@ -90,7 +90,7 @@ async fn collect(
             installed::nowhere()
         ));
     }
-    archive.add("version.txt", env!("CARGO_PKG_VERSION"))?;
+    archive.add("version.txt", crate::version::VERSION)?;
     archive.add("configuration.txt", &configuration(given))?;
     archive.add("doctor.txt", &doctor::look(&bundle.installed, true).await.to_string())?;
     let client = metadata_dir(given).ok().map(|dir| AdminClient::new(dir.join(SOCKET)));

@@ -17,6 +17,7 @@ use self::security::QuickstartSecurity;
 use crate::arguments::{QUICKSTART_DIR, QUICKSTART_LISTEN, Quickstart};
 use crate::configuration::given;
 use crate::options_file;
+use crate::version::BUILD;
 use aquifer_cli::{Outcome, show};
 use aquifer_daemon::LogLevels;
 use aquifer_daemon::Node;
@@ -130,7 +131,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     let settings = Settings::from_raw(&given)?;
     runtime()?.block_on(async {
         let began = Instant::now();
-        let (node, mut signals) = started(settings, pages, log_levels).await?;
+        let (node, mut signals) = started(BUILD, settings, pages, log_levels).await?;
         let kafka = node.kafka_address().unwrap_or_default();
         show(&greeting(began.elapsed(), &kafka, node.http_address().as_deref(), &store, dir));
         let result = if arguments.demo {

@@ -25,7 +25,7 @@ use tokio::time::{interval, timeout};
 use tracing::warn;
 
 use crate::admin::{Action, Answer, Operators, Request, State};
-use crate::health::GrowingHealth;
+use crate::health::NodeHealth;
 
 /// A node's numbers over time, for the console of another one. Questions are empty: a release that does not know the channel takes
 /// nothing else, and says so.
@@ -54,7 +54,7 @@ const LISTENER: &str = "console";
 pub(crate) struct ConsoleHost {
     node: NodeId,
     clock: Clock,
-    health: Arc<GrowingHealth>,
+    health: Arc<NodeHealth>,
     audit: Audit,
     history: Arc<Mutex<History>>,
     lags: Arc<Mutex<Lags>>,
@@ -62,7 +62,7 @@ pub(crate) struct ConsoleHost {
 }
 
 impl ConsoleHost {
-    pub(crate) fn new(node: NodeId, clock: Clock, health: Arc<GrowingHealth>, audit: Audit) -> Arc<Self> {
+    pub(crate) fn new(node: NodeId, clock: Clock, health: Arc<NodeHealth>, audit: Audit) -> Arc<Self> {
         let (history, lags) = (Arc::default(), Arc::default());
         Arc::new(Self { node, clock, health, audit, history, lags, ways: OnceLock::new() })
     }

@@ -15,8 +15,9 @@ use aquifer_transactions::Transactions;
 use aquifer_types::NodeId;
 use tokio::time::{Instant, sleep};
 
+use crate::BuildInfo;
 use crate::http::Health;
-use crate::metrics::{Page, readiness_gauge};
+use crate::metrics::{self, Page};
 use crate::readiness::Readiness;
 
 /// A member of the quorum that did not hear its leader for so long may show what is not so any more.
@@ -25,8 +26,8 @@ const LEADER_SILENCE: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The layers that have a say.
-pub(crate) struct NodeHealth {
-    pub(crate) page: Page,
+pub(crate) struct StartedLayers {
+    pub(crate) page: Arc<Page>,
     /// Absent on a node that is a controller only.
     pub(crate) broker: Option<BrokerHealth>,
     /// Absent on a node that is a broker only.
@@ -34,31 +35,35 @@ pub(crate) struct NodeHealth {
     pub(crate) serving: TaskGroup,
 }
 
-/// The health of a node from the moment on at which its port is open: until the layers are there, it is starting.
-#[derive(Default)]
-pub(crate) struct GrowingHealth(OnceLock<NodeHealth>);
-
-impl GrowingHealth {
-    /// The layers are there.
-    pub(crate) fn complete(&self, health: NodeHealth) {
-        assert!(self.0.set(health).is_ok(), "a node starts once");
-    }
+/// The health of a node from the moment that its HTTP port opens. The node is starting until its layers are set.
+pub(crate) struct NodeHealth {
+    pub(crate) build: BuildInfo,
+    layers: OnceLock<StartedLayers>,
 }
 
-impl GrowingHealth {
+impl NodeHealth {
+    pub(crate) fn new(build: BuildInfo) -> Self {
+        Self { build, layers: OnceLock::new() }
+    }
+
+    /// Sets the layers when they have started.
+    pub(crate) fn complete(&self, health: StartedLayers) {
+        assert!(self.layers.set(health).is_ok(), "a node starts once");
+    }
+
     /// What this node has counted until now, if it is a broker and serves.
     pub(crate) fn counters(&self) -> Option<Counters> {
-        Some(self.0.get()?.page.broker.as_ref()?.counters())
+        Some(self.layers.get()?.page.broker.as_ref()?.counters())
     }
 
     /// Records that the groups which this node coordinates have not read.
     pub(crate) fn lags(&self) -> Vec<(String, i64)> {
-        self.0.get().map_or_else(Vec::new, |health| health.page.group_lags())
+        self.layers.get().map_or_else(Vec::new, |health| health.page.group_lags())
     }
 
     /// What needs attention although this node is ready.
     pub(crate) fn concerns(&self) -> Vec<String> {
-        let Some(BrokerHealth { streams, .. }) = self.0.get().and_then(|health| health.broker.as_ref())
+        let Some(BrokerHealth { streams, .. }) = self.layers.get().and_then(|health| health.broker.as_ref())
         else {
             return Vec::new();
         };
@@ -70,7 +75,7 @@ impl GrowingHealth {
 
     /// The other brokers that serve.
     pub(crate) fn other_brokers(&self) -> Vec<NodeId> {
-        let metadata = self.0.get().and_then(|health| Some(&health.page.broker.as_ref()?.metadata));
+        let metadata = self.layers.get().and_then(|health| Some(&health.page.broker.as_ref()?.metadata));
         metadata.map_or_else(Vec::new, |metadata| {
             let image = metadata.image();
             image.brokers().filter(|broker| broker.serves()).map(|broker| broker.node).collect()
@@ -78,15 +83,14 @@ impl GrowingHealth {
     }
 }
 
-impl Health for GrowingHealth {
+impl Health for NodeHealth {
     fn ready(&self) -> Result<(), String> {
         let starting = || Err("starting; the log says what is waited for".to_owned());
-        self.0.get().map_or_else(starting, Health::ready)
+        self.layers.get().map_or_else(starting, StartedLayers::ready)
     }
 
     fn metrics(&self) -> String {
-        let layers = self.0.get().map_or_else(|| Page::default().render(), Health::metrics);
-        readiness_gauge(self.ready().is_ok()) + &layers
+        metrics::render(self.build, self.ready().is_ok(), self.layers.get().map(|layers| layers.page.clone()))
     }
 }
 
@@ -98,7 +102,7 @@ pub(crate) struct BrokerHealth {
     pub(crate) streams: Streams,
 }
 
-impl Health for NodeHealth {
+impl StartedLayers {
     fn ready(&self) -> Result<(), String> {
         let stopping = self.serving.stopping().is_cancelled();
         let broker = self.broker.as_ref();
@@ -109,10 +113,6 @@ impl Health for NodeHealth {
         self.quorum.as_ref().map_or(Ok(()), hears_the_quorum)?;
         // After the quorum: without it nothing is offloaded either.
         broker.map_or(Ok(()), |broker| broker.streams.write_readiness())
-    }
-
-    fn metrics(&self) -> String {
-        self.page.render()
     }
 }
 
@@ -180,13 +180,14 @@ fn readiness(
 
 #[cfg(test)]
 mod tests {
-    use super::{GrowingHealth, Health, readiness};
+    use super::{BuildInfo, Health, NodeHealth, readiness};
 
     #[test]
     fn a_node_that_starts_is_not_ready_and_has_metrics_of_its_process() {
-        let health = GrowingHealth::default();
+        let health = NodeHealth::new(BuildInfo { version: "1.2.3", commit: "abc" });
         assert!(health.ready().is_err_and(|reason| reason.contains("starting")));
-        assert!(health.metrics().contains("aquifer_build_info"), "{}", health.metrics());
+        let build_info = r#"aquifer_build_info{version="1.2.3",commit="abc"} 1"#;
+        assert!(health.metrics().contains(build_info), "{}", health.metrics());
         assert!(health.metrics().lines().any(|line| line == "aquifer_ready 0"), "{}", health.metrics());
     }
 

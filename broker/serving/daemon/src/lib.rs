@@ -8,6 +8,7 @@
 //! ```
 
 pub mod admin;
+mod build_info;
 mod console;
 mod console_port;
 mod disk_id;
@@ -34,6 +35,7 @@ mod sampling;
 mod self_check;
 
 pub use aquifer_lifecycle::Stop;
+pub use build_info::BuildInfo;
 pub use log_levels::LogLevels;
 pub use node::Node;
 pub use process::runtime;

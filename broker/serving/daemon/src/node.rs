@@ -16,13 +16,13 @@ use tracing::info;
 
 use crate::admin::{self, OpenLayers, Operators};
 use crate::console::ConsoleHost;
-use crate::health::{BrokerHealth, GrowingHealth, NodeHealth, watch_readiness};
+use crate::health::{BrokerHealth, NodeHealth, StartedLayers, watch_readiness};
 use crate::host::Machine;
 use crate::listeners::{Bound, bind_http};
 use crate::log_levels::LogLevels;
 use crate::metrics::{BrokerLayers, Certificate, Page};
 use crate::self_check::SelfCheck;
-use crate::{http, lag, port};
+use crate::{BuildInfo, http, lag, port};
 
 /// A running node.
 pub struct Node {
@@ -47,10 +47,10 @@ impl Node {
     ///
     /// # Errors
     /// The error of the first layer that cannot start. No task is left running.
-    pub(crate) async fn start(settings: Settings, log_levels: LogLevels) -> Result<Self> {
+    pub(crate) async fn start(build: BuildInfo, settings: Settings, log_levels: LogLevels) -> Result<Self> {
         let tasks = Tasks::default();
         let started = tokio::select! {
-            started = Box::pin(Self::start_in(&settings, log_levels, &tasks)) => started,
+            started = Box::pin(Self::start_in(build, &settings, log_levels, &tasks)) => started,
             // For example, the controllers fence a node while it waits for mirrors.
             failure = tasks.failed() => Err(failure.to_string().into()),
         };
@@ -60,7 +60,12 @@ impl Node {
         started
     }
 
-    async fn start_in(settings: &Settings, log_levels: LogLevels, tasks: &Tasks) -> Result<Self> {
+    async fn start_in(
+        build: BuildInfo,
+        settings: &Settings,
+        log_levels: LogLevels,
+        tasks: &Tasks,
+    ) -> Result<Self> {
         let Tasks { serving, deciding, .. } = tasks;
         let (clock, random) = (Clock::system(), Random::from_os());
         let (node, incarnation) = (settings.node, random.uuid());
@@ -70,7 +75,7 @@ impl Node {
         let clients = Bound::to(&settings.listeners).await?;
         let http_socket = bind_http(&settings.http).await?;
         let mut certificates = certificates(&clients, http_socket.as_ref().map(|(_, how)| how));
-        let health = Arc::new(GrowingHealth::default());
+        let health = Arc::new(NodeHealth::new(build));
         let host = ConsoleHost::new(node, clock.clone(), health.clone(), audit.clone());
         let console = settings.http.console.then(|| host.console(&settings.listeners, &clients.endpoints()));
         let http = http_socket
@@ -120,8 +125,8 @@ impl Node {
         let scraped = broker.as_ref().filter(|_| http.is_some());
         let lags = scraped.map(|broker| lag_watch(broker, port).start(serving));
         let options = settings.http.metrics.clone();
-        health.complete(NodeHealth {
-            page: Page { broker: measured, quorum: quorum.clone(), certificates, lags, options },
+        health.complete(StartedLayers {
+            page: Arc::new(Page { broker: measured, quorum: quorum.clone(), certificates, lags, options }),
             broker: broker.as_ref().map(|broker| BrokerHealth {
                 partitions: broker.partitions.clone(),
                 groups: broker.groups.clone(),

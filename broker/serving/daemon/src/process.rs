@@ -9,10 +9,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Duration, sleep};
 use tracing::{info, warn};
 
-use crate::file_modes;
 use crate::huge_pages::SmallPages;
 use crate::log_levels::LogLevels;
 use crate::node::Node;
+use crate::{BuildInfo, file_modes};
 
 /// How long a node that was decommissioned still answers: who asked for that through itself shall hear of it.
 const LAST_WORDS: Duration = Duration::from_secs(1);
@@ -32,16 +32,18 @@ pub fn runtime() -> std::io::Result<Runtime> {
 
 /// Starts a node. Who asks it to stop before it serves need not wait: the process ends at once, which loses nothing.
 pub async fn started(
+    build: BuildInfo,
     settings: Settings,
     pages: SmallPages,
     log_levels: LogLevels,
 ) -> Result<(Node, StopSignals), Box<dyn Error>> {
+    info!(node = %settings.node, version = %build.version, commit = %build.commit, "starting Aquifer");
     for warning in settings.warnings.iter().chain(&file_modes::warnings(&settings)) {
         warn!("{warning}");
     }
     let mut stop = StopSignals::listen()?;
     tokio::select! {
-        node = Node::start(settings, log_levels) => {
+        node = Node::start(build, settings, log_levels) => {
             let node = node.map_err(|error| error as Box<dyn Error>)?;
             let Layers { broker, tasks, .. } = &node.layers;
             pages.until_busy(broker.as_ref().map(|broker| broker.streams.clone()), &tasks.serving);

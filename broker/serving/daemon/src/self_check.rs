@@ -14,8 +14,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::BuildInfo;
 use crate::admin::OpenStore;
-use crate::health::GrowingHealth;
+use crate::health::NodeHealth;
 use crate::http::Health as _;
 
 /// How long a check may take: longer than an election, and short enough for a tool to answer within five seconds.
@@ -31,13 +32,14 @@ pub(crate) struct SelfCheck {
     pub(crate) node: NodeId,
     pub(crate) source: Source,
     /// Weak, because the health owns the server, which owns this check.
-    health: Weak<GrowingHealth>,
+    health: Weak<NodeHealth>,
     store: OpenStore,
+    build: BuildInfo,
 }
 
 impl SelfCheck {
-    pub(crate) fn new(node: NodeId, source: Source, health: &Arc<GrowingHealth>, store: OpenStore) -> Self {
-        Self { node, source, health: Arc::downgrade(health), store }
+    pub(crate) fn new(node: NodeId, source: Source, health: &Arc<NodeHealth>, store: OpenStore) -> Self {
+        Self { node, source, health: Arc::downgrade(health), store, build: health.build }
     }
 
     /// Confirms within `limit` that a majority of the voters follows a leader. The error is a message for the operator.
@@ -94,7 +96,13 @@ impl SelfCheck {
         };
         let ((quorum_lost, not_ready), probe) = tokio::join!(node, self.store.probe(CHECK_LIMIT));
         let spool = self.health.upgrade().map(|health| health.concerns()).unwrap_or_default();
-        HealthReport { quorum_lost, not_ready, store: probe.err().into_iter().chain(spool).collect() }
+        HealthReport {
+            quorum_lost,
+            not_ready,
+            store: probe.err().into_iter().chain(spool).collect(),
+            version: Some(self.build.version.to_owned()),
+            commit: Some(self.build.commit.to_owned()),
+        }
     }
 }
 

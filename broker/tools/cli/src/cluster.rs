@@ -96,6 +96,10 @@ struct NodeStatus {
     lags: bool,
     /// The outcome of its health check: `ready`, `not ready` or `no answer`; absent if it was not checked.
     health: Option<&'static str>,
+    /// The version of its binary; absent if it returned no health check, or runs a release before 0.3.0.
+    version: Option<String>,
+    /// The commit that its binary was built from; absent when `version` is.
+    commit: Option<String>,
 }
 
 /// Runs a subcommand of `aquifer cluster`.
@@ -175,7 +179,8 @@ impl Status {
         if self.stale {
             text.push_str("\nstale, as last recorded before the quorum was lost:");
         }
-        let mut nodes = Table::new(["NODE", "ADDRESS", "RACK", "STATE", "LEADS", "QUORUM"]);
+        let mut nodes =
+            Table::new(["NODE", "ADDRESS", "RACK", "STATE", "LEADS", "QUORUM", "VERSION", "COMMIT"]);
         for node in &self.nodes {
             nodes.row([
                 node.node.to_string(),
@@ -184,6 +189,8 @@ impl Status {
                 node.state(self.stale).to_owned(),
                 node.leads.to_string(),
                 cell(node.quorum),
+                cell(node.version.as_ref()),
+                cell(node.commit.as_ref()),
             ]);
         }
         let (topics, partitions) = (Counted(self.topics, "topic"), Counted(self.partitions, "partition"));
@@ -234,8 +241,11 @@ impl From<NodeOverview> for NodeStatus {
             Health::Reported(_) if node.is_unready() => Some("not ready"),
             Health::Reported(_) => Some(READY),
         };
+        let report = node.health.report();
+        let version = report.and_then(|report| report.version.clone());
+        let commit = report.and_then(|report| report.commit.clone());
         let NodeOverview { id, address, rack, serves, leaving, leads, quorum, lags, .. } = node;
-        Self { node: id, address, rack, serves, leaving, leads, quorum, lags, health }
+        Self { node: id, address, rack, serves, leaving, leads, quorum, lags, health, version, commit }
     }
 }
 

@@ -27,6 +27,10 @@ pub struct HealthReport {
     pub not_ready: Option<String>,
     /// Problems with the object store and the spool, one sentence each.
     pub store: Vec<String>,
+    /// The version of the broker's binary. Releases before 0.3.0 do not report it.
+    pub version: Option<String>,
+    /// The commit that the broker's binary was built from. Releases before 0.3.0 do not report it.
+    pub commit: Option<String>,
 }
 
 /// The outcome of requesting a broker's health check.
@@ -82,5 +86,18 @@ impl Client {
                 report.map_or(Health::Unchecked, Health::Reported)
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_of_older_and_newer_brokers_are_accepted() {
+        let older = r#"{"quorum_lost":null,"not_ready":null,"store":[]}"#;
+        assert_eq!(serde_json::from_str::<HealthReport>(older).expect("valid"), HealthReport::default());
+        let newer: HealthReport = serde_json::from_str(r#"{"version":"9.0.0","added":1}"#).expect("valid");
+        assert_eq!(newer.version.as_deref(), Some("9.0.0"));
     }
 }

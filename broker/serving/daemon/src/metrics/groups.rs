@@ -1,12 +1,13 @@
-//! How far consumer groups are behind, by topic.
+//! Consumer group lag, by topic.
 
 use std::collections::BTreeMap;
 use std::fmt::Result;
 
-use super::text::{family, series};
+use super::catalog;
+use super::encoder::Encoder;
 use crate::lag::{GroupLag, Lags};
 
-/// The lag of a group over all partitions of each topic; none where that of one is unknown, as less would look like progress.
+/// The group's total lag on each topic. A topic is omitted if one partition's lag is unknown: a partial sum would look like progress.
 pub(super) fn by_topic(group: &GroupLag) -> BTreeMap<&str, i64> {
     let mut topics: BTreeMap<&str, Option<i64>> = BTreeMap::new();
     for partition in &group.partitions {
@@ -25,45 +26,33 @@ fn uncommitted(group: &GroupLag) -> impl Iterator<Item = (&str, i32)> {
     topics.into_iter().filter(|(_, partitions)| *partitions > 0)
 }
 
-pub(super) fn write(text: &mut String, lags: &Lags, most: usize) -> Result {
-    let name = "aquifer_group_lag_records";
-    let help = "Records that a consumer group has not read yet, as its coordinator knows it.";
-    family(text, name, "gauge", help)?;
+pub(super) fn write(out: &mut Encoder<'_>, lags: &Lags, limit: usize) -> Result {
+    let mut family = out.family(catalog::GROUP_LAG)?;
     let rows = lags
         .groups
         .iter()
         .flat_map(|group| by_topic(group).into_iter().map(move |(topic, lag)| (&*group.group, topic, lag)));
-    for (group, topic, lag) in rows.take(most) {
-        series(text, name, &[("group", group), ("topic", topic)], lag)?;
+    for (group, topic, lag) in rows.take(limit) {
+        family.series(&[group, topic], lag)?;
     }
-    let name = "aquifer_group_uncommitted_partitions";
-    family(
-        text,
-        name,
-        "gauge",
-        "Partitions that a group's lag leaves out because it has committed no offset for them.",
-    )?;
+    let mut family = out.family(catalog::GROUP_UNCOMMITTED)?;
     let rows = lags
         .groups
         .iter()
         .flat_map(|group| uncommitted(group).map(move |(topic, count)| (&*group.group, topic, count)));
-    for (group, topic, count) in rows.take(most) {
-        series(text, name, &[("group", group), ("topic", topic)], count)?;
+    for (group, topic, count) in rows.take(limit) {
+        family.series(&[group, topic], count)?;
     }
-    let name = "aquifer_group_members";
-    family(text, name, "gauge", "Members of a consumer group.")?;
-    for group in lags.groups.iter().take(most) {
-        series(text, name, &[("group", &group.group)], group.members)?;
-    }
-    Ok(())
+    let mut family = out.family(catalog::GROUP_MEMBERS)?;
+    lags.groups.iter().take(limit).try_for_each(|group| family.series(&[&group.group], group.members))
 }
 
-/// Groups that lack some of their series.
-pub(super) fn left_out(lags: &Lags, most: usize) -> usize {
+/// The number of groups that lack some of their series.
+pub(super) fn left_out(lags: &Lags, limit: usize) -> usize {
     let mut series = 0;
     let whole = lags.groups.iter().take_while(|group| {
         series += by_topic(group).len().max(1);
-        series <= most
+        series <= limit
     });
     lags.left_out + lags.groups.len() - whole.count()
 }
@@ -72,6 +61,7 @@ pub(super) fn left_out(lags: &Lags, most: usize) -> usize {
 mod tests {
     use super::*;
     use crate::lag::PartitionLag;
+    use crate::metrics::encoder::render;
 
     #[test]
     fn partitions_that_the_lag_leaves_out_are_counted() {
@@ -85,8 +75,7 @@ mod tests {
         let partitions = vec![committed("partly", 3), committed("whole", 1)];
         let lags =
             Lags { groups: vec![GroupLag { group: "g".to_owned(), members: 0, partitions }], left_out: 0 };
-        let mut text = String::new();
-        write(&mut text, &lags, 10).expect("written");
+        let text = render(move |out| write(out, &lags, 10));
         let series: Vec<_> =
             text.lines().filter(|line| line.starts_with("aquifer_group_uncommitted")).collect();
         assert_eq!(series, [r#"aquifer_group_uncommitted_partitions{group="g",topic="partly"} 2"#]);

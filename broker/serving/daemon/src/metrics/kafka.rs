@@ -1,105 +1,93 @@
-//! The names of exporters for Apache Kafka, for dashboards and alerts that a site has already.
+//! Metrics under the names of common exporters for Apache Kafka, for existing dashboards and alerts.
 //!
-//! Each node tells of the partitions that it leads and of the groups that it coordinates, so that sums over all nodes are right. Facts
-//! about the whole cluster are told by each of them, as Kafka's brokers do.
+//! Each broker reports the partitions that it leads and the groups that it coordinates, so sums over all brokers are correct. Every
+//! broker reports the cluster-wide figures.
 
-use std::fmt::{Display, Result};
+use std::fmt::Result;
 
 use aquifer_partition::Traffic;
 use aquifer_quorum::{Quorum, Role};
 use aquifer_server::Replicas;
 
-use super::BrokerLayers;
-use super::text::{family, series};
+use super::encoder::{Encoder, Family, Metric, Value};
 use super::topics::{Led, Topics};
+use super::{BrokerLayers, catalog};
 use crate::lag::{GroupLag, Lags, PartitionLag};
 
-/// Those of danielqsj/kafka_exporter.
+/// The metrics of danielqsj/kafka_exporter.
 pub(super) fn exporter(
-    text: &mut String,
+    out: &mut Encoder<'_>,
     broker: &BrokerLayers,
     topics: &Topics,
     lags: &Lags,
-    most: usize,
+    limit: usize,
 ) -> Result {
     let image = broker.metadata.image();
-    let brokers = image.brokers().filter(|broker| broker.serves()).count();
-    alone(text, "kafka_brokers", "Brokers of the cluster.", brokers)?;
-    let name = "kafka_topic_partitions";
-    family(text, name, "gauge", "Partitions of a topic.")?;
-    // Whoever leads the first partition tells of the topic.
+    out.single(catalog::KAFKA_BROKERS, image.brokers().filter(|broker| broker.serves()).count())?;
+    let mut family = out.family(catalog::KAFKA_TOPIC_PARTITIONS)?;
+    // The leader of the first partition reports the topic.
     let first = topics.partitions.iter().filter(|led| led.partition.id().index == 0);
-    for topic in first.filter_map(|led| image.topic(led.partition.id().topic_id)).take(most) {
-        series(text, name, &[("topic", &topic.name)], topic.partition_count)?;
+    for topic in first.filter_map(|led| image.topic(led.partition.id().topic_id)).take(limit) {
+        family.series(&[&topic.name], topic.partition_count)?;
     }
-    partitions(text, topics, most)?;
-    groups(text, lags, most)
+    partitions(out, topics, limit)?;
+    groups(out, lags, limit)
 }
 
-fn partitions(text: &mut String, topics: &Topics, most: usize) -> Result {
-    type Value = fn(&Led, &Replicas) -> i64;
-    const METRICS: [(&str, &str, Value); 7] = [
-        ("current_offset", "Behind the last record.", |led, _| led.partition.high_watermark()),
-        ("oldest_offset", "Of the first record.", |led, _| led.partition.log_start_offset()),
-        ("leader", "Node that leads it.", |led, _| led.partition.leader().0.get().into()),
-        ("leader_is_preferred", "Whether its first replica leads it.", |_, seen| seen.led_by_first.into()),
-        ("replicas", "Replicas.", |_, seen| seen.all as i64),
-        ("in_sync_replica", "Replicas in sync.", |_, seen| seen.in_sync as i64),
-        ("under_replicated_partition", "Whether replicas are not in sync.", |_, seen| {
-            (seen.in_sync < seen.all).into()
-        }),
+fn partitions(out: &mut Encoder<'_>, topics: &Topics, limit: usize) -> Result {
+    type Read = fn(&Led, &Replicas) -> i64;
+    const METRICS: [(Metric, Read); 7] = [
+        (catalog::KAFKA_CURRENT_OFFSET, |led, _| led.partition.high_watermark()),
+        (catalog::KAFKA_OLDEST_OFFSET, |led, _| led.partition.log_start_offset()),
+        (catalog::KAFKA_LEADER, |led, _| led.partition.leader().0.get().into()),
+        (catalog::KAFKA_LEADER_IS_PREFERRED, |_, replicas| replicas.led_by_first.into()),
+        (catalog::KAFKA_REPLICAS, |_, replicas| replicas.all as i64),
+        (catalog::KAFKA_IN_SYNC_REPLICAS, |_, replicas| replicas.in_sync as i64),
+        (catalog::KAFKA_UNDER_REPLICATED, |_, replicas| (replicas.in_sync < replicas.all).into()),
     ];
-    let seen: Vec<_> = topics.partitions.iter().take(most).map(|led| (led, replicas(topics, led))).collect();
-    for (what, help, value) in METRICS {
-        let name = format!("kafka_topic_partition_{what}");
-        family(text, &name, "gauge", help)?;
-        for (led, replicas) in &seen {
-            of_partition(text, &name, led, value(led, replicas))?;
+    let rows: Vec<_> = topics.partitions.iter().take(limit).map(|led| (led, replicas(topics, led))).collect();
+    for (metric, value) in METRICS {
+        let mut family = out.family(metric)?;
+        for (led, replicas) in &rows {
+            partition_series(&mut family, led, value(led, replicas))?;
         }
     }
     Ok(())
 }
 
-fn groups(text: &mut String, lags: &Lags, most: usize) -> Result {
-    type Value = fn(&PartitionLag) -> Option<i64>;
-    const METRICS: [(&str, &str, Value); 2] = [
-        ("current_offset", "Next offset that a group reads", |partition| Some(partition.committed)),
-        ("lag", "Records that a group has not read yet", |partition| partition.lag),
+fn groups(out: &mut Encoder<'_>, lags: &Lags, limit: usize) -> Result {
+    type Read = fn(&PartitionLag) -> Option<i64>;
+    const METRICS: [(Metric, Metric, Read); 2] = [
+        (catalog::KAFKA_GROUP_OFFSET, catalog::KAFKA_GROUP_OFFSET_SUM, |partition| Some(partition.committed)),
+        (catalog::KAFKA_GROUP_LAG, catalog::KAFKA_GROUP_LAG_SUM, |partition| partition.lag),
     ];
-    let by_partition = by_partition(lags, most);
-    for (what, help, value) in METRICS {
-        let name = format!("kafka_consumergroup_{what}");
-        family(text, &name, "gauge", &format!("{help}."))?;
+    let by_partition = by_partition(lags, limit);
+    for (per_partition, per_topic, value) in METRICS {
+        let mut family = out.family(per_partition)?;
         for group in &by_partition {
             for partition in &group.partitions {
                 let Some(value) = value(partition) else { continue };
-                let index = partition.index.to_string();
-                let labels: [(&str, &str); 3] =
-                    [("consumergroup", &group.group), ("partition", &index), ("topic", &partition.topic)];
-                series(text, &name, &labels, value)?;
+                family.series(&[&group.group, &partition.index.to_string(), &partition.topic], value)?;
             }
         }
-        let name = format!("{name}_sum");
-        family(text, &name, "gauge", &format!("{help}, over all partitions of a topic."))?;
-        let of_topics = lags.groups.iter().flat_map(|group| {
+        let mut family = out.family(per_topic)?;
+        let by_topic = lags.groups.iter().flat_map(|group| {
             let topics = group.partitions.chunk_by(|a, b| a.topic == b.topic);
             topics.map(move |partitions| (&group.group, partitions))
         });
-        for (group, partitions) in of_topics.take(most) {
-            // Without those that are unknown it would look like progress.
+        for (group, partitions) in by_topic.take(limit) {
+            // A partial sum would look like progress.
             let Some(sum) = partitions.iter().map(value).sum::<Option<i64>>() else { continue };
-            series(text, &name, &[("consumergroup", group), ("topic", &partitions[0].topic)], sum)?;
+            family.series(&[group, &partitions[0].topic], sum)?;
         }
     }
-    let name = "kafka_consumergroup_members";
-    family(text, name, "gauge", "Members of a consumer group.")?;
-    let mut groups = lags.groups.iter().take(most);
-    groups.try_for_each(|group| series(text, name, &[("consumergroup", &group.group)], group.members))
+    let mut family = out.family(catalog::KAFKA_GROUP_MEMBERS)?;
+    lags.groups.iter().take(limit).try_for_each(|group| family.series(&[&group.group], group.members))
 }
 
-/// Groups that have a series for each partition: all of a group's, or none.
-fn by_partition(lags: &Lags, most: usize) -> Vec<&GroupLag> {
-    let mut left = most;
+/// The groups that get per-partition series. A group gets all of its series or none.
+fn by_partition(lags: &Lags, limit: usize) -> Vec<&GroupLag> {
+    let mut left = limit;
     let fits = |group: &&GroupLag| {
         let rest = left.checked_sub(group.partitions.len());
         left = rest.unwrap_or(left);
@@ -108,78 +96,58 @@ fn by_partition(lags: &Lags, most: usize) -> Vec<&GroupLag> {
     lags.groups.iter().filter(fits).collect()
 }
 
-/// Partitions of groups that lack their series.
-pub(super) fn left_out(lags: &Lags, most: usize) -> usize {
+/// The number of per-partition series of groups that are omitted.
+pub(super) fn left_out(lags: &Lags, limit: usize) -> usize {
     let count = |group: &GroupLag| group.partitions.len();
-    let told: usize = by_partition(lags, most).into_iter().map(count).sum();
-    lags.groups.iter().map(count).sum::<usize>() - told
+    let reported: usize = by_partition(lags, limit).into_iter().map(count).sum();
+    lags.groups.iter().map(count).sum::<usize>() - reported
 }
 
-/// Those that Prometheus' JMX exporter makes with its example for Kafka 2.0 and later.
+/// The metrics of the Prometheus JMX exporter with its example configuration for Kafka 2.0 and later.
 pub(super) fn jmx(
-    text: &mut String,
+    out: &mut Encoder<'_>,
     broker: &BrokerLayers,
     topics: &Topics,
     quorum: Option<&Quorum>,
-    most: usize,
+    limit: usize,
 ) -> Result {
-    type Value = fn(&Traffic) -> u64;
-    const TRAFFIC: [(&str, &str, Value); 3] = [
-        ("messagesin", "Records written.", |traffic| traffic.written_records),
-        ("bytesin", "Bytes written.", |traffic| traffic.written_bytes),
-        ("bytesout", "Bytes read.", |traffic| traffic.read_bytes),
+    type Read = fn(&Traffic) -> u64;
+    const TRAFFIC: [(Metric, Read); 3] = [
+        (catalog::JMX_MESSAGES_IN, |traffic| traffic.written_records),
+        (catalog::JMX_BYTES_IN, |traffic| traffic.written_bytes),
+        (catalog::JMX_BYTES_OUT, |traffic| traffic.read_bytes),
     ];
-    for (what, help, value) in TRAFFIC {
-        let name = format!("kafka_server_brokertopicmetrics_{what}_total");
-        family(text, &name, "counter", help)?;
-        // As Kafka has it: one for all topics, then one for each.
-        series(text, &name, &[], value(&topics.total))?;
-        for (topic, used) in topics.by_name.iter().take(most) {
-            series(text, &name, &[("topic", topic)], value(&used.traffic))?;
+    for (metric, value) in TRAFFIC {
+        let mut family = out.family(metric)?;
+        // As in Kafka: one series for all topics, then one for each topic.
+        family.unlabelled(value(&topics.total))?;
+        for (topic, used) in topics.by_name.iter().take(limit) {
+            family.series(&[topic], value(&used.traffic))?;
         }
     }
-    let name = "kafka_log_log_size";
-    family(text, name, "gauge", "Bytes of a partition, in the log and in the store.")?;
-    topics.partitions.iter().take(most).try_for_each(|led| of_partition(text, name, led, led.bytes))?;
-
-    let name = "kafka_network_requestmetrics_requests_total";
-    family(text, name, "counter", "Requests that were answered.")?;
+    let mut family = out.family(catalog::JMX_LOG_SIZE)?;
+    for led in topics.partitions.iter().take(limit) {
+        partition_series(&mut family, led, led.bytes)?;
+    }
+    let mut family = out.family(catalog::JMX_REQUESTS)?;
     for (api, times) in broker.server.metrics().answer_times() {
-        series(text, name, &[("request", api)], times.count())?;
+        family.series(&[api], times.count())?;
     }
 
     let image = &topics.image;
-    let led = topics.partitions.len();
-    let incomplete = topics.partitions.iter().map(|led| replicas(topics, led));
-    let incomplete = incomplete.filter(|seen| seen.in_sync < seen.all).count();
+    let all_replicas = topics.partitions.iter().map(|led| replicas(topics, led));
+    let under_replicated = all_replicas.filter(|replicas| replicas.in_sync < replicas.all).count();
     let (live, fenced): (Vec<_>, Vec<_>) = image.brokers().partition(|broker| broker.serves());
-    let active = usize::from(quorum.is_some_and(|quorum| quorum.status().role == Role::Leader));
-    for (name, help, value) in [
-        ("kafka_server_replicamanager_leadercount", "Partitions that this node leads.", led),
-        ("kafka_server_replicamanager_partitioncount", "Partitions that this node leads.", led),
-        (
-            "kafka_server_replicamanager_underreplicatedpartitions",
-            "Partitions that this node leads whose replicas are not all in sync.",
-            incomplete,
-        ),
-        (
-            "kafka_controller_kafkacontroller_activecontrollercount",
-            "Whether this node leads the quorum.",
-            active,
-        ),
-        (
-            "kafka_controller_kafkacontroller_offlinepartitionscount",
-            "Partitions of the cluster without a leader.",
-            image.partitions_without_leader(),
-        ),
-        ("kafka_controller_kafkacontroller_activebrokercount", "Brokers that serve.", live.len()),
-        ("kafka_controller_kafkacontroller_fencedbrokercount", "Brokers that do not.", fenced.len()),
-        ("kafka_controller_kafkacontroller_globaltopiccount", "Topics.", image.topic_count()),
-        ("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions.", image.partition_count()),
-    ] {
-        alone(text, name, help, value)?;
-    }
-    Ok(())
+    let is_active = quorum.is_some_and(|quorum| quorum.status().role == Role::Leader);
+    out.single(catalog::JMX_LEADERS, topics.partitions.len())?;
+    out.single(catalog::JMX_PARTITIONS, topics.partitions.len())?;
+    out.single(catalog::JMX_UNDER_REPLICATED, under_replicated)?;
+    out.single(catalog::JMX_ACTIVE_CONTROLLER, is_active)?;
+    out.single(catalog::JMX_OFFLINE_PARTITIONS, image.partitions_without_leader())?;
+    out.single(catalog::JMX_ACTIVE_BROKERS, live.len())?;
+    out.single(catalog::JMX_FENCED_BROKERS, fenced.len())?;
+    out.single(catalog::JMX_GLOBAL_TOPICS, image.topic_count())?;
+    out.single(catalog::JMX_GLOBAL_PARTITIONS, image.partition_count())
 }
 
 fn replicas(topics: &Topics, led: &Led) -> Replicas {
@@ -187,19 +155,15 @@ fn replicas(topics: &Topics, led: &Led) -> Replicas {
     Replicas::of(&topics.image, id.topic_id, id.index)
 }
 
-fn alone(text: &mut String, name: &str, help: &str, value: usize) -> Result {
-    family(text, name, "gauge", help)?;
-    series(text, name, &[], value)
-}
-
-fn of_partition(text: &mut String, name: &str, led: &Led, value: impl Display) -> Result {
+fn partition_series<'v>(family: &mut Family<'_>, led: &Led, value: impl Into<Value<'v>>) -> Result {
     let id = led.partition.id();
-    series(text, name, &[("partition", &id.index.to_string()), ("topic", &id.topic)], value)
+    family.series(&[&id.index.to_string(), &id.topic], value)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::encoder::render;
 
     fn group(name: &str, lags: &[Option<i64>]) -> GroupLag {
         let partition =
@@ -208,16 +172,14 @@ mod tests {
         GroupLag { group: name.to_owned(), members: 1, partitions }
     }
 
-    fn told(lags: &Lags, most: usize) -> String {
-        let mut text = String::new();
-        groups(&mut text, lags, most).expect("written");
-        text
+    fn encoded(lags: Lags, limit: usize) -> String {
+        render(move |out| groups(out, &lags, limit))
     }
 
     #[test]
-    fn a_sum_that_lacks_a_partition_is_not_told() {
+    fn a_sum_that_lacks_a_partition_is_omitted() {
         let groups = vec![group("a", &[Some(2), None]), group("b", &[Some(2), Some(3)])];
-        let text = told(&Lags { groups, left_out: 0 }, 100);
+        let text = encoded(Lags { groups, left_out: 0 }, 100);
         assert!(!text.contains("lag_sum{consumergroup=\"a\""), "{text}");
         assert!(text.contains("lag_sum{consumergroup=\"b\",topic=\"t\"} 5"), "{text}");
     }
@@ -225,9 +187,9 @@ mod tests {
     #[test]
     fn a_group_of_too_many_partitions_keeps_its_sum_and_is_counted() {
         let lags = Lags { groups: vec![group("a", &[Some(1); 3]), group("b", &[Some(1)])], left_out: 0 };
-        let text = told(&lags, 2);
+        assert_eq!(left_out(&lags, 2), 3);
+        let text = encoded(lags, 2);
         assert!(text.contains("lag_sum{consumergroup=\"a\",topic=\"t\"} 3"), "{text}");
         assert!(!text.contains("lag{consumergroup=\"a\""), "{text}");
-        assert_eq!(left_out(&lags, 2), 3);
     }
 }

@@ -1,4 +1,4 @@
-//! What goes in and out of each topic, and how large it is.
+//! Traffic and size of each topic.
 
 use std::collections::BTreeMap;
 use std::fmt::Result;
@@ -7,16 +7,16 @@ use std::sync::Arc;
 use aquifer_image::Image;
 use aquifer_partition::{Partition, Traffic};
 
-use super::BrokerLayers;
-use super::text::{family, series};
+use super::encoder::{Encoder, Metric};
+use super::{BrokerLayers, catalog};
 
 /// The topics as this node sees them at one moment.
 pub(super) struct Topics {
     pub(super) image: Arc<Image>,
     pub(super) by_name: BTreeMap<Arc<str>, TopicUse>,
-    /// Of all topics, deleted ones too.
+    /// Traffic of all topics, including deleted ones.
     pub(super) total: Traffic,
-    /// What this node leads, by topic and index.
+    /// The partitions that this node leads, sorted by topic and index.
     pub(super) partitions: Vec<Led>,
 }
 
@@ -30,12 +30,12 @@ pub(super) struct TopicUse {
 /// A partition that this node leads.
 pub(super) struct Led {
     pub(super) partition: Arc<Partition>,
-    /// In the log and in the store together.
+    /// Its size in the WAL and the object store together.
     pub(super) bytes: u64,
 }
 
 impl Topics {
-    pub(super) fn look(broker: &BrokerLayers) -> Self {
+    pub(super) fn snapshot(broker: &BrokerLayers) -> Self {
         let image = broker.metadata.image();
         let (traffic, total) = broker.partitions.traffic();
         let mut by_name = BTreeMap::<Arc<str>, TopicUse>::new();
@@ -63,47 +63,20 @@ impl Topics {
     }
 }
 
-/// Name, kind, help, and where the value is.
-type Metric = (&'static str, &'static str, &'static str, fn(&TopicUse) -> u64);
-
-const METRICS: [Metric; 6] = [
-    (
-        "aquifer_topic_written_records_total",
-        "counter",
-        "Records written to a topic through this node.",
-        |topic| topic.traffic.written_records,
-    ),
-    (
-        "aquifer_topic_written_bytes_total",
-        "counter",
-        "Bytes written to a topic through this node.",
-        |topic| topic.traffic.written_bytes,
-    ),
-    ("aquifer_topic_read_records_total", "counter", "Records of a topic that this node sent.", |topic| {
-        topic.traffic.read_records
-    }),
-    ("aquifer_topic_read_bytes_total", "counter", "Bytes of a topic that this node sent.", |topic| {
-        topic.traffic.read_bytes
-    }),
-    (
-        "aquifer_topic_log_bytes",
-        "gauge",
-        "Bytes of the partitions that this node leads that are in the log, and not in the store yet.",
-        |topic| topic.log_bytes,
-    ),
-    (
-        "aquifer_topic_store_bytes",
-        "gauge",
-        "Bytes of the partitions that this node leads that are in the object store.",
-        |topic| topic.store_bytes,
-    ),
-];
-
-pub(super) fn write(text: &mut String, topics: &Topics, most: usize) -> Result {
-    for (name, kind, help, value) in METRICS {
-        family(text, name, kind, help)?;
-        for (topic, used) in topics.by_name.iter().take(most) {
-            series(text, name, &[("topic", topic)], value(used))?;
+pub(super) fn write(out: &mut Encoder<'_>, topics: &Topics, limit: usize) -> Result {
+    type Read = fn(&TopicUse) -> u64;
+    const METRICS: [(Metric, Read); 6] = [
+        (catalog::TOPIC_WRITTEN_RECORDS, |topic| topic.traffic.written_records),
+        (catalog::TOPIC_WRITTEN_BYTES, |topic| topic.traffic.written_bytes),
+        (catalog::TOPIC_READ_RECORDS, |topic| topic.traffic.read_records),
+        (catalog::TOPIC_READ_BYTES, |topic| topic.traffic.read_bytes),
+        (catalog::TOPIC_LOG_BYTES, |topic| topic.log_bytes),
+        (catalog::TOPIC_STORE_BYTES, |topic| topic.store_bytes),
+    ];
+    for (metric, value) in METRICS {
+        let mut family = out.family(metric)?;
+        for (topic, used) in topics.by_name.iter().take(limit) {
+            family.series(&[topic], value(used))?;
         }
     }
     Ok(())

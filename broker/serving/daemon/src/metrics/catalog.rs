@@ -1,0 +1,253 @@
+//! The definition of every metric: its type, name, labels and help text. `docs/metrics.md` is generated from these.
+//!
+//! The Kafka server defines its own counters, in `aquifer_server::Metrics::samples`.
+
+use prometheus_client::metrics::MetricType;
+
+use super::encoder::Metric;
+
+/// A section of `docs/metrics.md`.
+#[cfg(test)]
+pub(super) struct Section {
+    pub(super) title: &'static str,
+    pub(super) introduction: &'static str,
+    pub(super) metrics: &'static [Metric],
+}
+
+/// Defines a constant for each metric. A metric that nothing encodes is therefore reported as dead code.
+macro_rules! catalog {
+    ($($title:literal, $introduction:literal {
+        $($constant:ident: $kind:ident $name:literal $([$($label:ident),+])? $help:literal;)+
+    })+) => {
+        $($(pub(super) const $constant: Metric = Metric {
+            name: $name,
+            kind: MetricType::$kind,
+            labels: &[$($(stringify!($label)),+)?],
+            help: $help,
+        };)+)+
+
+        #[cfg(test)]
+        pub(super) const SECTIONS: &[Section] =
+            &[$(Section { title: $title, introduction: $introduction, metrics: &[$($constant),+] }),+];
+    };
+}
+
+catalog! {
+    "Node and process", "Every node exports these metrics. `aquifer_ready`, `aquifer_build_info` and the `process_*` metrics are \
+                         available as soon as the HTTP port opens. All other metrics on this page appear when the node has started." {
+        READY: Gauge "aquifer_ready"
+            "1 if `/readyz` returns 200, and 0 while the node is starting, shutting down or unable to serve clients.";
+        BUILD_INFO: Gauge "aquifer_build_info" [version, commit]
+            "Always 1. The labels give the version of the running binary and the commit that it was built from.";
+        CERTIFICATE_END: Gauge "aquifer_certificate_end_timestamp_seconds" [listener]
+            "Expiry time of a listener's TLS certificate, as a Unix timestamp. Present only for listeners that use TLS.";
+        PROCESS_CPU: Counter "process_cpu_seconds_total" "User and system CPU time used by the process.";
+        PROCESS_RESIDENT_MEMORY: Gauge "process_resident_memory_bytes" "Resident memory of the process.";
+        PROCESS_OPEN_FDS: Gauge "process_open_fds" "Open file descriptors.";
+        PROCESS_MAX_FDS: Gauge "process_max_fds" "Limit on open file descriptors. Absent if there is no limit.";
+    }
+
+    "Metadata quorum", "Controllers export these metrics." {
+        QUORUM_LEADER: Gauge "aquifer_quorum_leader"
+            "1 if this node is the leader of the metadata quorum (the active controller), otherwise 0.";
+        QUORUM_SILENCE: Gauge "aquifer_quorum_silence_seconds"
+            "Time since this controller last had contact with the quorum leader. On the leader, the time since it last had \
+             contact with a majority of the voters.";
+        QUORUM_VOTERS: Gauge "aquifer_quorum_voters" "Number of voters in the metadata quorum.";
+        QUORUM_APPLIED: Gauge "aquifer_quorum_applied_index"
+            "Index of the last metadata log entry that this controller has applied.";
+        METADATA_FREE: Gauge "aquifer_metadata_free_bytes"
+            "Free space on the file system of `metadata.dir`. Absent if it cannot be determined.";
+    }
+
+    "Connections and requests", "Brokers export these metrics." {
+        REQUEST_MEMORY: Gauge "aquifer_server_request_memory_bytes" "Memory held by requests in progress.";
+        REQUEST_SECONDS: Histogram "aquifer_server_request_seconds" [api]
+            "Time from reading a request until its response is ready. An API has series after its first request.";
+        AUDIT_EVENTS: Counter "aquifer_audit_events_total" "Events submitted to the audit log.";
+        AUDIT_DROPPED: Counter "aquifer_audit_dropped_events_total"
+            "Events missing from the audit log because they could not be written in time.";
+    }
+
+    "Availability", "Brokers export these metrics." {
+        PARTITIONS_WITHOUT_LEADER: Gauge "aquifer_partitions_without_leader"
+            "Partitions in the cluster whose leader is down or still starting. Clients cannot use these partitions.";
+        TAKEOVERS_BLOCKED: Gauge "aquifer_takeovers_blocked"
+            "Failed brokers whose partitions cannot be taken over yet. The log gives the reason.";
+        TRANSACTIONS_HANGING: Gauge "aquifer_transactions_hanging"
+            "Transactions that have been open for longer than the maximum transaction timeout. They block `read_committed` \
+             consumers.";
+    }
+
+    "Write-ahead log", "Brokers export these metrics." {
+        WAL_UNOFFLOADED: Gauge "aquifer_wal_unoffloaded_bytes"
+            "Upload backlog: record data that is held only in the WAL and in memory.";
+        WAL_UNOFFLOADED_LIMIT: Gauge "aquifer_wal_unoffloaded_limit_bytes"
+            "Size of the upload backlog at which producers are blocked.";
+        WAL_COPIES: Gauge "aquifer_wal_copies"
+            "Copies of the current WAL segment, including this broker's own. 0 while there are too few copies to accept writes.";
+        WAL_ROLLS: Counter "aquifer_wal_rolls_total" "WAL segments started because a WAL mirror was added or removed.";
+        WAL_STALLED: Gauge "aquifer_wal_stalled_seconds"
+            "How long this broker has been unable to commit writes. 0 while it acknowledges writes.";
+        WAL_WRITE_SECONDS: Histogram "aquifer_wal_write_seconds" [durable]
+            "Time until a WAL write is durable on the local disk (`durable=\"disk\"`) and on all required copies \
+             (`durable=\"copies\"`).";
+    }
+
+    "Objects and caches", "Brokers export these metrics." {
+        OBJECTS_COMMITTED: Counter "aquifer_objects_committed_total" "Objects that this broker committed to the metadata.";
+        OBJECTS_COMMITTED_BYTES: Counter "aquifer_objects_committed_bytes_total"
+            "Total size of the objects that this broker committed to the metadata.";
+        OBJECTS_DELETED: Counter "aquifer_objects_deleted_total" "Objects deleted because they are no longer referenced.";
+        OBJECTS_DAMAGED: Counter "aquifer_objects_damaged_total"
+            "Blocks, indexes and footers of objects that were found corrupt when they were read.";
+        RANGES_MERGED: Counter "aquifer_ranges_merged_total"
+            "Small offset ranges of partitions that were merged into larger ranges in the object store.";
+        UPLOAD_FAILURES: Counter "aquifer_upload_failures_total" "Failed attempts to upload or commit an object.";
+        COLD_FETCHES: Counter "aquifer_cold_fetches_total" "Range reads from the object store.";
+        COLD_FETCHED_BYTES: Counter "aquifer_cold_fetched_bytes_total" "Bytes returned by range reads from the object store.";
+        CACHE_LOG: Gauge "aquifer_cache_log_bytes" "Memory used by the log caches, which hold the newest records.";
+        CACHE_BLOCK: Gauge "aquifer_cache_block_bytes" "Memory used by the block cache.";
+        CACHE_INDEX: Gauge "aquifer_cache_index_bytes" "Memory used by the index cache.";
+        CACHE_BLOCK_HITS: Counter "aquifer_cache_block_hits_total" "Block reads served from the block cache.";
+        CACHE_BLOCK_MISSES: Counter "aquifer_cache_block_misses_total"
+            "Block reads that missed the block cache and had to fetch the block.";
+    }
+
+    "Object store requests", "Brokers export these metrics. The label `operation` is `put`, `upload_part`, `upload`, `get`, \
+                              `head`, `delete`, `list` or `sweep`." {
+        STORE_ATTEMPTS: Counter "aquifer_store_attempts_total" [operation] "Requests to the object store, including retries.";
+        STORE_FAILURES: Counter "aquifer_store_failures_total" [operation, kind]
+            "Failed requests to the object store. `kind` is `not_found`, `already_exists`, `throttled`, `timeout`, \
+             `unavailable`, `denied`, `untrusted`, `full`, `truncated` or `invalid`. A series appears with its first failure.";
+        STORE_BYTES: Counter "aquifer_store_bytes_total" [operation] "Payload bytes of successful requests to the object store.";
+        STORE_REQUEST_SECONDS: Histogram "aquifer_store_request_seconds" [operation]
+            "Duration of requests to the object store. An operation has series after its first request.";
+        STORE_RETRIES: Counter "aquifer_store_retries_total" "Retries of requests to the object store.";
+        STORE_REDUCED_WRITES: Counter "aquifer_store_reduced_writes_total"
+            "Objects written to HDFS with fewer replicas than configured because DataNodes failed.";
+        STORE_SWEPT_ORPHANS: Counter "aquifer_store_swept_orphans_total" "Leftovers of interrupted uploads that were removed.";
+        STORE_TICKET_END: Gauge "aquifer_store_ticket_end_timestamp_seconds"
+            "Expiry time of the Kerberos ticket in `store.hdfs.ticket.cache`, as a Unix timestamp. Present only if a ticket \
+             cache is used.";
+        STORE_UPLOAD_IN_FLIGHT: Gauge "aquifer_store_upload_in_flight_bytes" "Bytes of uploads in progress.";
+        STORE_DOWNLOAD_IN_FLIGHT: Gauge "aquifer_store_download_in_flight_bytes" "Bytes of downloads in progress.";
+    }
+
+    "Spool", "Brokers that have a spool export these metrics. The spool holds objects on the brokers' disks during an \
+              [object store outage](outages.md)." {
+        STORE_AWAY: Gauge "aquifer_store_away_seconds"
+            "How long this broker has been spooling objects because the object store is unavailable. 0 while the store \
+             accepts uploads.";
+        SPOOL_USED: Gauge "aquifer_spool_used_bytes" "Size of the files in this broker's spool.";
+        SPOOL_ROOM: Gauge "aquifer_spool_room_bytes" "Free space in this broker's spool. 0 if the spool is full.";
+        SPOOL_FULL_IN: Gauge "aquifer_spool_full_in_seconds"
+            "Estimated time until this broker's spool is full. 0 while the spool is not growing.";
+        SPOOL_WAITING_OBJECTS: Gauge "aquifer_spool_waiting_objects"
+            "Spooled objects in the whole cluster that are not in the object store yet.";
+        SPOOL_WAITING_BYTES: Gauge "aquifer_spool_waiting_bytes"
+            "Total size of the spooled objects in the whole cluster, counting each object once.";
+        SPOOL_STORED_IN: Gauge "aquifer_spool_stored_in_seconds"
+            "Estimated time until all spooled objects are in the object store. 0 while the backlog is not shrinking.";
+        SPOOL_SINGLE_COPY: Gauge "aquifer_spool_single_copy_objects" "Spooled objects that only one live broker holds.";
+        SPOOL_UNREADABLE: Gauge "aquifer_spool_unreadable_objects"
+            "Spooled objects that no live broker holds. Consumers that need these objects are blocked.";
+        SPOOL_UPLOADED: Counter "aquifer_spool_uploaded_bytes_total"
+            "Bytes that this broker uploaded from its spool to the object store.";
+    }
+
+    "Log compaction", "Brokers export these metrics." {
+        COMPACTION_PARTITIONS: Counter "aquifer_compaction_partitions_total" "Completed compactions of a partition.";
+        COMPACTION_REMOVED: Counter "aquifer_compaction_removed_records_total" "Records removed by compaction.";
+        COMPACTION_READ: Counter "aquifer_compaction_read_bytes_total" "Bytes that compaction read from the object store.";
+        COMPACTION_WRITTEN: Counter "aquifer_compaction_written_bytes_total" "Bytes that compaction wrote to the object store.";
+        COMPACTION_FAILURES: Counter "aquifer_compaction_failures_total" "Failed compactions of a partition.";
+        COMPACTION_DIRTY_RATIO: Gauge "aquifer_compaction_max_dirty_ratio"
+            "Highest dirty ratio among this broker's partitions: the fraction of a partition that is not compacted yet.";
+        COMPACTION_LAST_ROUND: Gauge "aquifer_compaction_last_round_timestamp_seconds"
+            "Time of the last completed compaction round, as a Unix timestamp. 0 before the first round.";
+        COMPACTION_FAILING: Gauge "aquifer_compaction_failing" [topic, partition]
+            "1 for each partition whose last compaction failed. The log gives the reason.";
+    }
+
+    "Topics and consumer groups", "Each broker reports only the partitions that it leads and the groups that it coordinates, so \
+                                   sum these metrics over all brokers. A metric has at most `metrics.max.series` series." {
+        TOPIC_WRITTEN_RECORDS: Counter "aquifer_topic_written_records_total" [topic]
+            "Records produced to the topic through this broker.";
+        TOPIC_WRITTEN_BYTES: Counter "aquifer_topic_written_bytes_total" [topic]
+            "Bytes produced to the topic through this broker.";
+        TOPIC_READ_RECORDS: Counter "aquifer_topic_read_records_total" [topic]
+            "Records of the topic that this broker sent to consumers.";
+        TOPIC_READ_BYTES: Counter "aquifer_topic_read_bytes_total" [topic]
+            "Bytes of the topic that this broker sent to consumers.";
+        TOPIC_LOG_BYTES: Gauge "aquifer_topic_log_bytes" [topic]
+            "Bytes of the topic that are in this broker's WAL and not in the object store yet.";
+        TOPIC_STORE_BYTES: Gauge "aquifer_topic_store_bytes" [topic]
+            "Bytes in the object store of the topic's partitions that this broker leads.";
+        GROUP_LAG: Gauge "aquifer_group_lag_records" [group, topic]
+            "Consumer lag: records between the group's committed offsets and the high watermarks. Updated every 10 s. Absent \
+             while the leader of one of the partitions does not respond.";
+        GROUP_UNCOMMITTED: Gauge "aquifer_group_uncommitted_partitions" [group, topic]
+            "Partitions that the lag excludes because the group has no committed offset for them. Absent if there are none.";
+        GROUP_MEMBERS: Gauge "aquifer_group_members" [group] "Members of the consumer group.";
+        LEFT_OUT: Gauge "aquifer_metrics_left_out" [of]
+            "Topics, partitions or groups whose series are omitted because of `metrics.max.series`. The label is `topics`, \
+             `groups` or, if `metrics.exporter.names` is set, `partitions`.";
+    }
+
+    "Names of kafka_exporter", "Brokers export these metrics if `metrics.exporter.names` includes `kafka_exporter`. The names \
+                                and labels are those of danielqsj/kafka_exporter." {
+        KAFKA_BROKERS: Gauge "kafka_brokers" "Live brokers in the cluster.";
+        KAFKA_TOPIC_PARTITIONS: Gauge "kafka_topic_partitions" [topic]
+            "Partitions of the topic. Reported by the leader of partition 0.";
+        KAFKA_CURRENT_OFFSET: Gauge "kafka_topic_partition_current_offset" [partition, topic]
+            "High watermark of the partition.";
+        KAFKA_OLDEST_OFFSET: Gauge "kafka_topic_partition_oldest_offset" [partition, topic]
+            "Log start offset of the partition.";
+        KAFKA_LEADER: Gauge "kafka_topic_partition_leader" [partition, topic] "Node id of the partition's leader.";
+        KAFKA_LEADER_IS_PREFERRED: Gauge "kafka_topic_partition_leader_is_preferred" [partition, topic]
+            "1 if the partition's first replica is its leader, otherwise 0.";
+        KAFKA_REPLICAS: Gauge "kafka_topic_partition_replicas" [partition, topic]
+            "Replicas of the partition, as reported to clients.";
+        KAFKA_IN_SYNC_REPLICAS: Gauge "kafka_topic_partition_in_sync_replica" [partition, topic]
+            "In-sync replicas of the partition, as reported to clients.";
+        KAFKA_UNDER_REPLICATED: Gauge "kafka_topic_partition_under_replicated_partition" [partition, topic]
+            "1 if the partition has fewer in-sync replicas than replicas, otherwise 0.";
+        KAFKA_GROUP_OFFSET: Gauge "kafka_consumergroup_current_offset" [consumergroup, partition, topic]
+            "Committed offset of the group for the partition.";
+        KAFKA_GROUP_OFFSET_SUM: Gauge "kafka_consumergroup_current_offset_sum" [consumergroup, topic]
+            "Sum of the group's committed offsets over the partitions of the topic.";
+        KAFKA_GROUP_LAG: Gauge "kafka_consumergroup_lag" [consumergroup, partition, topic]
+            "Lag of the group on the partition, in records.";
+        KAFKA_GROUP_LAG_SUM: Gauge "kafka_consumergroup_lag_sum" [consumergroup, topic]
+            "Sum of the group's lag over the partitions of the topic.";
+        KAFKA_GROUP_MEMBERS: Gauge "kafka_consumergroup_members" [consumergroup] "Members of the consumer group.";
+    }
+
+    "Names of the JMX exporter", "Brokers export these metrics if `metrics.exporter.names` includes `jmx_exporter`. The names and \
+                                  labels are those of the Prometheus JMX exporter with its example configuration for Kafka." {
+        JMX_MESSAGES_IN: Counter "kafka_server_brokertopicmetrics_messagesin_total" [topic]
+            "Records produced through this broker. The series without a label covers all topics.";
+        JMX_BYTES_IN: Counter "kafka_server_brokertopicmetrics_bytesin_total" [topic]
+            "Bytes produced through this broker. The series without a label covers all topics.";
+        JMX_BYTES_OUT: Counter "kafka_server_brokertopicmetrics_bytesout_total" [topic]
+            "Bytes that this broker sent to consumers. The series without a label covers all topics.";
+        JMX_LOG_SIZE: Gauge "kafka_log_log_size" [partition, topic]
+            "Size of the partition in bytes, in the WAL and the object store together.";
+        JMX_REQUESTS: Counter "kafka_network_requestmetrics_requests_total" [request] "Completed requests of each API.";
+        JMX_LEADERS: Gauge "kafka_server_replicamanager_leadercount" "Partitions that this broker leads.";
+        JMX_PARTITIONS: Gauge "kafka_server_replicamanager_partitioncount"
+            "Partitions on this broker. Always equal to the number of partitions that it leads.";
+        JMX_UNDER_REPLICATED: Gauge "kafka_server_replicamanager_underreplicatedpartitions"
+            "Partitions led by this broker that have fewer in-sync replicas than replicas.";
+        JMX_ACTIVE_CONTROLLER: Gauge "kafka_controller_kafkacontroller_activecontrollercount"
+            "1 if this node is the active controller, otherwise 0.";
+        JMX_OFFLINE_PARTITIONS: Gauge "kafka_controller_kafkacontroller_offlinepartitionscount"
+            "Partitions in the cluster that have no leader.";
+        JMX_ACTIVE_BROKERS: Gauge "kafka_controller_kafkacontroller_activebrokercount" "Live brokers in the cluster.";
+        JMX_FENCED_BROKERS: Gauge "kafka_controller_kafkacontroller_fencedbrokercount"
+            "Registered brokers that are not serving clients.";
+        JMX_GLOBAL_TOPICS: Gauge "kafka_controller_kafkacontroller_globaltopiccount" "Topics in the cluster.";
+        JMX_GLOBAL_PARTITIONS: Gauge "kafka_controller_kafkacontroller_globalpartitioncount" "Partitions in the cluster.";
+    }
+}
