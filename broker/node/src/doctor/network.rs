@@ -1,13 +1,13 @@
 //! Names and ports: of this node, and the way to the controllers.
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::time::Duration;
 
+use aquifer_cli::HttpClient;
 use aquifer_settings::Settings;
 use futures::future::join_all;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
@@ -15,8 +15,6 @@ use super::finding::Findings;
 
 /// How long a name or a controller may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// What `/livez` says is shorter.
-const MOST_REPLY: u64 = 4096;
 /// Below it ports are for privileged processes, which the unit is not.
 const UNPRIVILEGED: &str = "/proc/sys/net/ipv4/ip_unprivileged_port_start";
 /// From here on ports are given to outgoing connections.
@@ -61,15 +59,8 @@ pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Fin
 
 /// Whether a node answers there. It does so before it has its admin socket.
 async fn lives(address: &str) -> bool {
-    let ask = async {
-        let mut socket = TcpStream::connect(address).await?;
-        socket.write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await?;
-        let mut reply = String::new();
-        socket.take(MOST_REPLY).read_to_string(&mut reply).await?;
-        io::Result::Ok(reply)
-    };
-    let reply = timeout(ANSWER_LIMIT, ask).await;
-    matches!(reply, Ok(Ok(reply)) if reply.starts_with("HTTP/1.1 200 ") && reply.ends_with("\r\n\r\nok\n"))
+    let response = HttpClient::plain(ANSWER_LIMIT).get(address, "/livez").await;
+    response.is_ok_and(|(status, body)| status.is_success() && body == "ok\n")
 }
 
 /// Where the node listens.
@@ -185,6 +176,8 @@ async fn controller(address: &str, runs: bool, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
     async fn told_of(reply: &'static str) -> bool {

@@ -16,12 +16,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use aquifer_cli::show;
+use aquifer_cli::{HttpClient, show};
 use aquifer_settings::{MEMORY_LIMIT, Origin, RawConfig, is_secret, memory_share, option_of};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -404,21 +402,10 @@ fn log_path(dir: &Path, id: u32) -> PathBuf {
     dir.join(format!("node-{id}")).join(options_file::LOG)
 }
 
-/// Asks `/readyz`; what it says if it is not ready.
+/// Requests `/readyz`. The error is the reason why the node is not ready.
 async fn readiness(http: &str) -> Result<(), String> {
-    let ask = async {
-        let mut socket = TcpStream::connect(http).await?;
-        socket.write_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await?;
-        let mut answer = String::new();
-        socket.read_to_string(&mut answer).await?;
-        Ok::<_, std::io::Error>(answer)
-    };
-    match timeout(Duration::from_secs(2), ask).await {
-        Ok(Ok(answer)) if answer.starts_with("HTTP/1.1 200") => Ok(()),
-        Ok(Ok(answer)) => Err(answer.lines().last().unwrap_or_default().to_owned()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("no response".to_owned()),
-    }
+    let (status, reason) = HttpClient::plain(Duration::from_secs(2)).get(http, "/readyz").await?;
+    if status.is_success() { Ok(()) } else { Err(reason.trim_end().to_owned()) }
 }
 
 #[cfg(test)]

@@ -62,6 +62,10 @@ impl ClientTls {
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         self.0.connect(name, socket).await.map_err(RejectedCertificate::unwrapped)
     }
+
+    pub(crate) fn config(&self) -> ClientConfig {
+        ClientConfig::clone(self.0.config())
+    }
 }
 
 /// TLS for an HTTPS client that has no certificate. It trusts the truststore of `options`, or else the CAs of the operating system.

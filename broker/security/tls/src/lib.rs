@@ -10,6 +10,7 @@
 
 mod client;
 mod error;
+mod http;
 mod java;
 mod jks;
 mod material;
@@ -25,6 +26,7 @@ mod tls;
 pub use aquifer_pki::RejectedCertificate;
 pub use client::{ClientTls, https_client_config};
 pub use error::{Concern, Place, TlsError};
+pub use http::{http_client, http_failure};
 pub use java::JAVA_TLS_OPTIONS;
 pub use material::{Certificate, first_certificate};
 pub use options::TlsOptions;

@@ -9,6 +9,7 @@ pub mod config;
 mod connect;
 pub mod consume;
 pub mod group;
+mod http;
 mod node_page;
 mod output;
 pub mod produce;
@@ -21,6 +22,7 @@ mod text_input;
 pub mod topic;
 pub mod user;
 
+pub use http::HttpClient;
 pub use output::{Outcome, OutputFormat, report, show};
 pub use text_input::without_bom;
 

@@ -5,25 +5,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use aquifer_options::Secret;
-use aquifer_tls::{ClientTls, remedy};
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, HOST};
-use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
+use aquifer_tls::ClientTls;
+use reqwest::StatusCode;
 use serde::Serialize;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 use crate::connect::ConnectionArgs;
+use crate::http::HttpClient;
 use crate::user::read_password;
 
 /// How long one answer may take.
 const LIMIT: Duration = Duration::from_secs(5);
-/// The largest page that is read.
-const MOST_BYTES: usize = 16 << 20;
 
 /// A node by its own word.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
@@ -47,10 +38,7 @@ pub(crate) struct NodePage {
 }
 
 /// Reads the HTTP ports of nodes.
-pub(super) struct NodeHttpClient {
-    tls: Option<ClientTls>,
-    password: Option<Secret>,
-}
+pub(super) struct NodeHttpClient(HttpClient);
 
 const TLS: &str = "https://";
 
@@ -64,17 +52,16 @@ impl NodeHttpClient {
         let config = connect.config()?;
         let has_tls = addresses.iter().any(|address| address.starts_with(TLS));
         let tls = has_tls.then(|| ClientTls::load(&config.tls, config.options.verify_name.is_some()));
-        Ok(Self {
-            tls: tls.transpose()?,
-            password: password.map(read_password).transpose()?.map(Secret::new),
-        })
+        let tls = tls.transpose()?;
+        let password = password.map(read_password).transpose()?.map(Secret::new);
+        Ok(Self(HttpClient::new(tls.as_ref(), password, LIMIT)))
     }
 
     /// Asks the port at `address`, `host:port`. A port that cannot be asked is a node that is not ready.
     pub(super) async fn read(&self, address: &str) -> NodePage {
         let asked = async {
-            let (status, reason) = self.get(address, "/readyz").await?;
-            let (told, metrics) = self.get(address, "/metrics").await?;
+            let (status, reason) = self.0.get(address, "/readyz").await?;
+            let (told, metrics) = self.0.get(address, "/metrics").await?;
             match told {
                 StatusCode::OK => {}
                 StatusCode::UNAUTHORIZED => {
@@ -101,60 +88,7 @@ impl NodeHttpClient {
             unreadable_objects: metric(&metrics, "aquifer_spool_unreadable_objects"),
         }
     }
-
-    async fn get(&self, address: &str, path: &str) -> Result<(StatusCode, String), String> {
-        let answered = timeout(LIMIT, self.exchange(address, path)).await;
-        answered.map_err(|_| format!("no response within {LIMIT:?}"))?.map_err(|error| error.to_string())
-    }
-
-    async fn exchange(&self, address: &str, path: &str) -> Exchanged {
-        // As people copy it from a browser.
-        let address = address.trim_end_matches('/');
-        let Some((address, tls)) = address.strip_prefix(TLS).zip(self.tls.as_ref()) else {
-            let address = address.trim_start_matches("http://");
-            return self.ask(TcpStream::connect(address).await?, address, path).await;
-        };
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let stream = tls.connect(host, TcpStream::connect(address).await?).await;
-        let stream = stream.map_err(|error| match remedy(&error) {
-            Some(remedy) => format!("{error}; {remedy}"),
-            None => error.to_string(),
-        });
-        self.ask(stream?, address, path).await
-    }
-
-    async fn ask(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-        address: &str,
-        path: &str,
-    ) -> Exchanged {
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        let mut request = Request::get(path).header(HOST, address);
-        if let Some(password) = &self.password {
-            request = request.header(AUTHORIZATION, format!("Bearer {}", password.reveal()));
-        }
-        let request = request.body(Empty::<Bytes>::new())?;
-        let answer = async {
-            let response = sender.send_request(request).await?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), MOST_BYTES).collect().await?.to_bytes();
-            Ok((status, String::from_utf8_lossy(&body).into_owned()))
-        };
-        tokio::pin!(answer, connection);
-        tokio::select! {
-            biased;
-            answer = &mut answer => answer,
-            ended = &mut connection => {
-                ended?;
-                answer.await
-            }
-        }
-    }
 }
-
-type Exchanged = Result<(StatusCode, String), Box<dyn Error + Send + Sync>>;
 
 /// The value of a metric without labels.
 fn metric(page: &str, name: &str) -> Option<u64> {

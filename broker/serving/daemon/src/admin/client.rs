@@ -1,40 +1,43 @@
-//! The command line's side of the admin socket.
+//! The client of the admin socket, for the command line.
 
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aquifer_tls::{http_client, http_failure};
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1;
-use hyper::header::HOST;
-use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
+use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::net::UnixStream;
 
-use super::socket::{SocketError, connect};
+use super::socket::{SocketAddress, SocketError};
 
-/// How long an answer may take: longer than the node looks for the active controller.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+/// The request timeout. It is longer than the node's own wait for the active controller.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why there is no answer.
+/// Why a request to the admin socket failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
-    #[error("{0}; is the node running (any node of the cluster can be asked), and is this its user or root?")]
+    #[error(
+        "{0}; check that the node is running (the socket of any node in the cluster will do), and run this command as the \
+         node's user or as root"
+    )]
     Socket(#[from] SocketError),
-    #[error("the node broke off: {0}; if it is stopping, ask another one")]
-    Http(#[from] hyper::Error),
-    #[error("the node did not answer within {ANSWER_LIMIT:?}; look at its log, or ask another one")]
-    Silent,
-    /// The node's own words.
+    #[error("the connection to the node failed: {0}; if the node is shutting down, use another node")]
+    Http(String),
+    #[error("the node did not respond within {TIMEOUT:?}; check its log, or use another node")]
+    Timeout,
+    /// The error that the node returned.
     #[error("{0}")]
     Refused(String),
-    #[error("the node answers what cannot be read: {0}; is it of the same release as this program?")]
+    #[error(
+        "cannot parse the node's response: {0}; check that the node runs the same release as this command"
+    )]
     Malformed(String),
 }
 
-/// A way to ask the node that serves a socket.
+/// A client of a node's admin socket.
 pub struct AdminClient {
     socket: PathBuf,
 }
@@ -45,25 +48,25 @@ impl AdminClient {
         Self { socket }
     }
 
-    /// The process that serves the socket; `None` if there is none, or it may not be asked.
+    /// The id of the process that serves the socket; `None` if there is none, or this user may not connect.
     pub async fn process(&self) -> Option<i32> {
-        connect(&self.socket).await.ok()?.peer_cred().ok()?.pid()
+        let address = SocketAddress::of(&self.socket).ok()?;
+        UnixStream::connect(address.path()).await.ok()?.peer_cred().ok()?.pid()
     }
 
-    /// Asks once.
+    /// Sends one request without a body.
     pub async fn ask<T: DeserializeOwned>(&self, method: Method, path: &str) -> Result<T, AdminError> {
         self.send(method, path, Vec::new()).await
     }
 
-    /// Asks once, and sends a body along.
+    /// Sends one request with a body.
     pub async fn send<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         body: Vec<u8>,
     ) -> Result<T, AdminError> {
-        let exchange = timeout(ANSWER_LIMIT, self.exchange(method, path, body.into())).await;
-        let (status, body) = exchange.map_err(|_| AdminError::Silent)??;
+        let (status, body) = self.exchange(method, path, body).await?;
         let value: Value =
             serde_json::from_slice(&body).map_err(|error| AdminError::Malformed(error.to_string()))?;
         if status != StatusCode::OK {
@@ -77,27 +80,23 @@ impl AdminClient {
         &self,
         method: Method,
         path: &str,
-        body: Bytes,
+        body: Vec<u8>,
     ) -> Result<(StatusCode, Bytes), AdminError> {
-        let stream = connect(&self.socket).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        let mut request = Request::new(Full::new(body));
-        *request.method_mut() = method;
-        *request.uri_mut() = path.parse().map_err(|_| AdminError::Malformed(path.to_owned()))?;
-        request.headers_mut().insert(HOST, "aquifer".parse().expect("a constant header value"));
-        let answer = async {
-            let response = sender.send_request(request).await?;
-            let status = response.status();
-            Ok((status, response.into_body().collect().await?.to_bytes()))
-        };
-        tokio::pin!(answer, connection);
-        tokio::select! {
-            biased;
-            answer = &mut answer => answer,
-            ended = &mut connection => {
-                ended?;
-                answer.await
+        let unreachable = |source| AdminError::Socket(SocketError::unreachable(&self.socket, source));
+        let failed = |error: reqwest::Error| {
+            if error.is_timeout() {
+                AdminError::Timeout
+            } else if error.is_connect() {
+                unreachable(io::Error::other(http_failure(&error)))
+            } else {
+                AdminError::Http(http_failure(&error))
             }
-        }
+        };
+        let address = SocketAddress::of(&self.socket).map_err(unreachable)?;
+        let client =
+            http_client(None).unix_socket(address.path()).timeout(TIMEOUT).build().map_err(failed)?;
+        let request = client.request(method, format!("http://aquifer{path}")).body(body);
+        let response = request.send().await.map_err(failed)?;
+        Ok((response.status(), response.bytes().await.map_err(failed)?))
     }
 }

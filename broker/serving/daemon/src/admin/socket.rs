@@ -46,6 +46,12 @@ pub struct SocketError {
     source: io::Error,
 }
 
+impl SocketError {
+    pub(super) fn unreachable(path: &Path, source: io::Error) -> Self {
+        Self { action: "cannot reach", path: path.to_owned(), source }
+    }
+}
+
 /// Serves `router` on a socket at `path` until the group stops.
 ///
 /// # Errors
@@ -75,31 +81,32 @@ fn bind(path: &Path) -> io::Result<UnixListener> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let listener = with_short(&staged, |short| std::os::unix::net::UnixListener::bind(short))?;
+    let listener = std::os::unix::net::UnixListener::bind(SocketAddress::of(&staged)?.path())?;
     fs::set_permissions(&staged, Permissions::from_mode(0o600))?;
     fs::rename(&staged, path)?;
     listener.set_nonblocking(true)?;
     UnixListener::from_std(listener)
 }
 
-/// Connects to the socket at `path`.
-pub(super) async fn connect(path: &Path) -> Result<UnixStream, SocketError> {
-    let connected = match with_short(path, |short| std::os::unix::net::UnixStream::connect(short)) {
-        Ok(stream) => stream.set_nonblocking(true).and_then(|()| UnixStream::from_std(stream)),
-        Err(error) => Err(error),
-    };
-    connected.map_err(|source| SocketError { action: "cannot reach", path: path.to_owned(), source })
+/// A path to a socket that fits in a socket address. A longer path is reached through an open descriptor of its directory.
+pub(super) struct SocketAddress {
+    path: PathBuf,
+    _directory: Option<File>,
 }
 
-/// Calls `with` with a path to the same place that a socket's address has room for: a directory of any depth is reached
-/// through its open descriptor.
-fn with_short<T>(path: &Path, with: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
-    if path.as_os_str().as_bytes().len() <= LONGEST_PATH {
-        return with(path);
+impl SocketAddress {
+    pub(super) fn of(path: &Path) -> io::Result<Self> {
+        if path.as_os_str().as_bytes().len() <= LONGEST_PATH {
+            return Ok(Self { path: path.to_owned(), _directory: None });
+        }
+        let directory = File::open(path.parent().unwrap_or(Path::new(".")))?;
+        let descriptor = Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string());
+        Ok(Self { path: descriptor.join(path.file_name().unwrap_or_default()), _directory: Some(directory) })
     }
-    let (dir, name) = (path.parent().unwrap_or(Path::new(".")), path.file_name().unwrap_or_default());
-    let dir = File::open(dir)?;
-    with(&Path::new("/proc/self/fd").join(dir.as_raw_fd().to_string()).join(name))
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
 }
 
 async fn accept(listener: &UnixListener, router: &Arc<Router>, audit: &Audit, group: &TaskGroup) {
