@@ -8,7 +8,8 @@ use std::time::Duration;
 use aquifer_cli::OutputFormat;
 use aquifer_cli::show;
 use aquifer_daemon::admin::{
-    AdminClient, Backlog, Gap, GivenUp, GoesOn, NodeReport, Recovery, SOCKET, SpoolReport, State, Verdict,
+    AdminClient, Backlog, Gap, LossReport, NodeReport, Recovery, ResumeOffset, SOCKET, SpoolReport, State,
+    Verdict,
 };
 use aquifer_daemon::runtime;
 use aquifer_settings::metadata_dir;
@@ -72,7 +73,7 @@ pub(crate) fn recover(command: &Recover) -> Outcome {
     let target = &command.target;
     runtime()?.block_on(async {
         if command.accept_loss {
-            let given_up: GivenUp = ask(target, Method::POST, "/accept-loss").await?;
+            let given_up: LossReport = ask(target, Method::POST, "/accept-loss").await?;
             say(target.format, &given_up, &loss_text(&given_up));
             return Ok(ExitCode::SUCCESS);
         }
@@ -86,7 +87,7 @@ pub(crate) fn recover(command: &Recover) -> Outcome {
     })
 }
 
-fn loss_text(given_up: &GivenUp) -> String {
+fn loss_text(given_up: &LossReport) -> String {
     let gap =
         |Gap { topic, partition, first, last }: &Gap| format!("\n  {topic}-{partition} {first} to {last}");
     let gaps: String = given_up.gaps.iter().map(gap).collect();
@@ -100,7 +101,7 @@ fn loss_text(given_up: &GivenUp) -> String {
 }
 
 /// Describes the WAL data that was discarded.
-fn wal_loss_text(given_up: &GivenUp) -> String {
+fn wal_loss_text(given_up: &LossReport) -> String {
     let mut text = format!("discarded data of node {}:\n", given_up.node);
     for segment in &given_up.given_up {
         text.push_str(&format!("  {segment}\n"));
@@ -109,7 +110,7 @@ fn wal_loss_text(given_up: &GivenUp) -> String {
         return text + "the node led no partitions, so no topic lost records";
     }
     text.push_str("acknowledged records from these offsets onwards are lost:");
-    for GoesOn { topic, partition, offset } in &given_up.partitions {
+    for ResumeOffset { topic, partition, offset } in &given_up.partitions {
         text.push_str(&format!("\n  {topic}-{partition} {offset}"));
     }
     text
@@ -326,14 +327,14 @@ mod tests {
 
     #[test]
     fn what_is_given_up_is_told_with_where_partitions_go_on() {
-        let mut given_up = GivenUp {
+        let mut given_up = LossReport {
             node: NodeId(2),
             given_up: vec!["WAL segment 9".to_owned()],
             partitions: Vec::new(),
             gaps: Vec::new(),
         };
         assert!(loss_text(&given_up).ends_with("\nthe node led no partitions, so no topic lost records"));
-        given_up.partitions.push(GoesOn { topic: "t".to_owned(), partition: 1, offset: 70 });
+        given_up.partitions.push(ResumeOffset { topic: "t".to_owned(), partition: 1, offset: 70 });
         assert!(loss_text(&given_up).ends_with("from these offsets onwards are lost:\n  t-1 70"));
         given_up.gaps.push(Gap { topic: "t".to_owned(), partition: 0, first: 5, last: 9 });
         assert!(loss_text(&given_up).ends_with("their records are lost:\n  t-0 5 to 9"));

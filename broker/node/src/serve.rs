@@ -55,7 +55,7 @@ pub(crate) fn check(arguments: &Check) -> Outcome {
     fit_memory(&mut given, process_use::memory_limit());
     given.notices().iter().for_each(|notice| show(notice));
     let settings = Settings::from_raw(&given)?;
-    let found = keys::look(&settings);
+    let found = keys::check(&settings);
     found.notices.iter().for_each(|notice| show(notice));
     if !found.problems.is_empty() {
         return Err(keys::Unusable(found.problems).into());

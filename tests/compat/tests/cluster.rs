@@ -165,7 +165,7 @@ async fn kafkas_tools_query_a_follower_change_a_log_level_and_unregister_a_broke
     let said = tools.run(CLUSTER, &[&["unregister", "--id", "4"], &at[..]].concat()).await.ok();
     assert!(said.contains("Broker 4 is no longer registered"), "{said}");
     let said = cluster.until_ended(4).await;
-    assert!(said.contains("nothing of this node is left in the cluster"), "{said}");
+    assert!(said.contains("this node has been decommissioned"), "{said}");
     cluster.stop().await;
 }
 

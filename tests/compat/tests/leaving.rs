@@ -195,7 +195,7 @@ async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
     assert!(said.contains("can be switched off"), "{said}");
     clients.more().await;
     let said = cluster.until_ended(3).await;
-    assert!(said.contains("nothing of this node is left in the cluster"), "{said}");
+    assert!(said.contains("this node has been decommissioned"), "{said}");
     assert!(!said.contains("stay in the WAL"), "{said}");
     let report = cluster.describe(4, 3).await;
     assert_eq!((report["state"].as_str(), report["voter"].as_bool()), (Some("decommissioned"), Some(false)));
@@ -254,7 +254,7 @@ async fn a_controller_that_is_no_broker_ends_when_it_is_decommissioned_and_is_ba
         };
         let ((code, said), ()) = tokio::join!(ended(&mut fourth), decommissioned);
         assert_eq!(code, Some(0), "resumed: {resumed}: {said}");
-        assert!(said.contains("nothing of this node is left in the cluster"), "{said}");
+        assert!(said.contains("this node has been decommissioned"), "{said}");
 
         let (code, said) = ended(&mut fourth).await;
         assert!(code == Some(1) && said.contains("aquifer node resume 4"), "{said}");

@@ -53,7 +53,7 @@ async fn a_bad_option_names_option_value_and_remedy() {
         &["process.roles", "zookeeper", "broker,controller"],
     )
     .await;
-    let alone = ["controller.quorum.bootstrap.servers", "a broker must know", "192.0.2.10:9093"];
+    let alone = ["controller.quorum.bootstrap.servers", "a broker needs the addresses", "192.0.2.10:9093"];
     refuses(dir.path(), &[("process.roles", "broker")], &alone).await;
     let protocol = [("listeners", "SSL://127.0.0.1:9093")];
     refuses(dir.path(), &protocol, &["SSL", "ssl.keystore.location is missing"]).await;
@@ -81,16 +81,13 @@ fn a_configuration_is_checked_without_a_start() {
     };
     let (code, said) = check("log.dirs=/data");
     assert_eq!(code, Some(0), "{said}");
-    assert_says(&said, &["log.dirs", "does nothing here", "the configuration of node 7 is valid\n"]);
+    assert_says(&said, &["log.dirs", "is ignored", "the configuration of node 7 is valid\n"]);
     let (code, said) = check("num.partition=3");
     assert_eq!(code, Some(1), "{said}");
     assert_says(&said, &["num.partition", "did you mean 'num.partitions'"]);
     let (code, said) = check("num.partition=3\nwal.mode=mirrored\nnum.partitions=many\nwal.dir=");
     assert_eq!(code, Some(1), "{said}");
-    assert_says(
-        &said,
-        &["4 things are wrong", "num.partition'", "'mirrored'", "'many'", "'wal.dir' is required"],
-    );
+    assert_says(&said, &["has 4 errors", "num.partition'", "'mirrored'", "'many'", "'wal.dir' is required"]);
     let (code, said) = check("audit.log=/no/such/directory/audit.log");
     assert_eq!(code, Some(1), "{said}");
     assert_says(&said, &["/no/such/directory/audit.log", "(audit.log)", "its directory must exist"]);

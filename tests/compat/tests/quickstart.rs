@@ -272,7 +272,7 @@ async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is
     let dir = tempfile::tempdir().expect("a temporary directory");
     let three = ["--nodes", "3", "--listen"];
     let cases = [
-        (&["127.0.0.1:0", "--set", "num.partitions=many", "--set", "a=b"][..], "2 things are wrong"),
+        (&["127.0.0.1:0", "--set", "num.partitions=many", "--set", "a=b"][..], "has 2 errors"),
         (&["127.0.0.1:0", "--set", "wal.dir=/w"], "sets it separately for each node"),
         (&["127.0.0.1:65535"], "9 consecutive ports"),
         (&["0.0.0.0:9092"], "that clients can connect to"),
@@ -300,7 +300,7 @@ async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason(
     let output = ended(dir.path(), &["--nodes", "3", "--listen", &listen]).await;
     let said = text(&output);
     assert!(!output.status.success(), "{said}");
-    for words in ["exited before it was ready", "cannot listen on", "another process may use the port"] {
+    for words in ["exited before it was ready", "cannot listen on", "another process may be using the port"] {
         assert!(said.contains(words), "'{words}' is not in:\n{said}");
     }
 }

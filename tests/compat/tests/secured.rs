@@ -100,7 +100,7 @@ async fn the_first_user_comes_with_the_cluster_and_others_from_a_file() {
     node.set_environment("AQUIFER_CONFIG_CLUSTER_FIRST_USERS", other);
     node.start_again().await;
     let log = node.log();
-    assert!(log.contains("names a user that this cluster does not have"), "{log}");
+    assert!(log.contains("lists a user that does not exist in this cluster"), "{log}");
     assert!(!log.contains("-secret"), "a password is in the log");
     node.stop().await;
 }

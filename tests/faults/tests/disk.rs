@@ -143,7 +143,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
     };
     assert!(said.contains("producers wait"), "{said}");
     let said = node.node_command(&["safe-to-stop", "1"]).await;
-    assert!(said.contains("the object store takes nothing"), "{said}");
+    assert!(said.contains("the object store is full"), "{said}");
     sleep(Duration::from_secs(3)).await;
     let counts = load.counts().await;
     assert_eq!(counts[1], 0, "clients wait, and hear nothing worse");

@@ -461,7 +461,7 @@ async fn one_node_restarts_without_its_store_and_holds_producers_once_its_spool_
     let ready = start.elapsed();
     timeout(LIMIT, load.run_everywhere(10)).await.expect("all partitions open without the store");
     let said = node.node_command(&["safe-to-stop", "1"]).await;
-    assert!(said.contains("only voter") && !said.contains("the object store is away"), "{said}");
+    assert!(said.contains("only voter") && !said.contains("the object store is unavailable"), "{said}");
 
     until_metric(&node, "aquifer_spool_room_bytes", LIMIT, |room| room < WAL_BYTES).await;
     until_metric(&node, "aquifer_wal_unoffloaded_bytes", LIMIT, |bytes| bytes > WAL_BYTES * 3 / 4).await;
@@ -472,7 +472,7 @@ async fn one_node_restarts_without_its_store_and_holds_producers_once_its_spool_
     let in_wal = until_metric(&node, "aquifer_wal_unoffloaded_bytes", LIMIT, |_| true).await;
     assert!(used <= SPOOL_BYTES && in_wal <= WAL_BYTES, "{used} bytes in the spool, {in_wal} in the WAL");
     let said = node.node_command(&["safe-to-stop", "1"]).await;
-    assert!(said.contains("the object store is away") && said.contains("wal.spool.size"), "{said}");
+    assert!(said.contains("the object store is unavailable") && said.contains("wal.spool.size"), "{said}");
     // Partitions are held at different offsets.
     let read = first + (parked / (SIZE / 2) / PARTITIONS);
     reader("read", &bootstrap, "alone", &[first, read]).await.finish(LIMIT).await;

@@ -223,7 +223,7 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
     assert!(said.contains("only voter") && !said.contains("object store"), "{said}");
     away(&site.proxy);
     let said = site.node.node_command(&["safe-to-stop", "1"]).await;
-    assert!(said.contains("the object store is away"), "{said}");
+    assert!(said.contains("the object store is unavailable"), "{said}");
     let begin = load.counts().await[0];
     let limit = site.node.metric("aquifer_wal_unoffloaded_limit_bytes").await.expect("the node runs");
     let lasts = Scale::chosen().seconds(10, 120);

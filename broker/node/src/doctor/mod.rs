@@ -198,7 +198,7 @@ async fn disks(settings: &Settings, runs: bool, unit: Option<&Unit>, findings: &
 
 /// What depends on who looks.
 async fn user_dependent_checks(settings: &Settings, runs: bool, skip_store: bool, findings: &mut Findings) {
-    let keys = keys::look(settings);
+    let keys = keys::check(settings);
     keys.problems.iter().for_each(|problem| findings.refusal("keys", problem));
     keys.notices.iter().for_each(|notice| findings.notice("keys", notice));
     network::look(settings, runs, findings).await;

@@ -1,4 +1,4 @@
-//! What the web console needs of this node, and the way by which it reaches the cluster.
+//! Connects the web console to this node, and chooses the listener through which it reaches the cluster.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};
 use tracing::warn;
 
-use crate::admin::{Action, Answer, Operators, Request, State};
+use crate::admin::{Action, Answer, NodeOperations, Request, State};
 use crate::health::NodeHealth;
 
 /// A node's numbers over time, for the console of another one. Questions are empty: a release that does not know the channel takes
@@ -42,7 +42,7 @@ pub(crate) const HISTORY: Channel = Channel {
 pub(crate) const LAGS: Channel = Channel { id: 26, name: "console-lags", ..HISTORY };
 
 /// How long the controllers, or another node, may take to answer somebody who looks at a page.
-const LOOK_LIMIT: Duration = Duration::from_secs(3);
+const QUERY_LIMIT: Duration = Duration::from_secs(3);
 /// How long one of the console's calls may take with all that is tried again.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// Mechanisms with a name and a password, in the order in which they are tried.
@@ -58,26 +58,26 @@ pub(crate) struct ConsoleHost {
     audit: Audit,
     history: Arc<Mutex<History>>,
     lags: Arc<Mutex<Lags>>,
-    ways: OnceLock<(Operators, Option<Port>, TaskGroup)>,
+    links: OnceLock<(NodeOperations, Option<Port>, TaskGroup)>,
 }
 
 impl ConsoleHost {
     pub(crate) fn new(node: NodeId, clock: Clock, health: Arc<NodeHealth>, audit: Audit) -> Arc<Self> {
         let (history, lags) = (Arc::default(), Arc::default());
-        Arc::new(Self { node, clock, health, audit, history, lags, ways: OnceLock::new() })
+        Arc::new(Self { node, clock, health, audit, history, lags, links: OnceLock::new() })
     }
 
     /// A console that reaches the cluster through one of this node's listeners.
     pub(crate) fn console(self: &Arc<Self>, listeners: &[Listener], endpoints: &[Endpoint]) -> Console {
-        let open = |entrance| Console::new(entrance, self.clone(), self.clock.clone());
-        open(entrance(listeners, endpoints)).unwrap_or_else(|error| {
-            warn!(%error, "the web console has no way to the brokers");
+        let open = |access_mode| Console::new(access_mode, self.clone(), self.clock.clone());
+        open(access_mode(listeners, endpoints)).unwrap_or_else(|error| {
+            warn!(%error, "the web console cannot connect to the brokers");
             open(AccessMode::Closed(error.to_string())).expect("nothing is opened")
         })
     }
 
     /// The ways to the other nodes are there: from now on it answers them, and counts.
-    pub(crate) fn start(self: &Arc<Self>, operators: Operators, port: Option<Port>, tasks: &TaskGroup) {
+    pub(crate) fn start(self: &Arc<Self>, operations: NodeOperations, port: Option<Port>, tasks: &TaskGroup) {
         if let Some(port) = &port {
             let history = self.history.clone();
             port.listener.serve(&HISTORY, move |_: Caller, _: Bytes| {
@@ -90,9 +90,9 @@ impl ConsoleHost {
                 async move { Ok(serde_json::to_vec(&known).expect("numbers always encode").into()) }
             });
         }
-        assert!(self.ways.set((operators, port, tasks.clone())).is_ok(), "a node starts once");
+        assert!(self.links.set((operations, port, tasks.clone())).is_ok(), "a node starts once");
         let (this, stopping) = (self.clone(), tasks.stopping().clone());
-        tasks.spawn("console numbers", OnEnd::Continue, async move {
+        tasks.spawn("console sampling", OnEnd::Continue, async move {
             let mut ticks = interval(SAMPLE_EVERY);
             while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
                 let now_ms = this.clock.wall_ms();
@@ -106,19 +106,19 @@ impl ConsoleHost {
         });
     }
 
-    fn ways(&self) -> Result<&(Operators, Option<Port>, TaskGroup), String> {
-        self.ways.get().ok_or_else(|| "this node is starting".to_owned())
+    fn links(&self) -> Result<&(NodeOperations, Option<Port>, TaskGroup), String> {
+        self.links.get().ok_or_else(|| "this node is starting".to_owned())
     }
 
     async fn ask(&self, node: u32, action: Action) -> Result<Answer, String> {
-        self.ways()?.0.ask(Request { node: NodeId(node), action }).await
+        self.links()?.0.ask(Request { node: NodeId(node), action }).await
     }
 }
 
 /// What another node knows of a group's lag; nothing if it does not answer.
 async fn lags_of(port: &Port, node: NodeId, group: &str) -> Vec<(i64, i64)> {
     let ask =
-        |group: &str| port.peers.call(node, &LAGS, Bytes::copy_from_slice(group.as_bytes()), LOOK_LIMIT);
+        |group: &str| port.peers.call(node, &LAGS, Bytes::copy_from_slice(group.as_bytes()), QUERY_LIMIT);
     // A release that does not know the channel takes no question with bytes.
     let known = async {
         ask("").await.ok()?;
@@ -143,14 +143,15 @@ impl Host for ConsoleHost {
     }
 
     async fn quorum_lost(&self) -> Option<String> {
-        self.ways().ok()?.0.quorum_lost().await
+        self.links().ok()?.0.quorum_lost().await
     }
 
     async fn describe(&self, node: u32) -> Result<NodeReport, String> {
-        let asked = timeout(LOOK_LIMIT, self.ask(node, Action::Describe)).await;
-        let answer = asked.map_err(|_| format!("the controllers did not answer within {LOOK_LIMIT:?}"))??;
+        let asked = timeout(QUERY_LIMIT, self.ask(node, Action::Describe)).await;
+        let answer =
+            asked.map_err(|_| format!("the controllers did not respond within {QUERY_LIMIT:?}"))??;
         let Answer::Node(report) = answer else {
-            return Err("the answer is about something else".to_owned());
+            return Err("the active controller sent an unexpected response".to_owned());
         };
         Ok(NodeReport {
             state: report.state.to_string(),
@@ -164,7 +165,7 @@ impl Host for ConsoleHost {
     async fn hazards(&self, node: u32) -> Result<Vec<String>, String> {
         match self.ask(node, Action::SafeToStop).await? {
             Answer::Verdict(verdict) => Ok(verdict.reasons),
-            Answer::Node(_) => Err("the answer is about something else".to_owned()),
+            Answer::Node(_) => Err("the active controller sent an unexpected response".to_owned()),
         }
     }
 
@@ -173,13 +174,13 @@ impl Host for ConsoleHost {
             NodeChange::Drain => (Action::Drain, "drain"),
             NodeChange::Resume => (Action::Resume, "resume"),
         };
-        let (operators, _, tasks) = self.ways()?;
-        let operators = operators.clone();
+        let (operations, _, tasks) = self.links()?;
+        let operations = operations.clone();
         let (audit, actor) = (self.audit.clone(), actor(user, address));
         let (done, result) = oneshot::channel();
         // A browser that goes away ends its request, but neither the change nor its line in the audit log.
         tasks.spawn("console change", OnEnd::Continue, async move {
-            let result = operators.ask(Request { node: NodeId(node), action }).await.map(drop);
+            let result = operations.ask(Request { node: NodeId(node), action }).await.map(drop);
             audit.tell(|| Event {
                 kind: Kind::Change,
                 actor,
@@ -192,16 +193,19 @@ impl Host for ConsoleHost {
             let _ = done.send(result);
             Ok::<_, Infallible>(())
         });
-        result.await.unwrap_or_else(|_| Err("the change failed; the node's log says why".to_owned()))
+        result
+            .await
+            .unwrap_or_else(|_| Err("the change failed; see the node's log for the reason".to_owned()))
     }
 
     async fn history(&self, node: u32, since_ms: i64) -> Result<Vec<Point>, String> {
         if node == self.node.get() {
             return Ok(self.history.lock().since(since_ms));
         }
-        let port = self.ways()?.1.as_ref().ok_or_else(|| format!("there is no node {node}"))?;
-        let asked = port.peers.call(NodeId(node), &HISTORY, Bytes::new(), LOOK_LIMIT).await;
-        let answer = asked.map_err(|error| format!("node {node} does not tell its numbers: {error}"))?;
+        let port = self.links()?.1.as_ref().ok_or_else(|| format!("there is no node {node}"))?;
+        let asked = port.peers.call(NodeId(node), &HISTORY, Bytes::new(), QUERY_LIMIT).await;
+        let answer =
+            asked.map_err(|error| format!("cannot get the performance history of node {node}: {error}"))?;
         let points: Vec<Point> =
             serde_json::from_slice(&answer).map_err(|error| format!("node {node}: {error}"))?;
         Ok(shown(&points, since_ms))
@@ -210,10 +214,10 @@ impl Host for ConsoleHost {
     async fn lags(&self, group: &str) -> Vec<(i64, i64)> {
         // A group may have had several coordinators in these hours: each knows its part.
         let mut known = self.lags.lock().of(group);
-        if let Ok((_, Some(port), _)) = self.ways() {
+        if let Ok((_, Some(port), _)) = self.links() {
             let others = self.health.other_brokers().into_iter().filter(|node| *node != self.node);
-            let told = join_all(others.map(|node| lags_of(port, node, group))).await;
-            known.extend(told.into_iter().flatten());
+            let responses = join_all(others.map(|node| lags_of(port, node, group))).await;
+            known.extend(responses.into_iter().flatten());
         }
         known.sort_unstable();
         known
@@ -233,31 +237,31 @@ fn actor(user: &str, address: &str) -> Actor {
     }
 }
 
-/// The way to the brokers: the first listener where users log in with a password, or the first of all where none asks who clients are.
-fn entrance(listeners: &[Listener], endpoints: &[Endpoint]) -> AccessMode {
-    let ways = || listeners.iter().zip(endpoints);
+/// Chooses the first listener that offers a password mechanism or, if no listener authenticates clients, the first listener.
+fn access_mode(listeners: &[Listener], endpoints: &[Endpoint]) -> AccessMode {
+    let candidates = || listeners.iter().zip(endpoints);
     let mechanisms = |listener: &Listener| -> Vec<String> {
         let offered = listener.sasl.as_ref().map_or(&[][..], |sasl| &sasl.mechanisms);
         let known = PASSWORDS.iter().filter(|name| offered.iter().any(|offered| offered == *name));
         known.map(|name| (*name).to_owned()).collect()
     };
-    if let Some((listener, endpoint)) = ways().find(|(listener, _)| !mechanisms(listener).is_empty()) {
+    if let Some((listener, endpoint)) = candidates().find(|(listener, _)| !mechanisms(listener).is_empty()) {
         return AccessMode::Login { config: config(listener, endpoint), mechanisms: mechanisms(listener) };
     }
     if listeners.is_empty() {
         return AccessMode::Closed(
-            "This node is a controller only. Open the console of a broker.".to_owned(),
+            "This node is a dedicated controller. Open the console of a broker.".to_owned(),
         );
     }
-    let asks_who = |listener: &Listener| {
+    let authenticates = |listener: &Listener| {
         listener.sasl.is_some() || listener.tls.as_ref().is_some_and(|tls| tls.client_auth != "none")
     };
     // A private listener without logins is no way around those of the others.
-    match ways().next().filter(|_| !listeners.iter().any(asks_who)) {
+    match candidates().next().filter(|_| !listeners.iter().any(authenticates)) {
         Some((listener, endpoint)) => AccessMode::Open(config(listener, endpoint)),
         None => AccessMode::Closed(
-            "People sign in here with a password, which no listener takes: add SCRAM-SHA-512 to sasl.enabled.mechanisms, and make users \
-             with `aquifer user create`."
+            "Signing in requires a password, but no listener offers a password mechanism. Add SCRAM-SHA-512 to \
+             sasl.enabled.mechanisms, and create users with `aquifer user create`."
                 .to_owned(),
         ),
     }

@@ -35,11 +35,11 @@ impl ConsolePort {
     pub(crate) async fn answer(
         &self,
         request: Request<Incoming>,
-        visitor: HttpPeer,
+        peer: HttpPeer,
         slot: &PendingSlot,
     ) -> Response<Full<Bytes>> {
-        let answered = timeout(ANSWER_LIMIT, self.answer_whole(request, visitor, slot)).await;
-        let late = || short(StatusCode::GATEWAY_TIMEOUT, "the cluster did not answer in time; try again\n");
+        let answered = timeout(ANSWER_LIMIT, self.answer_whole(request, peer, slot)).await;
+        let late = || short(StatusCode::GATEWAY_TIMEOUT, "the cluster did not respond in time; try again\n");
         let mut response = answered.unwrap_or_else(|_| late());
         if let Some(Delay(delay)) = response.extensions_mut().remove() {
             sleep(delay).await;
@@ -52,20 +52,23 @@ impl ConsolePort {
     async fn answer_whole(
         &self,
         request: Request<Incoming>,
-        visitor: HttpPeer,
+        peer: HttpPeer,
         slot: &PendingSlot,
     ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
         // A form that arrives slowly holds no place, and its connection can be evicted.
         let Ok(body) = Limited::new(body, MOST_FORM_BYTES).collect().await else {
-            return short(StatusCode::PAYLOAD_TOO_LARGE, "the form is too large, or did not arrive\n");
+            return short(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large or incomplete\n");
         };
         let Ok(_place) = timeout(PLACE_LIMIT, self.places.acquire()).await else {
-            return short(StatusCode::SERVICE_UNAVAILABLE, "too many people look at once; try again\n");
+            return short(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "too many concurrent console requests; try again\n",
+            );
         };
         let _busy = slot.busy();
         let request = Request::from_parts(head, body.to_bytes());
-        Box::pin(self.console.answer(&request, visitor)).await.map(Full::new)
+        Box::pin(self.console.answer(&request, peer)).await.map(Full::new)
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn of(dir: &Path, random: &Random) -> Result<DiskId, DiskIdError> {
     match fs::read_to_string(&path) {
         Ok(text) => text.trim().parse().map_err(|_| {
             failed(
-                "it should hold the disk's id, 22 characters; restore it, or remove it together with the WAL"
+                "the file must contain the disk's 22-character id; restore the file, or remove it together with the WAL"
                     .to_owned(),
             )
         }),

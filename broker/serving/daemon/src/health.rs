@@ -1,4 +1,4 @@
-//! What the HTTP port tells of a node.
+//! A node's readiness and metrics, as the HTTP port reports them.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -23,9 +23,9 @@ use crate::readiness::Readiness;
 /// A member of the quorum that did not hear its leader for so long may show what is not so any more.
 const LEADER_SILENCE: Duration = Duration::from_secs(5);
 /// How often a running node looks whether it is ready.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The layers that have a say.
+/// The layers that determine readiness.
 pub(crate) struct StartedLayers {
     pub(crate) page: Arc<Page>,
     /// Absent on a node that is a controller only.
@@ -85,7 +85,7 @@ impl NodeHealth {
 
 impl Health for NodeHealth {
     fn ready(&self) -> Result<(), String> {
-        let starting = || Err("starting; the log says what is waited for".to_owned());
+        let starting = || Err("starting; see the log for what the node is waiting for".to_owned());
         self.layers.get().map_or_else(starting, StartedLayers::ready)
     }
 
@@ -118,10 +118,10 @@ impl StartedLayers {
 
 fn hears_the_quorum(quorum: &Quorum) -> Result<(), String> {
     if quorum.leader().is_none() {
-        return Err("the metadata quorum has no leader that is known here".to_owned());
+        return Err("this node knows no leader of the metadata quorum".to_owned());
     }
     if let Err(full) = quorum.check_space() {
-        return Err(format!("this node learns of no changes any more: {full}"));
+        return Err(format!("this node cannot apply metadata changes: {full}"));
     }
     let silence = quorum.silence();
     if silence >= LEADER_SILENCE {
@@ -129,21 +129,21 @@ fn hears_the_quorum(quorum: &Quorum) -> Result<(), String> {
             Role::Leader => "a majority of the metadata quorum, which this node leads,",
             _ => "the leader of the metadata quorum",
         };
-        return Err(format!("{who} was not heard for {} s", silence.as_secs()));
+        return Err(format!("no contact with {who} for {} s", silence.as_secs()));
     }
     Ok(())
 }
 
-/// Has the log say so when the node is not ready, and why, until it stops.
+/// Logs the reason while the node is not ready, until the node stops.
 pub(crate) fn watch_readiness(health: Arc<dyn Health>, serving: &TaskGroup) {
     let stopping = serving.stopping().clone();
     serving.spawn("readiness", OnEnd::Continue, async move {
         let mut readiness = Readiness::default();
         let watching = async {
             loop {
-                sleep(LOOK_EVERY).await;
-                if let Some(word) = readiness.look(health.ready(), Instant::now()) {
-                    word.tell();
+                sleep(CHECK_INTERVAL).await;
+                if let Some(event) = readiness.observe(health.ready(), Instant::now()) {
+                    event.log();
                 }
             }
         };
@@ -167,12 +167,13 @@ fn readiness(
     }
     if groups_loading > 0 {
         return Err(format!(
-            "the groups of {groups_loading} partitions of __consumer_offsets are not loaded yet"
+            "coordinators are still loading {groups_loading} of the partitions of __consumer_offsets and __transaction_state"
         ));
     }
     if wal_copies == Some(0) {
         return Err(
-            "too few brokers mirror this node's WAL (wal.min.copies): nothing is acknowledged".to_owned()
+            "too few brokers mirror this node's WAL (wal.min.copies), so writes are not acknowledged"
+                .to_owned(),
         );
     }
     Ok(())
@@ -198,7 +199,7 @@ mod tests {
         let unready = [
             (true, true, 0, 3, "stopping"),
             (false, false, 0, 3, "open"),
-            (false, true, 3, 3, "groups of 3"),
+            (false, true, 3, 3, "loading 3 of"),
             (false, true, 0, 0, "wal.min.copies"),
         ];
         for (stopping, all_open, loading, copies, word) in unready {

@@ -69,7 +69,7 @@ impl Machine<'_> {
             if !scram.contains_key(&(user.name.clone(), user.mechanism as i8)) {
                 warn!(
                     user = user.name,
-                    "cluster.first.users names a user that this cluster does not have: the option applies only when a cluster \
+                    "cluster.first.users lists a user that does not exist in this cluster: the option applies only when a cluster \
                      is created; add users later with `aquifer access apply`"
                 );
             }

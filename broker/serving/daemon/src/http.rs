@@ -1,7 +1,7 @@
 //! The operator's HTTP port: `/livez`, `/readyz`, `/metrics` and the web console.
 //!
-//! Probes of load balancers carry no password: whether the node lives and is ready is told to everybody, why it is not only to who may
-//! read metrics.
+//! Load balancer probes carry no password, so any client can see whether the node is live and ready. Only a client that may read
+//! the metrics sees why it is not ready.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -46,14 +46,14 @@ pub(crate) struct Protection {
     pub(crate) password: Option<Secret>,
 }
 
-/// What a request proves.
+/// The outcome of checking a request's password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
-    /// It may read everything.
+enum HttpAuth {
+    /// The password is correct, or none is required.
     Trusted,
-    /// It brings no password.
-    Stranger,
-    /// It brings a wrong one.
+    /// The request has no password.
+    Missing,
+    /// The password is wrong.
     Wrong,
 }
 
@@ -159,8 +159,8 @@ impl HttpPort {
     ) -> Response<Full<Bytes>> {
         slot.touch();
         let Protection { tls, password } = &self.protection;
-        let standing = standing(&request, password.as_ref());
-        if standing == Standing::Wrong {
+        let auth = authenticate(&request, password.as_ref());
+        if auth == HttpAuth::Wrong {
             self.audit.tell(|| {
                 let (address, listener) = (from.to_canonical().to_string(), "http".to_owned());
                 let actor = Actor { address, listener, ..Actor::default() };
@@ -170,11 +170,11 @@ impl HttpPort {
         }
         match self.console.as_ref().filter(|_| Console::has(request.uri().path())) {
             Some(console) => {
-                let password = password.is_some().then_some(standing == Standing::Trusted);
-                let visitor = HttpPeer { address: from, encrypted: tls.is_some(), password };
-                console.answer(request, visitor, slot).await
+                let password = password.is_some().then_some(auth == HttpAuth::Trusted);
+                let peer = HttpPeer { address: from, encrypted: tls.is_some(), password };
+                console.answer(request, peer, slot).await
             }
-            None => respond(&request, &*self.health, standing),
+            None => respond(&request, &*self.health, auth),
         }
     }
 }
@@ -197,38 +197,38 @@ where
 }
 
 /// Compares what a request brings with the password: that of basic authentication, or a bearer token.
-fn standing(request: &Request<Incoming>, password: Option<&Secret>) -> Standing {
-    let Some(password) = password else { return Standing::Trusted };
+fn authenticate(request: &Request<Incoming>, password: Option<&Secret>) -> HttpAuth {
+    let Some(password) = password else { return HttpAuth::Trusted };
     match request.headers().get(AUTHORIZATION) {
-        None => Standing::Stranger,
-        Some(brought) if is_right(brought.as_bytes(), password) => Standing::Trusted,
-        Some(_) => Standing::Wrong,
+        None => HttpAuth::Missing,
+        Some(credentials) if is_right(credentials.as_bytes(), password) => HttpAuth::Trusted,
+        Some(_) => HttpAuth::Wrong,
     }
 }
 
 fn is_right(authorization: &[u8], password: &Secret) -> bool {
-    let Some((scheme, brought)) =
+    let Some((scheme, credentials)) =
         std::str::from_utf8(authorization).ok().and_then(|text| text.split_once(' '))
     else {
         return false;
     };
-    let brought = match scheme.to_ascii_lowercase().as_str() {
-        "bearer" => brought.trim().as_bytes().to_vec(),
+    let credentials = match scheme.to_ascii_lowercase().as_str() {
+        "bearer" => credentials.trim().as_bytes().to_vec(),
         "basic" => {
-            let decoded = STANDARD.decode(brought.trim()).unwrap_or_default();
+            let decoded = STANDARD.decode(credentials.trim()).unwrap_or_default();
             let password =
                 decoded.iter().position(|byte| *byte == b':').map(|colon| decoded[colon + 1..].to_vec());
             password.unwrap_or_default()
         }
         _ => return false,
     };
-    brought.ct_eq(password.reveal().as_bytes()).into()
+    credentials.ct_eq(password.reveal().as_bytes()).into()
 }
 
-fn respond(request: &Request<Incoming>, health: &dyn Health, standing: Standing) -> Response<Full<Bytes>> {
+fn respond(request: &Request<Incoming>, health: &dyn Health, auth: HttpAuth) -> Response<Full<Bytes>> {
     const TEXT: &str = "text/plain; charset=utf-8";
     const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
-    let trusted = standing == Standing::Trusted;
+    let trusted = auth == HttpAuth::Trusted;
     let (status, content_type, body) = match (request.method(), request.uri().path()) {
         (&Method::GET | &Method::HEAD, "/livez") => (StatusCode::OK, TEXT, "ok\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/readyz") => match health.ready() {
@@ -239,13 +239,19 @@ fn respond(request: &Request<Incoming>, health: &dyn Health, standing: Standing)
         (&Method::GET | &Method::HEAD, "/metrics") if trusted => {
             (StatusCode::OK, PROMETHEUS, health.metrics())
         }
-        (&Method::GET | &Method::HEAD, "/metrics") => {
-            (StatusCode::UNAUTHORIZED, TEXT, "the password is needed that http.password sets\n".to_owned())
-        }
+        (&Method::GET | &Method::HEAD, "/metrics") => (
+            StatusCode::UNAUTHORIZED,
+            TEXT,
+            "authentication required: send the password that is set in http.password\n".to_owned(),
+        ),
         (_, "/livez" | "/readyz" | "/metrics") => {
-            (StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD\n".to_owned())
+            (StatusCode::METHOD_NOT_ALLOWED, TEXT, "method not allowed: use GET or HEAD\n".to_owned())
         }
-        _ => (StatusCode::NOT_FOUND, TEXT, "there are /livez, /readyz and /metrics\n".to_owned()),
+        _ => (
+            StatusCode::NOT_FOUND,
+            TEXT,
+            "not found: the available paths are /livez, /readyz and /metrics\n".to_owned(),
+        ),
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
@@ -324,7 +330,7 @@ mod tests {
 
     #[test]
     fn the_password_comes_by_basic_authentication_or_as_a_token() {
-        let right = |brought: &str| is_right(brought.as_bytes(), &Secret::new("a:b"));
+        let right = |credentials: &str| is_right(credentials.as_bytes(), &Secret::new("a:b"));
         let basic = |text: &str| format!("Basic {}", STANDARD.encode(text));
         assert!(right("Bearer a:b") && right("bearer a:b"));
         assert!(right(&basic("prometheus:a:b")) && right(&basic(":a:b")));

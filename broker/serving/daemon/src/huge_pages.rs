@@ -12,7 +12,7 @@ use crate::process_use::resident_bytes;
 /// More than a node at rest holds with ten thousand partitions.
 const BUSY_BYTES: u64 = 96 << 20;
 /// What is in small pages by then stays there, buffers that are used again and again among it.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The kernel gives this process small pages only: until it is busy, or for good.
 #[derive(Debug)]
@@ -54,11 +54,11 @@ async fn follow(streams: Option<Streams>) -> rustix::io::Result<()> {
     };
     loop {
         while is_spooling() || resident_bytes().is_some_and(|bytes| bytes < BUSY_BYTES) {
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         disable_transparent_huge_pages(false)?;
         while !is_spooling() {
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         disable_transparent_huge_pages(true)?;
     }

@@ -36,12 +36,12 @@ impl Renewable for InternalCertificate {
         match self.0.reload() {
             Ok(false) => false,
             Ok(true) => {
-                info!(ends_at = self.0.validity().1, "took new TLS certificates: {}", place(&self.0));
+                info!(ends_at = self.0.validity().1, "reloaded TLS certificates: {}", place(&self.0));
                 true
             }
             Err(error) => {
                 warn!(
-                    "the changed certificates of the internal port cannot be used, the old ones stay: {error}"
+                    "cannot load the changed certificates of the internal port; the previous ones remain in use: {error}"
                 );
                 false
             }

@@ -1,4 +1,4 @@
-//! What a start needs of keys, certificates and the audit log, looked at without a start: for `aquifer check`.
+//! Checks keys, certificates and the audit log without starting the node, for `aquifer check`.
 
 use std::io::ErrorKind;
 
@@ -22,11 +22,11 @@ pub struct Findings {
 
 /// Files that would not do.
 #[derive(Debug, thiserror::Error)]
-#[error("files that a start would use:\n  - {}", .0.join("\n  - "))]
+#[error("the node cannot use these configured files:\n  - {}", .0.join("\n  - "))]
 pub struct Unusable(pub Vec<String>);
 
-/// Looks at all of them.
-pub fn look(settings: &Settings) -> Findings {
+/// Checks all configured keys and certificates, and the audit log.
+pub fn check(settings: &Settings) -> Findings {
     let mut findings = Findings::default();
     let http = settings.http.listen.as_ref().and(settings.http.tls.as_ref()).map(|tls| ("http", tls));
     let clients = settings
@@ -53,7 +53,7 @@ pub fn look(settings: &Settings) -> Findings {
         findings.problems.push(error.to_string());
     }
     if let Some(internal) = &settings.cluster.internal {
-        findings.look_at_internal(internal, settings.node);
+        findings.check_internal(internal, settings.node);
     }
     findings
 }
@@ -66,24 +66,27 @@ impl Findings {
     }
 
     /// Configurations of nodes are checked elsewhere too, before their certificates have come there.
-    fn look_at_internal(&mut self, internal: &InternalPort, node: NodeId) {
+    fn check_internal(&mut self, internal: &InternalPort, node: NodeId) {
         let Security::Tls(files) = &internal.security else { return };
         let error = match NodeTls::load(files, node) {
             Ok(tls) => {
                 let rejected = tls.own_rejection().map(|rejected| {
-                    format!("listener '{}': by this node's own truststore, {rejected}", internal.name)
+                    format!(
+                        "listener '{}': according to this node's own truststore, {rejected}",
+                        internal.name
+                    )
                 });
                 self.notices.extend(rejected);
                 return self.add_concern(&internal.name, internal_certificate::concern(&tls));
             }
             Err(error) => error,
         };
-        let told = format!("listener '{}': {error}", internal.name);
+        let message = format!("listener '{}': {error}", internal.name);
         match error {
             SetupError::File { source, .. } if source.kind() == ErrorKind::NotFound => {
-                self.notices.push(told);
+                self.notices.push(message);
             }
-            _ => self.problems.push(told),
+            _ => self.problems.push(message),
         }
     }
 }
@@ -113,7 +116,7 @@ mod tests {
         let port =
             InternalPort { name: "CONTROLLER".to_owned(), listen: String::new(), advertised: None, security };
         let mut findings = Findings::default();
-        findings.look_at_internal(&port, NodeId(1));
+        findings.check_internal(&port, NodeId(1));
         findings
     }
 

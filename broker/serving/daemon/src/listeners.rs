@@ -15,7 +15,7 @@ use crate::logins::Logins;
 /// A port that the node cannot have.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot listen on {address} ({option}): {source}; another process may use the port, or the address is not this machine's"
+    "cannot listen on {address} ({option}): {source}; another process may be using the port, or the address may not belong to this machine"
 )]
 struct ListenError {
     option: &'static str,
@@ -25,7 +25,7 @@ struct ListenError {
 
 /// A listener that cannot speak TLS.
 #[derive(Debug, thiserror::Error)]
-#[error("the listener '{listener}' cannot speak TLS: {error}")]
+#[error("cannot set up TLS for the listener '{listener}': {error}")]
 pub(crate) struct CertificateError {
     listener: String,
     error: TlsError,

@@ -75,7 +75,7 @@ impl Logins {
     pub(crate) fn serve(self, tasks: &TaskGroup) -> Arc<Sasl> {
         if let Some(oauth) = self.oauth {
             let stopping = tasks.stopping().child_token();
-            tasks.spawn("keys of OAUTHBEARER", OnEnd::Continue, async move {
+            tasks.spawn("JWKS refresh", OnEnd::Continue, async move {
                 oauth.keep_fresh(stopping).await;
                 Ok::<(), std::convert::Infallible>(())
             });

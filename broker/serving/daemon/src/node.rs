@@ -14,7 +14,7 @@ use aquifer_settings::Settings;
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::admin::{self, OpenLayers, Operators};
+use crate::admin::{self, NodeOperations, OpenLayers};
 use crate::console::ConsoleHost;
 use crate::health::{BrokerHealth, NodeHealth, StartedLayers, watch_readiness};
 use crate::host::Machine;
@@ -38,7 +38,7 @@ struct ServerDeps {
     audit: Audit,
     readers: Pool,
     log_levels: LogLevels,
-    operators: Operators,
+    operations: NodeOperations,
     check: SelfCheck,
 }
 
@@ -102,12 +102,13 @@ impl Node {
                 deciding,
             );
         }
-        let (takeovers, looks) = watch::channel(None);
+        let (takeovers, takeover_watch) = watch::channel(None);
         let open = OpenLayers { audit: audit.clone(), health: Some(health.clone()), ..OpenLayers::default() };
         let (dir, copies) = (&settings.metadata_dir, settings.min_copies);
         let check = SelfCheck::new(node, source.clone(), &health, open.store.clone());
-        let operators = admin::start(dir, &check, port.as_ref(), copies, looks, open.clone(), serving)?;
-        host.start(operators.clone(), port.clone(), serving);
+        let operations =
+            admin::start(dir, &check, port.as_ref(), copies, takeover_watch, open.clone(), serving)?;
+        host.start(operations.clone(), port.clone(), serving);
         let readers = Pool::start("aquifer-read")?;
 
         let (mut broker, mut measured, mut kafka) = (None, None, None);
@@ -117,13 +118,13 @@ impl Node {
             kafka = config.endpoints.first().map(|first| format!("{}:{}", first.host, first.port));
             let (clock, random, port, tasks) = (clock.clone(), random.clone(), port.clone(), tasks.clone());
             let deps = BrokerDeps { config, clock, random, incarnation, port, source, tasks };
-            let server = ServerDeps { audit, readers: readers.clone(), log_levels, operators, check };
+            let server = ServerDeps { audit, readers: readers.clone(), log_levels, operations, check };
             let (started, server) = Box::pin(start_broker(&deps, &machine, clients, server)).await?;
             measured = Some(measured_layers(&started, server));
             broker = Some(started);
         }
         let scraped = broker.as_ref().filter(|_| http.is_some());
-        let lags = scraped.map(|broker| lag_watch(broker, port).start(serving));
+        let lags = scraped.map(|broker| lag_monitor(broker, port).start(serving));
         let options = settings.http.metrics.clone();
         health.complete(StartedLayers {
             page: Arc::new(Page { broker: measured, quorum: quorum.clone(), certificates, lags, options }),
@@ -176,7 +177,7 @@ async fn start_broker(
         partitions: broker.partitions.clone(),
         transactions: broker.transactions.clone(),
         loggers: Arc::new(server.log_levels),
-        decommissioner: Arc::new(server.operators),
+        decommissioner: Arc::new(server.operations),
         authorizer: authorizer(settings, &broker.metadata),
         audit: server.audit,
         readers: server.readers,
@@ -207,8 +208,8 @@ fn measured_layers(broker: &Broker, server: Server) -> BrokerLayers {
 }
 
 /// The task that computes the lag of the groups that this broker coordinates.
-fn lag_watch(broker: &Broker, port: Option<Port>) -> lag::Watch {
-    lag::Watch {
+fn lag_monitor(broker: &Broker, port: Option<Port>) -> lag::LagMonitor {
+    lag::LagMonitor {
         node: broker.node,
         partitions: broker.partitions.clone(),
         metadata: broker.metadata.clone(),

@@ -14,8 +14,8 @@ use crate::log_levels::LogLevels;
 use crate::node::Node;
 use crate::{BuildInfo, file_modes};
 
-/// How long a node that was decommissioned still answers: who asked for that through itself shall hear of it.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+/// How long a decommissioned node keeps responding, so that a command that uses this node's socket sees the result.
+const DECOMMISSION_GRACE: Duration = Duration::from_secs(1);
 
 /// Threads for blocking work take turns, also at running tasks, and the allocator keeps freed memory for each. Those that a burst has
 /// left, as the opening of a log is one, must end before their next turn, or they stay for good.
@@ -30,7 +30,7 @@ pub fn runtime() -> std::io::Result<Runtime> {
         .build()
 }
 
-/// Starts a node. Who asks it to stop before it serves need not wait: the process ends at once, which loses nothing.
+/// Starts a node. A stop signal during startup exits the process immediately, which loses no data.
 pub async fn started(
     build: BuildInfo,
     settings: Settings,
@@ -50,7 +50,7 @@ pub async fn started(
             Ok((node, stop))
         }
         (name, _) = stop.received() => {
-            info!("{name}: ended while it was starting");
+            info!("{name}: exiting before startup has completed");
             std::process::exit(0)
         }
     }
@@ -91,12 +91,12 @@ impl StopSignals {
     }
 }
 
-/// Stops the node. Who insists ends the process at once: what is not in the store then is in the WAL, for the next start.
+/// Stops the node. SIGINT or SIGQUIT during the shutdown exits immediately; the next start recovers the remaining records from the WAL.
 pub async fn stop(node: Node, how: Stop, mut signals: StopSignals) -> Result<(), Box<dyn Error>> {
     tokio::select! {
         stopped = node.layers.stop(how) => stopped.map_err(|error| error as _),
         name = signals.insists() => {
-            info!("{name}: ended while it was stopping; what is not in the store is in the WAL");
+            info!("{name}: exiting before the shutdown has completed; records that are not in the object store remain in the WAL");
             std::process::exit(0)
         }
     }
@@ -110,8 +110,8 @@ pub async fn until_stopped(node: &Node, signals: &mut StopSignals) -> Result<Sto
             Ok(how)
         }
         () = node.layers.decommissioned() => {
-            info!("nothing of this node is left in the cluster: stopping for good");
-            sleep(LAST_WORDS).await;
+            info!("this node has been decommissioned: shutting down permanently");
+            sleep(DECOMMISSION_GRACE).await;
             Ok(Stop::Graceful)
         }
         failure = node.layers.tasks.failed() => Err(failure.into()),

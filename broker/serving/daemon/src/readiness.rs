@@ -5,12 +5,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-/// After so long a wait is told.
-const TELL_AFTER: Duration = Duration::from_secs(5);
-/// And then again as often.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+/// How long a node is not ready before that is logged.
+const LOG_AFTER: Duration = Duration::from_secs(5);
+/// The interval between further log lines.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What is to be said of a node's readiness. Pure.
+/// Decides when to log a node's readiness. Pure.
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
     unready: Option<Unready>,
@@ -19,12 +19,12 @@ pub(crate) struct Readiness {
 #[derive(Debug)]
 struct Unready {
     since: Instant,
-    told: Option<Instant>,
+    logged: Option<Instant>,
 }
 
-/// A line of the log.
+/// A change or reminder to log.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Word {
+pub(crate) enum ReadinessEvent {
     /// For so long, and why.
     NotReady(Duration, String),
     /// Again, after so long.
@@ -32,24 +32,24 @@ pub(crate) enum Word {
 }
 
 impl Readiness {
-    /// Takes in what the node says of itself now.
-    pub(crate) fn look(&mut self, ready: Result<(), String>, now: Instant) -> Option<Word> {
+    /// Records the node's current readiness.
+    pub(crate) fn observe(&mut self, ready: Result<(), String>, now: Instant) -> Option<ReadinessEvent> {
         let Err(reason) = ready else {
             let before = self.unready.take()?;
-            return before.told.map(|_| Word::Ready(now - before.since));
+            return before.logged.map(|_| ReadinessEvent::Ready(now - before.since));
         };
-        let unready = self.unready.get_or_insert(Unready { since: now, told: None });
-        let due = unready.told.map_or(unready.since + TELL_AFTER, |told| told + TELL_EVERY);
+        let unready = self.unready.get_or_insert(Unready { since: now, logged: None });
+        let due = unready.logged.map_or(unready.since + LOG_AFTER, |logged| logged + LOG_INTERVAL);
         (now >= due).then(|| {
-            unready.told = Some(now);
-            Word::NotReady(now - unready.since, reason)
+            unready.logged = Some(now);
+            ReadinessEvent::NotReady(now - unready.since, reason)
         })
     }
 }
 
-impl Word {
+impl ReadinessEvent {
     /// Writes it.
-    pub(crate) fn tell(&self) {
+    pub(crate) fn log(&self) {
         match self {
             Self::NotReady(time, reason) => warn!(for_s = time.as_secs(), reason, "not ready"),
             Self::Ready(time) => info!(after_s = time.as_secs(), "ready again"),
@@ -62,22 +62,23 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_is_not_ready_says_why_at_intervals_and_when_it_is_over() {
+    async fn the_reason_is_logged_at_intervals_and_recovery_is_logged_once() {
         let (began, mut readiness) = (Instant::now(), Readiness::default());
-        let mut look = |second: u64, reason: Option<&str>| {
+        let mut observe = |second: u64, reason: Option<&str>| {
             let ready = reason.map_or(Ok(()), |reason| Err(reason.to_owned()));
-            readiness.look(ready, began + Duration::from_secs(second))
+            readiness.observe(ready, began + Duration::from_secs(second))
         };
-        let not_ready =
-            |for_s: u64, reason: &str| Some(Word::NotReady(Duration::from_secs(for_s), reason.to_owned()));
-        assert_eq!(look(0, None), None);
-        assert_eq!(look(1, Some("a moment")), None);
-        assert_eq!(look(3, None), None, "nobody was told");
-        assert_eq!(look(10, Some("no leader")), None);
-        assert_eq!(look(15, Some("no leader")), not_ready(5, "no leader"));
-        assert_eq!(look(24, Some("not open")), None);
-        assert_eq!(look(25, Some("not open")), not_ready(15, "not open"));
-        assert_eq!(look(26, None), Some(Word::Ready(Duration::from_secs(16))));
-        assert_eq!(look(27, None), None);
+        let not_ready = |for_s: u64, reason: &str| {
+            Some(ReadinessEvent::NotReady(Duration::from_secs(for_s), reason.to_owned()))
+        };
+        assert_eq!(observe(0, None), None);
+        assert_eq!(observe(1, Some("a moment")), None);
+        assert_eq!(observe(3, None), None, "nothing was logged");
+        assert_eq!(observe(10, Some("no leader")), None);
+        assert_eq!(observe(15, Some("no leader")), not_ready(5, "no leader"));
+        assert_eq!(observe(24, Some("not open")), None);
+        assert_eq!(observe(25, Some("not open")), not_ready(15, "not open"));
+        assert_eq!(observe(26, None), Some(ReadinessEvent::Ready(Duration::from_secs(16))));
+        assert_eq!(observe(27, None), None);
     }
 }

@@ -1,8 +1,7 @@
-//! Kafka's options that do nothing here, with Kafka's types and defaults.
+//! Kafka options that have no effect in Aquifer, with Kafka's types and defaults.
 //!
-//! A start accepts them with a line that says why, so that a site's `server.properties` is a starting point, and
-//! DescribeConfigs shows them, as consoles and tools look for them. An option that gets a meaning moves from here to the
-//! settings that use it.
+//! A node accepts them and logs the reason, so that an existing `server.properties` is a starting point. DescribeConfigs lists them
+//! because tools expect them. An option that gets implemented moves from here to the settings that use it.
 
 use aquifer_options::Update::{ClusterWide, PerBroker};
 use aquifer_options::{Effect, Kind, MILLIS, NATURAL, POSITIVE, Spec, int, kafka, long};
@@ -31,7 +30,7 @@ const FOREVER: &str = "9223372036854775807";
 pub(super) const FAMILIES: &[Family] = &[
     Family {
         names: &["transaction.", "transactional.id.", "add.partitions.to.txn."],
-        reason: "the transaction log needs no settings of its own, and two-phase commits (KIP-939) are not built yet",
+        reason: "the transaction log needs no tuning, and two-phase commit (KIP-939) is not implemented yet",
         options: &[
             kafka("transaction.state.log.load.buffer.size", POSITIVE).default("5242880"),
             kafka("transaction.state.log.min.isr", POSITIVE).default("2"),
@@ -41,7 +40,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["group.consumer."],
-        reason: "the new consumer protocol is not built yet",
+        reason: "the new consumer protocol (KIP-848) is not implemented yet",
         options: &[
             kafka("group.consumer.assignment.interval.ms", NATURAL).default("1000"),
             kafka("group.consumer.assignors", Kind::List).default("uniform,range"),
@@ -59,7 +58,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["group.share.", "share.", "errors.deadletterqueue."],
-        reason: "share groups are not built yet",
+        reason: "share groups are not implemented yet",
         options: &[
             kafka("errors.deadletterqueue.auto.create.topics.enable", Kind::Bool).default("false"),
             kafka("errors.deadletterqueue.topic.name.prefix", Kind::Text).default("dlq."),
@@ -100,7 +99,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["group.streams."],
-        reason: "streams groups are not built yet",
+        reason: "streams groups are not implemented yet",
         options: &[
             kafka("group.streams.assignment.interval.ms", NATURAL).default("1000"),
             kafka("group.streams.assignors", Kind::List).default("sticky"),
@@ -122,7 +121,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["group.coordinator.", "offsets.load.buffer.size", "offsets.topic.segment.bytes"],
-        reason: "coordinators batch and run without settings",
+        reason: "the coordinators' batching, buffers and threads are not configurable",
         options: &[
             kafka("group.coordinator.append.linger.ms", int(-1)).default("-1"),
             kafka("group.coordinator.background.threads", POSITIVE).default("2"),
@@ -136,7 +135,7 @@ pub(super) const FAMILIES: &[Family] = &[
     Family {
         // No prefixes: a misspelled security option must be an error.
         names: &[],
-        reason: "it configures how a broker logs in to other brokers, and nodes use certificates on the internal port instead",
+        reason: "it configures how a broker authenticates to other brokers, but nodes authenticate with certificates on the internal port",
         options: &[
             kafka("sasl.client.callback.handler.class", Kind::Class).per_listener(),
             kafka("sasl.kerberos.kinit.cmd", Kind::Text).default("/usr/bin/kinit").per_listener().update(PerBroker),
@@ -176,7 +175,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["cordoned.log.dirs", "log.dir.failure.timeout.ms", "num.replica.alter.log.dirs.threads", "alter.log.dirs.replication.quota.", "replica.alter.log.dirs."],
-        reason: "a broker keeps no log on disk; data goes to 'wal.dir' and then to 'store.url'",
+        reason: "brokers have no log directories; data is written to 'wal.dir' and then to 'store.url'",
         options: &[
             kafka("alter.log.dirs.replication.quota.window.num", POSITIVE).default("11"),
             kafka("alter.log.dirs.replication.quota.window.size.seconds", POSITIVE).default("1"),
@@ -188,7 +187,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["replica.", "replication.quota.", "num.replica.fetchers", "follower.", "leader.replication.throttled."],
-        reason: "partitions have no replicas on brokers; copies are the storage's business",
+        reason: "partitions are not replicated between brokers; WAL mirrors and the object store provide redundancy",
         options: &[
             kafka("follower.fetch.last.tiered.offset.enable", Kind::Bool).default("false").update(ClusterWide),
             kafka("num.replica.fetchers", POSITIVE).default("1").update(ClusterWide),
@@ -218,7 +217,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["log.cleaner."],
-        reason: "compaction reads whole blocks of objects",
+        reason: "compaction reads whole blocks from the object store",
         options: &[
             kafka("log.cleaner.io.buffer.load.factor", DOUBLE).default("0.9").update(ClusterWide),
             kafka("log.cleaner.io.buffer.size", NATURAL).default("524288").update(ClusterWide),
@@ -226,7 +225,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["remote.", "log.local.retention.", "log.remote."],
-        reason: "all data is in the object store already",
+        reason: "all data is already stored in the object store",
         options: &[
             kafka("remote.fetch.max.wait.ms", POSITIVE).default("500").update(ClusterWide),
             kafka("remote.list.offsets.request.timeout.ms", MILLIS).default("30000").update(ClusterWide),
@@ -257,7 +256,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["num.io.threads", "num.network.threads", "background.threads", "num.recovery.threads.per.data.dir"],
-        reason: "the runtime sizes itself to the machine's cores",
+        reason: "the number of threads follows the number of CPU cores",
         options: &[
             kafka("background.threads", POSITIVE).default("10").update(ClusterWide),
             kafka("num.io.threads", POSITIVE).default("8").update(ClusterWide),
@@ -267,7 +266,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["controller.quorum.append.", "controller.quorum.election.", "controller.quorum.fetch.", "controller.quorum.request.", "controller.quorum.retry.", "controller.socket.", "request.timeout.ms", "initial.broker.registration.timeout.ms", "socket.connection.setup."],
-        reason: "the internal port has fixed time limits",
+        reason: "the timeouts of the internal port are fixed",
         options: &[
             kafka("controller.quorum.append.linger.ms", NATURAL).default("25"),
             kafka("controller.quorum.election.backoff.max.ms", NATURAL).default("1000"),
@@ -294,9 +293,9 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["metadata.log.", "metadata.max."],
-        reason: "the metadata quorum bounds its own log",
+        reason: "the metadata quorum limits the size of its log automatically",
         options: &[
-                        kafka("metadata.log.max.record.bytes.between.snapshots", MILLIS).default("20971520"),
+            kafka("metadata.log.max.record.bytes.between.snapshots", MILLIS).default("20971520"),
             kafka("metadata.log.max.snapshot.interval.ms", long(0)).default("3600000"),
             kafka("metadata.log.segment.bytes", int(8388608)).default("1073741824"),
             kafka("metadata.log.segment.ms", ANY_LONG).default("604800000"),
@@ -307,7 +306,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["metrics.", "kafka.metrics.", "metric.reporters"],
-        reason: "metrics are served at /metrics of 'http.listen'",
+        reason: "metrics are served at /metrics on the HTTP port ('http.listen')",
         options: &[
             kafka("kafka.metrics.polling.interval.secs", POSITIVE).default("10"),
             kafka("kafka.metrics.reporters", Kind::List).default(""),
@@ -319,7 +318,7 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family {
         names: &["fetch.purgatory.", "producer.purgatory.", "delete.records.purgatory."],
-        reason: "waiting requests hold no purgatory",
+        reason: "delayed requests do not use a purgatory",
         options: &[
             kafka("delete.records.purgatory.purge.interval.requests", ANY_INT).default("1"),
             kafka("fetch.purgatory.purge.interval.requests", ANY_INT).default("1000"),
@@ -340,24 +339,24 @@ pub(super) const FAMILIES: &[Family] = &[
 /// Options that have a reason of their own.
 const SINGLE: &[Spec] = &[
     kafka("alter.config.policy.class.name", Kind::Class).effect(Effect::Refused(
-        "Java classes cannot be loaded, configs would be altered against the policy; remove the option to accept that",
+        "Java classes cannot be loaded, so configuration changes would not be checked against the policy; remove the option to run without the policy",
     )),
     kafka("broker.id", ANY_INT).default("-1").effect(Effect::Instead("node.id")),
-    kafka("controlled.shutdown.enable", Kind::Bool).default("true").idle("a graceful stop always offloads and hands over"),
-    kafka("controller.quorum.auto.join.enable", Kind::Bool).default("false").idle("a controller always joins by itself"),
+    kafka("controlled.shutdown.enable", Kind::Bool).default("true").idle("a graceful shutdown always uploads the WAL and hands over the partitions"),
+    kafka("controller.quorum.auto.join.enable", Kind::Bool).default("false").idle("a controller always joins the quorum automatically"),
     kafka("create.topic.policy.class.name", Kind::Class).effect(Effect::Refused(
-        "Java classes cannot be loaded, topics would be created against the policy; remove the option to accept that",
+        "Java classes cannot be loaded, so new topics would not be checked against the policy; remove the option to run without the policy",
     )),
     kafka("early.start.listeners", Kind::List).idle("all listeners open when the node is ready"),
-    kafka("leader.imbalance.check.interval.seconds", MILLIS).default("300").idle("partitions move as soon as the cluster is at rest, see 'auto.leader.rebalance.enable'"),
+    kafka("leader.imbalance.check.interval.seconds", MILLIS).default("300").idle("partitions are rebalanced as soon as the cluster is stable; see 'auto.leader.rebalance.enable'"),
     kafka("log.dir", Kind::List).default("/tmp/kafka-logs").effect(Effect::Instead("wal.dir")),
     kafka("log.dirs", Kind::List).effect(Effect::Instead("wal.dir")),
-    kafka("max.request.partition.size.limit", POSITIVE).default("2000").idle("requests are limited by bytes: 'socket.request.max.bytes'"),
-    kafka("queued.max.requests", POSITIVE).default("500").idle("requests are limited by bytes: 'queued.max.request.bytes'"),
-    kafka("ssl.allow.dn.changes", Kind::Bool).default("false").per_listener().idle("a renewed keystore is loaded whatever its subject is"),
-    kafka("ssl.allow.san.changes", Kind::Bool).default("false").per_listener().idle("a renewed keystore is loaded whatever its host names are"),
+    kafka("max.request.partition.size.limit", POSITIVE).default("2000").idle("requests are limited by size; see 'socket.request.max.bytes'"),
+    kafka("queued.max.requests", POSITIVE).default("500").idle("requests are limited by size; see 'queued.max.request.bytes'"),
+    kafka("ssl.allow.dn.changes", Kind::Bool).default("false").per_listener().idle("a renewed keystore is loaded even if its subject has changed"),
+    kafka("ssl.allow.san.changes", Kind::Bool).default("false").per_listener().idle("a renewed keystore is loaded even if its host names have changed"),
     kafka("ssl.protocol", Kind::Text).default("TLSv1.3").per_listener().update(PerBroker).idle("'ssl.enabled.protocols' selects the TLS versions"),
-    kafka("telemetry.max.bytes", POSITIVE).default("1048576").idle("clients' telemetry is not received"),
+    kafka("telemetry.max.bytes", POSITIVE).default("1048576").idle("client telemetry (KIP-714) is not collected"),
     kafka("metadata.log.dir", Kind::Text).effect(Effect::Instead("metadata.dir")),
 ];
 
@@ -370,7 +369,7 @@ const PLUG_INS: &[Spec] = &[
     ),
     kafka("principal.builder.class", Kind::Class).default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder").per_listener().refused_unless(
         &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", "org.apache.kafka.common.security.auth.DefaultPrincipalBuilder"],
-        "Java classes cannot be loaded, so users would have other names than the ACLs expect; use 'ssl.principal.mapping.rules' or 'sasl.kerberos.principal.to.local.rules' and remove the option",
+        "Java classes cannot be loaded, so principal names would differ from those in the ACLs; use 'ssl.principal.mapping.rules' or 'sasl.kerberos.principal.to.local.rules' and remove the option",
     ),
     kafka("sasl.oauthbearer.jwt.validator.class", Kind::Class).default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator").per_mechanism().refused_unless(
         &["org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator"],

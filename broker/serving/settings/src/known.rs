@@ -1,4 +1,4 @@
-//! All options of this binary. Each is defined in the settings that use it; here they come together.
+//! Collects all options of this binary. Each is defined in the settings of the layer that uses it.
 
 use aquifer_audit::AuditOptions;
 use aquifer_groups::GroupConfig;
@@ -81,7 +81,7 @@ pub(super) const SECTIONS: &[Section] = &[
         parts: &[StorageOptions::OPTIONS, StreamsConfig::OPTIONS, WalConfig::OPTIONS, SpoolConfig::OPTIONS],
     },
     Section {
-        title: "Access to the object store",
+        title: "Object store client",
         parts: &[StoreOptions::OPTIONS, S3Options::OPTIONS, HdfsOptions::OPTIONS],
     },
 ];
@@ -127,7 +127,7 @@ mod tests {
     fn names_are_unique() {
         let mut seen = BTreeSet::new();
         for spec in all() {
-            assert!(seen.insert(spec.name), "{} stands twice", spec.name);
+            assert!(seen.insert(spec.name), "{} is defined twice", spec.name);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! What the operator may say.
+//! The configuration of a node: reading, validating and documenting its options.
 //!
 //! ```text
 //! properties file ─┐
 //! AQUIFER_CONFIG_* ─┼─> RawConfig (name, text, where) ──> Settings (typed, checked) ──> the node and its layers
-//! --set name=value ─┘         │ known: all definitions, which stand in the layers' own settings
+//! --set name=value ─┘         │ known: all option definitions, collected from the layers
 //!                             └──> `aquifer options`, docs/configuration.md, DescribeConfigs
 //! ```
 //!

@@ -1,8 +1,7 @@
-//! Budgets of memory that fit what the process may use.
+//! Scales the memory budgets to the memory that is available to the process.
 //!
-//! With as much as [`FULL_BYTES`] each budget has its default. With less, those that the operator did not set shrink with what
-//! is left beside [`FIXED_BYTES`], so that a node in a small memory cgroup is slowed down by its own limits and not ended by the
-//! kernel.
+//! With at least [`FULL_BYTES`], each budget has its default. With less, the budgets that are not set shrink in proportion to the
+//! memory above [`FIXED_BYTES`], so that a node in a small cgroup is slowed by its own limits instead of being killed by the kernel.
 
 use aquifer_options::{Kind, Options, options, ours};
 
@@ -16,10 +15,10 @@ pub const LIMIT: &str = "memory.limit.bytes";
 options! {
     /// What the process may use.
     pub(super) struct MemoryOptions {
-        /// What this node may use, in bytes. Default: the limit of its memory cgroup, else the machine's memory. Below 1 GiB
-        /// the options `wal.unoffloaded.max.bytes`, `store.offload.bytes`, `store.*.bytes.in.flight`, `memory.fetch.bytes`,
-        /// `cache.*` and `log.cleaner.dedupe.buffer.size` that have no value get less than their defaults, as the log says at
-        /// the start.
+        /// Memory available to this node. Defaults to the limit of its memory cgroup or to the machine's memory, whichever is lower.
+        /// Below 1 GiB, the node reduces the defaults of `wal.unoffloaded.max.bytes`, `store.offload.bytes`,
+        /// `store.*.bytes.in.flight`, `memory.fetch.bytes`, `cache.log.bytes`, `cache.block.bytes` and
+        /// `log.cleaner.dedupe.buffer.size`, and logs the reduced values at startup. It is not a hard limit.
         limit: Option<i64> = ours(LIMIT, Kind::Bytes { min: 256 << 20, max: i64::MAX }),
     }
 }
@@ -44,24 +43,28 @@ const BUDGETS: [&str; 8] = [
 
 /// Fits the budgets to `memory.limit.bytes`, or else to `found`, what the system allows this process; whether that is less than the
 /// defaults want. A value that is none is told by who checks the options.
-pub fn fit(given: &mut RawConfig, found: Option<u64>) -> bool {
+pub fn fit(raw: &mut RawConfig, found: Option<u64>) -> bool {
     let set =
-        MemoryOptions::read(&given.sound(&mut Problems::default())).ok().and_then(|options| options.limit);
+        MemoryOptions::read(&raw.validated(&mut Problems::default())).ok().and_then(|options| options.limit);
     let found = found.and_then(|bytes| i64::try_from(bytes).ok());
     let Some(limit) = set.or(found).filter(|limit| *limit < FULL_BYTES) else { return false };
     let share = (limit - FIXED_BYTES).max(0) as f64 / (FULL_BYTES - FIXED_BYTES) as f64;
     let mut fitted = Vec::new();
     for name in BUDGETS {
-        if given.get(name).is_some() {
+        if raw.get(name).is_some() {
             continue;
         }
-        let default: i64 = given.value(name).expect("a budget has a default");
+        let default: i64 = raw.value(name).expect("a budget has a default");
         let bytes = at_least_its_bound(name, (default as f64 * share) as i64 / MIB * MIB);
         fitted.push(format!("{name}={bytes}"));
-        given.fit(name, bytes.to_string());
+        raw.fit(name, bytes.to_string());
     }
-    let from = if set.is_some() { LIMIT } else { "what this process may use" };
-    given.notice(format!("memory is limited to {} MiB ({from}): {}", limit / MIB, fitted.join(", ")));
+    let from = if set.is_some() { LIMIT } else { "the cgroup limit or the machine's memory" };
+    raw.notice(format!(
+        "memory is limited to {} MiB ({from}), so these defaults are reduced: {}",
+        limit / MIB,
+        fitted.join(", ")
+    ));
     true
 }
 
@@ -85,11 +88,11 @@ mod tests {
     const SOME: [&str; 2] = ["wal.unoffloaded.max.bytes", "cache.log.bytes"];
 
     fn budgets(sets: &[&str], found: Option<u64>) -> Vec<i64> {
-        let mut given = RawConfig::default();
-        sets.iter().for_each(|set| given.set(set));
-        let scarce = fit(&mut given, found);
-        assert_eq!(scarce, !given.notices().is_empty());
-        let number = |name| given.value(name).expect("valid");
+        let mut raw = RawConfig::default();
+        sets.iter().for_each(|set| raw.set(set));
+        let scarce = fit(&mut raw, found);
+        assert_eq!(scarce, !raw.notices().is_empty());
+        let number = |name| raw.value(name).expect("valid");
         SOME.map(number).into()
     }
 

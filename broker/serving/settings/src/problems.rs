@@ -15,19 +15,19 @@ pub enum OptionError {
     File { path: String, reason: String },
     #[error("{path}, line {line}: {reason}")]
     Syntax { path: String, line: usize, reason: String },
-    #[error("--set takes name=value, not '{0}'")]
+    #[error("--set expects name=value, not '{0}'")]
     Set(String),
     #[error("unknown option '{name}' ({origin}){}", nearest(name))]
     Unknown { name: String, origin: Origin },
     #[error(
-        "{origin} has lines that look like a part of a key and are not shown. A value of several lines needs a \\ at the end of each but \
-         the last"
+        "{origin} contains lines that look like part of a key (not shown here); in a multi-line value, end every line except \
+         the last with \\"
     )]
     StrayKey { origin: Origin },
     #[error("option '{name}' has the value '{value}' ({origin}), expected {expected}")]
     Invalid { name: String, value: String, origin: String, expected: String },
-    #[error("option '{name}' ({origin}) cannot be honoured: {reason}")]
-    NotBuilt { name: String, origin: Origin, reason: &'static str },
+    #[error("option '{name}' ({origin}) is not supported: {reason}")]
+    Unsupported { name: String, origin: Origin, reason: &'static str },
     #[error("option '{name}' ({origin}) would have no effect: {reason}")]
     NoEffect { name: String, origin: Origin, reason: String },
     #[error("option '{name}' ({origin}): {error}")]
@@ -63,12 +63,12 @@ fn nearest(name: &str) -> String {
         .min()
         .filter(|(distance, candidate, _)| *distance > 0 && *distance * 2 <= candidate.len())
         .map_or_else(
-            || "; remove it if it belongs to a plug-in, or look up the name: `aquifer options` lists all of them".to_owned(),
+            || "; remove it if it belongs to a plug-in, or check the name: `aquifer options` lists all options".to_owned(),
             |(_, candidate, prefix)| format!("; did you mean '{prefix}{candidate}'?"),
         )
 }
 
-/// All that is wrong with the options: whoever corrects one learns of the others in the same run.
+/// All errors in the configuration, so that one run reports them together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problems(Vec<OptionError>);
 
@@ -103,7 +103,7 @@ impl fmt::Display for Problems {
         if let [problem] = &self.0[..] {
             return problem.fmt(f);
         }
-        write!(f, "{} things are wrong with the options:", self.0.len())?;
+        write!(f, "the configuration has {} errors:", self.0.len())?;
         self.0.iter().try_for_each(|problem| write!(f, "\n  - {problem}"))
     }
 }

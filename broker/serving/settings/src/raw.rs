@@ -36,12 +36,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// The options as the operator gave them: names known, values not yet looked at.
+/// The options as the operator wrote them. Their names have been checked, but not their values.
 #[derive(Clone, Debug, Default)]
 pub struct RawConfig {
     /// By name, which may have a listener's prefix. Placeholders are not resolved.
     values: BTreeMap<String, (String, Origin)>,
-    /// The values with their placeholders resolved, once [`Self::sound`] has checked them.
+    /// The values with their placeholders resolved, once [`Self::validated`] has checked them.
     resolved: BTreeMap<String, String>,
     /// What the environment provider sees.
     variables: BTreeMap<String, String>,
@@ -126,16 +126,16 @@ impl RawConfig {
         self.values.keys().map(|name| (name.as_str(), known(name)))
     }
 
-    /// What is well formed of it, with placeholders resolved; the rest are problems.
-    pub(super) fn sound(&self, problems: &mut Problems) -> Self {
-        let mut sound = self.clone();
+    /// Returns the well-formed options with their placeholders resolved, and adds an error to `problems` for each other option.
+    pub(super) fn validated(&self, problems: &mut Problems) -> Self {
+        let mut validated = self.clone();
         for (name, (written, origin)) in &self.values {
             match problems.keep(self.checked(name, written, origin)) {
-                Some(text) => drop(sound.resolved.insert(name.clone(), text)),
-                None => sound.remove(name),
+                Some(text) => drop(validated.resolved.insert(name.clone(), text)),
+                None => validated.remove(name),
             }
         }
-        sound
+        validated
     }
 
     /// The text of one option with its placeholders resolved, if the option can take it.
@@ -159,7 +159,7 @@ impl RawConfig {
             return Err(self.invalid(name, expected.to_owned()));
         }
         if let Some(reason) = spec.refusal(&text) {
-            return Err(OptionError::NotBuilt { name: name.to_owned(), origin: origin.clone(), reason });
+            return Err(OptionError::Unsupported { name: name.to_owned(), origin: origin.clone(), reason });
         }
         spec.kind.parse(&text).map_err(|expected| self.invalid(name, expected))?;
         Ok(text)
@@ -249,7 +249,7 @@ impl RawConfig {
             },
         };
         if let Some(reason) = idle {
-            self.notices.push(format!("option '{name}' ({origin}) does nothing here: {reason}"));
+            self.notices.push(format!("option '{name}' ({origin}) is ignored: {reason}"));
         }
         if spec.is_some() {
             self.misread.remove(name);
@@ -263,7 +263,7 @@ fn idle_reason(spec: &Spec, value: &str) -> Option<String> {
     match spec.effect {
         Effect::Full => None,
         Effect::Nothing(reason) => Some(reason.to_owned()),
-        Effect::Instead(other) => Some(format!("'{other}' says it")),
+        Effect::Instead(other) => Some(format!("Aquifer uses '{other}' instead")),
         Effect::Refused(_) if value.trim().is_empty() || spec.refusal(value).is_some() => None,
         Effect::Refused(_) => Some("its value describes the built-in behaviour".to_owned()),
     }
@@ -271,7 +271,7 @@ fn idle_reason(spec: &Spec, value: &str) -> Option<String> {
 
 /// Why a name without a definition may be ignored.
 fn undefined(name: &str, value: &str, origin: &Origin) -> Result<String, OptionError> {
-    let refused = |reason| OptionError::NotBuilt { name: name.to_owned(), origin: origin.clone(), reason };
+    let refused = |reason| OptionError::Unsupported { name: name.to_owned(), origin: origin.clone(), reason };
     if let Some(spec) = known::find_misplaced(name) {
         if let Some(reason) = spec.refusal(value) {
             return Err(refused(reason));
@@ -298,14 +298,14 @@ fn undefined(name: &str, value: &str, origin: &Origin) -> Result<String, OptionE
 
 impl Texts for RawConfig {
     fn text(&self, name: &str) -> Option<&str> {
-        let given = self.resolved.get(name).or_else(|| self.values.get(name).map(|(text, _)| text));
-        given.or_else(|| self.fitted.get(name)).map(String::as_str)
+        let raw = self.resolved.get(name).or_else(|| self.values.get(name).map(|(text, _)| text));
+        raw.or_else(|| self.fitted.get(name)).map(String::as_str)
     }
 }
 
 /// The definition of an option that was given, or that the code reads.
 fn known(name: &str) -> Spec {
-    known::find(name).expect("unknown names are told when they are given")
+    known::find(name).expect("unknown names are rejected when they are added")
 }
 
 /// The option that an environment variable gives a value, if it does. As in Kafka's container images `_` is a dot, `__` an underscore
@@ -330,9 +330,9 @@ mod tests {
     use super::*;
 
     fn set(assignments: &[&str]) -> RawConfig {
-        let mut given = RawConfig::default();
-        assignments.iter().for_each(|assignment| given.set(assignment));
-        given
+        let mut raw = RawConfig::default();
+        assignments.iter().for_each(|assignment| raw.set(assignment));
+        raw
     }
 
     #[test]
@@ -342,10 +342,10 @@ mod tests {
         let line = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7/+VJTUt9Us8c";
         let text = format!("ssl.keystore.key=\n{line}\n{}Q==\n", &line[..30]);
         fs::write(&path, text).expect("written");
-        let mut given = RawConfig::default();
-        given.file(&path).expect("it can be read");
-        let told = given.problems().to_string();
-        assert!(told.contains("look like a part of a key") && !told.contains("MIIE"), "{told}");
+        let mut raw = RawConfig::default();
+        raw.file(&path).expect("it can be read");
+        let message = raw.problems().to_string();
+        assert!(message.contains("look like part of a key") && !message.contains("MIIE"), "{message}");
     }
 
     #[test]
@@ -359,46 +359,46 @@ mod tests {
     #[test]
     fn a_name_that_resembles_nothing_points_to_the_list() {
         let error = set(&["qwertyuiop=3"]).problems().to_string();
-        assert!(error.ends_with("`aquifer options` lists all of them"), "{error}");
+        assert!(error.ends_with("`aquifer options` lists all options"), "{error}");
     }
 
     #[test]
-    fn all_that_is_wrong_is_told_at_once_and_each_once() {
-        let given = set(&["num.partition=3", "num.partition=3", "node.id", "node.id=1"]);
+    fn all_errors_are_reported_together_without_duplicates() {
+        let raw = set(&["num.partition=3", "num.partition=3", "node.id", "node.id=1"]);
         assert_eq!(
-            given.problems().to_string(),
-            "2 things are wrong with the options:\n  \
+            raw.problems().to_string(),
+            "the configuration has 2 errors:\n  \
              - unknown option 'num.partition' (--set); did you mean 'num.partitions'?\n  \
-             - --set takes name=value, not 'node.id'"
+             - --set expects name=value, not 'node.id'"
         );
-        assert_eq!(given.get("node.id").map(|(value, _)| value), Some("1"));
+        assert_eq!(raw.get("node.id").map(|(value, _)| value), Some("1"));
     }
 
     #[test]
     fn a_kafka_option_without_a_meaning_is_accepted_with_its_reason() {
-        let given = set(&["log.dirs=/data"]);
-        assert!(given.problems().is_empty());
-        assert!(given.notices()[0].starts_with("option 'log.dirs' (--set) does nothing here: "));
+        let raw = set(&["log.dirs=/data"]);
+        assert!(raw.problems().is_empty());
+        assert!(raw.notices()[0].starts_with("option 'log.dirs' (--set) is ignored: "));
     }
 
     #[test]
     fn a_kafka_option_whose_loss_does_harm_is_refused_with_the_consequence() {
         let mut problems = Problems::default();
-        set(&["principal.builder.class=x"]).sound(&mut problems);
+        set(&["principal.builder.class=x"]).validated(&mut problems);
         let error = problems.to_string();
         assert!(
-            error.starts_with("option 'principal.builder.class' (--set) cannot be honoured: Java"),
+            error.starts_with("option 'principal.builder.class' (--set) is not supported: Java"),
             "{error}"
         );
     }
 
     #[test]
     fn the_environment_uses_upper_case_and_underscores() {
-        let mut given = RawConfig::default();
+        let mut raw = RawConfig::default();
         let variables = [("AQUIFER_CONFIG_NUM_PARTITIONS", "7"), ("HOME", "/root")];
-        given.environment(variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        assert!(given.problems().is_empty());
-        assert_eq!(given.get("num.partitions").map(|(value, _)| value), Some("7"));
+        raw.environment(variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        assert!(raw.problems().is_empty());
+        assert_eq!(raw.get("num.partitions").map(|(value, _)| value), Some("7"));
     }
 
     #[test]
@@ -422,9 +422,9 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         fs::write(file.path(), "# note\nnum.partitions : 3\nnum.partitions=4\nlog.dirs=a,\\\n  b\n")
             .expect("written");
-        let mut given = RawConfig::default();
-        given.file(file.path()).expect("well-formed");
-        assert_eq!(given.get("num.partitions").map(|(value, _)| value), Some("4"));
-        assert_eq!(given.notices().len(), 1);
+        let mut raw = RawConfig::default();
+        raw.file(file.path()).expect("well-formed");
+        assert_eq!(raw.get("num.partitions").map(|(value, _)| value), Some("4"));
+        assert_eq!(raw.notices().len(), 1);
     }
 }

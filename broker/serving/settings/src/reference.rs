@@ -12,7 +12,7 @@ use super::known::{SECTIONS, all};
 pub enum Format {
     /// The reference page, `docs/configuration.md`.
     Markdown,
-    /// A sample file with every option at its default.
+    /// A sample properties file with the default of every option.
     Properties,
     /// The manual page aquifer.properties(5).
     Man,
@@ -34,7 +34,7 @@ impl Format {
 
 /// Title and options of each section, without options that do nothing.
 fn sections() -> impl Iterator<Item = (&'static str, Vec<Spec>)> {
-    let defaults = ("Defaults of topics", effective(broker_defaults()));
+    let defaults = ("Topic defaults", effective(broker_defaults()));
     SECTIONS.iter().map(|section| (section.title, effective(section.options()))).chain([defaults])
 }
 
@@ -59,13 +59,13 @@ fn default(spec: &Spec) -> String {
 fn markdown(text: &mut String) -> std::fmt::Result {
     text.push_str(
         "# Configuration reference\n\n\
-         Written by `aquifer options --format markdown` from the one definition of the options.\n\n\
-         Options stand in a Java properties file (`aquifer serve --config FILE`). Each can also be given as\n\
-         `--set name=value`, or in the environment as `AQUIFER_CONFIG_` and the name in upper case, with `_` for\n\
-         `.`, `__` for `_` and `___` for `-`: `AQUIFER_CONFIG_NUM_PARTITIONS=3`,\n\
-         `AQUIFER_CONFIG_LISTENER_NAME_SASL__SSL_SSL_KEYSTORE_PASSWORD=…`. The command line goes before the environment, the\n\
-         environment before the file. Bytes may carry a unit: `KiB`, `MiB`, `GiB`, `TiB`. An unknown name is an error.\n\
-         Options marked K are Kafka's own, with Kafka's meaning.\n\n\
+         This page is generated from the option definitions by `aquifer options --format markdown`.\n\n\
+         Set options in a Java properties file (`aquifer serve --config FILE`), on the command line with\n\
+         `--set name=value`, or in environment variables. A variable's name is `AQUIFER_CONFIG_` followed by the option's name in upper case, with `_` for\n\
+         `.`, `__` for `_` and `___` for `-`. Examples: `AQUIFER_CONFIG_NUM_PARTITIONS=3`,\n\
+         `AQUIFER_CONFIG_LISTENER_NAME_SASL__SSL_SSL_KEYSTORE_PASSWORD=…`. The command line overrides the environment, and the\n\
+         environment overrides the file. Sizes accept the units `KiB`, `MiB`, `GiB` and `TiB`. An unknown option is an error.\n\
+         Options marked K have the same name and meaning in Apache Kafka.\n\n\
          As in Kafka, the file is read as ISO 8859-1: write other characters as `\\uXXXX`. A file that begins with a byte order mark is\n\
          read as UTF-8 or UTF-16. Values can come from [other files or the environment](security.md#secrets-in-other-files).\n",
     );
@@ -78,29 +78,30 @@ fn markdown(text: &mut String) -> std::fmt::Result {
         }
     }
     text.push_str(
-        "\n## Kafka's options that have no effect here\n\n\
-         A start accepts them with one line that says why, unless they are refused. DescribeConfigs shows them.\n\n\
-         | option | default | why |\n|---|---|---|\n",
+        "\n## Kafka options that have no effect\n\n\
+         A node accepts these options and logs why each is ignored. If an option is marked as refused, the node does not start with it.\n\
+         DescribeConfigs lists all of them.\n\n\
+         | option | default | reason |\n|---|---|---|\n",
     );
     for spec in sorted(all().filter(|spec| spec.effect != Effect::Full)) {
         let why = match spec.effect {
             Effect::Full => unreachable!("those have a section"),
             Effect::Nothing(reason) => reason.to_owned(),
-            Effect::Instead(name) => format!("`{name}` says it"),
+            Effect::Instead(name) => format!("Aquifer uses `{name}` instead"),
             Effect::Refused(reason) if spec.harmless.is_empty() => format!("refused: {reason}"),
             Effect::Refused(reason) => format!("refused unless `{}`: {reason}", spec.harmless.join("` or `")),
         };
         writeln!(text, "| `{}` | {} | {why} |", spec.name, default(&spec))?;
     }
     text.push_str(
-        "\nNames of earlier releases of Kafka and of its plugins are accepted too. One that ends in `.` stands for all that begin so.\n\n\
-         | option | why |\n|---|---|\n",
+        "\nThe following options of earlier Kafka releases and of Kafka plug-ins are also accepted and ignored. A name that ends in `.` is a prefix.\n\n\
+         | option | reason |\n|---|---|\n",
     );
     for (name, reason) in foreign::IGNORED {
         writeln!(text, "| `{name}` | {reason} |")?;
     }
     text.push_str(
-        "\nThese names are refused, unless the table above has them.\n\n| option | why |\n|---|---|\n",
+        "\nA node refuses to start with the following options, unless the previous table lists them.\n\n| option | reason |\n|---|---|\n",
     );
     for (name, reason) in foreign::REFUSED {
         writeln!(text, "| `{name}` | {reason} |")?;
@@ -109,7 +110,7 @@ fn markdown(text: &mut String) -> std::fmt::Result {
 }
 
 fn properties(text: &mut String) -> std::fmt::Result {
-    text.push_str("# Every option at its default. Written by `aquifer options --format properties`.\n");
+    text.push_str("# All options with their defaults. Generated by `aquifer options --format properties`.\n");
     for (title, options) in sections() {
         write!(text, "\n### {title}\n")?;
         for spec in options {
@@ -130,8 +131,8 @@ fn manual() -> String {
     page.text([roman("aquifer.properties - the options of an Aquifer node")]);
     page.control("SH", ["DESCRIPTION"]);
     page.text([roman(
-        "A Java properties file, which `aquifer serve --config FILE` reads; the unit reads /etc/aquifer/aquifer.properties. Options that are \
-         Kafka's own are marked with K. Bytes may carry a unit: KiB, MiB, GiB, TiB. An unknown name is an error.",
+        "A Java properties file that `aquifer serve --config FILE` reads. The systemd unit uses /etc/aquifer/aquifer.properties. Options \
+         marked K have the same name and meaning in Apache Kafka. Sizes accept the units KiB, MiB, GiB and TiB. An unknown option is an error.",
     )]);
     for (title, options) in sections() {
         page.control("SH", [title.to_uppercase().as_str()]);

@@ -1,4 +1,4 @@
-//! Users and ACLs as an operator's file wants them: what it names is brought about, everything else stays.
+//! `aquifer access apply`: applies the users and ACLs that a file declares, and leaves all others unchanged.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,39 +34,39 @@ impl OpenMetadata {
     }
 }
 
-/// What a file wants.
+/// The users and ACLs that a file declares.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccessSpec {
     #[serde(default)]
-    users: Vec<UserWish>,
+    users: Vec<UserSpec>,
     #[serde(default)]
-    acls: Vec<AclWish>,
+    acls: Vec<AclSpec>,
 }
 
-/// Somebody who can log in by SCRAM, or shall not.
+/// A SCRAM user that must exist, or must be absent.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct UserWish {
+struct UserSpec {
     name: String,
     password: Option<String>,
-    /// Without them: all that there are.
+    /// Empty means all SCRAM mechanisms.
     #[serde(default)]
     mechanisms: Vec<String>,
     #[serde(default)]
     absent: bool,
 }
 
-impl fmt::Debug for UserWish {
+impl fmt::Debug for UserSpec {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "UserWish({})", self.name)
+        write!(formatter, "UserSpec({})", self.name)
     }
 }
 
 /// Rules for one resource, one for each operation. Exactly one resource is named.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct AclWish {
+struct AclSpec {
     principal: String,
     operations: Vec<String>,
     topic: Option<String>,
@@ -76,7 +76,7 @@ struct AclWish {
     user: Option<String>,
     #[serde(default)]
     cluster: bool,
-    /// The name is the beginning of names.
+    /// The resource name is a prefix.
     #[serde(default)]
     prefixed: bool,
     #[serde(default)]
@@ -86,7 +86,7 @@ struct AclWish {
     absent: bool,
 }
 
-/// What was done, or would be.
+/// The changes that were made, or that a preview would make.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changes {
     /// A sentence for each; none if all is as the file wants it.
@@ -112,8 +112,8 @@ impl AccessSpec {
                 Category::Data if text.starts_with("unknown field") || text.starts_with("missing field") => {
                     return text;
                 }
-                Category::Data => format!("a value has another type than it should{}", expected_type(&text)),
-                Category::Syntax | Category::Eof | Category::Io => "this is no JSON".to_owned(),
+                Category::Data => format!("a value has the wrong type{}", expected_type(&text)),
+                Category::Syntax | Category::Eof | Category::Io => "invalid JSON".to_owned(),
             };
             format!("{what} at line {} column {}", error.line(), error.column())
         })
@@ -136,21 +136,23 @@ impl AccessSpec {
             }
             user.plan(present, &mut salt, &mut plan)?;
         }
-        for wish in &self.acls {
-            for acl in wish.rules()? {
-                match acls.insert(acl.clone(), wish.absent) {
-                    Some(absent) if absent == wish.absent => continue,
+        for entry in &self.acls {
+            for acl in entry.rules()? {
+                match acls.insert(acl.clone(), entry.absent) {
+                    Some(absent) if absent == entry.absent => continue,
                     Some(_) => {
                         let rule = described(&acl);
-                        return Err(format!("the ACL '{rule}' is both wanted and absent: remove one entry"));
+                        return Err(format!(
+                            "the ACL '{rule}' is listed as both present and absent: remove one entry"
+                        ));
                     }
                     None => {}
                 }
-                if present.acls.contains(&acl) == wish.absent {
-                    let done = if wish.absent { "removed" } else { "added" };
+                if present.acls.contains(&acl) == entry.absent {
+                    let done = if entry.absent { "removed" } else { "added" };
                     plan.changes.changes.push(format!("ACL {done}: {}", described(&acl)));
-                    plan.audited.push(Change::of_acl(&acl, wish.absent));
-                    match wish.absent {
+                    plan.audited.push(Change::of_acl(&acl, entry.absent));
+                    match entry.absent {
                         true => plan.acls.remove.push(AclFilter::from(acl)),
                         false => plan.acls.add.push(acl),
                     }
@@ -173,7 +175,7 @@ fn expected_type(error: &str) -> &'static str {
     types.into_iter().find(|(name, _)| expected.starts_with(name)).map_or("", |(_, text)| text)
 }
 
-impl UserWish {
+impl UserSpec {
     fn plan(
         &self,
         present: &Security,
@@ -210,17 +212,21 @@ impl UserWish {
             return Ok(ScramMechanism::ALL.to_vec());
         }
         let known = |name: &String| {
-            let unknown =
-                || format!("user '{}': there are SCRAM-SHA-256 and SCRAM-SHA-512, not '{name}'", self.name);
+            let unknown = || {
+                format!(
+                    "user '{}': the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512, not '{name}'",
+                    self.name
+                )
+            };
             ScramMechanism::named(name).ok_or_else(unknown)
         };
         self.mechanisms.iter().map(known).collect()
     }
 }
 
-impl AclWish {
+impl AclSpec {
     fn rules(&self) -> Result<Vec<Acl>, String> {
-        let wrong = |what: &str| Err(format!("an ACL of '{}' {what}", self.principal));
+        let wrong = |what: &str| Err(format!("an ACL for '{}' {what}", self.principal));
         if self.principal.strip_prefix("User:").is_none_or(str::is_empty) {
             return wrong("must have a principal like User:alice");
         }
@@ -235,13 +241,15 @@ impl AclWish {
         .into_iter()
         .flatten();
         let (Some(resource), None) = (named.next(), named.next()) else {
-            return wrong("must name one of topic, group, transactional_id, delegation_token, user, cluster");
+            return wrong(
+                "must name exactly one of topic, group, transactional_id, delegation_token, user, cluster",
+            );
         };
         if resource.name().is_empty() {
-            return wrong("names a resource that has no name");
+            return wrong("has an empty resource name");
         }
         if self.operations.is_empty() {
-            return wrong("needs operations, such as [\"Read\"]");
+            return wrong("needs at least one operation, such as [\"Read\"]");
         }
         // A stored ACL with such a host can still be removed.
         if let (Some(Err(error)), false) = (self.host.as_deref().map(str::parse::<AclHost>), self.absent) {
@@ -258,7 +266,7 @@ impl AclWish {
                 permission: if self.deny { acl::DENY } else { acl::ALLOW },
             }),
             None => Err(format!(
-                "an ACL of '{}' names the operation '{name}': there are {}",
+                "an ACL for '{}' has the unknown operation '{name}'; valid operations are {}",
                 self.principal,
                 names()
             )),
@@ -318,29 +326,29 @@ fn described(acl: &Acl) -> String {
     format!("{} {may} {operation} {kind} {}{prefixed}{host}", acl.principal, acl.resource_name)
 }
 
-/// Brings about what the call's body wants; with `preview` it only tells what that would be.
+/// Applies the file in the request body. With `preview`, only reports the changes.
 pub(super) async fn answer(open: &OpenMetadata, audit: &Audit, call: Call, preview: bool) -> Reply {
-    let wishes = match AccessSpec::read(call.body()) {
-        Ok(wishes) => wishes,
+    let spec = match AccessSpec::read(call.body()) {
+        Ok(spec) => spec,
         Err(reason) => return Reply::error(StatusCode::BAD_REQUEST, reason),
     };
     let Some(metadata) = open.0.get() else {
         return Reply::from(Err::<Changes, _>(
-            "this node is no broker, or has not joined its cluster yet: ask a broker".to_owned(),
+            "this node is not a broker, or has not joined its cluster yet; run the command on a running broker".to_owned(),
         ));
     };
-    Reply::from(apply(metadata, audit, &call.actor, wishes, preview).await)
+    Reply::from(apply(metadata, audit, &call.actor, spec, preview).await)
 }
 
 async fn apply(
     metadata: &MetadataClient,
     audit: &Audit,
     actor: &Actor,
-    wishes: AccessSpec,
+    spec: AccessSpec,
     preview: bool,
 ) -> Result<Changes, String> {
     let (image, random) = (metadata.image(), Random::from_os());
-    let planned = blocking(move || wishes.plan(image.security(), || salt(&random))).await;
+    let planned = blocking(move || spec.plan(image.security(), || salt(&random))).await;
     let Plan { scram, acls, audited, changes } = planned.map_err(|error| error.to_string())??;
     if preview {
         return Ok(changes);
@@ -395,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_brought_about_once_and_the_rest_stays() {
+    fn applying_a_file_is_idempotent_and_keeps_other_entries() {
         let mut present = Security::default();
         let before = r#"{"users": [{"name": "bob", "password": "x", "mechanisms": ["SCRAM-SHA-256"]}, {"name": "eve", "password": "y"}],
                          "acls": [{"principal": "User:bob", "operations": ["All"], "topic": "*"}]}"#;
@@ -429,7 +437,7 @@ mod tests {
         };
         assert_eq!(plan(&file(false), &Security::default()).expect("it is sound").acls.add.len(), 1);
         let error = plan(&file(true), &Security::default()).expect_err("it contradicts itself");
-        assert!(error.contains("both wanted and absent"), "{error}");
+        assert!(error.contains("both present and absent"), "{error}");
     }
 
     #[test]
@@ -445,27 +453,30 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_without_secrets() {
+    fn errors_do_not_reveal_secrets() {
         for (text, reason) in [
-            ("hush", "this is no JSON at line 1"),
+            ("hush", "invalid JSON at line 1"),
             (r#"{"acls": [{"principal": "User:a", "operations": "hush"}]}"#, "expected a list"),
             (
                 r#"{"users": [{"name": "a", "password": "hush"}, {"name": "a", "absent": true}]}"#,
                 "listed twice",
             ),
-            (r#"{"users": [{"name": "ann", "password": 1234}]}"#, "a value has another type"),
+            (r#"{"users": [{"name": "ann", "password": 1234}]}"#, "a value has the wrong type"),
             (r#"{"users": [{"name": "ann", "passwort": "hush"}]}"#, "unknown field `passwort`"),
             (r#"{"users": [{"name": "ann"}]}"#, "user 'ann' needs a password"),
             (r#"{"users": [{"name": "ann", "password": "hush", "mechanisms": ["MD5"]}]}"#, "not 'MD5'"),
             (r#"{"acls": [{"principal": "ann", "operations": ["Read"], "topic": "t"}]}"#, "like User:alice"),
-            (r#"{"acls": [{"principal": "User:a", "operations": ["Read"]}]}"#, "must name one of topic"),
+            (
+                r#"{"acls": [{"principal": "User:a", "operations": ["Read"]}]}"#,
+                "must name exactly one of topic",
+            ),
             (
                 r#"{"acls": [{"principal": "User:a", "operations": ["Read"], "topic": "t", "group": "g"}]}"#,
-                "must name one of topic",
+                "must name exactly one of topic",
             ),
             (
                 r#"{"acls": [{"principal": "User:a", "operations": ["See"], "topic": "t"}]}"#,
-                "there are All, Read",
+                "valid operations are All, Read",
             ),
         ] {
             let error = plan(text, &Security::default()).expect_err("it is wrong");

@@ -1,13 +1,12 @@
-//! The operator's way in: an HTTP API on a socket in `metadata.dir`, for who may read that directory's secrets anyway.
+//! The admin API: HTTP on a Unix socket in `metadata.dir`. Only users who can already read that directory's secrets may connect.
 //!
 //! ```text
 //!   aquifer node … ──> admin.sock ──> Router ──> Relay ──ADMIN──> NodeAdmin, on the active controller
 //!                      (mode 0600)                  (any node)     image, quorum ──> propose
 //! ```
 //!
-//! `/metrics` is open to whoever may scrape it; what changes the cluster is not. Every node answers about every node: it
-//! asks the active controller, which knows best who is there. A new question is an [`Action`], a new route a line in
-//! [`routes`].
+//! Operations that change the cluster are served here and not on the HTTP port. Any node accepts requests about any other node, and
+//! forwards them to the active controller. A new operation is an [`Action`] and a line in [`routes`].
 
 mod access;
 mod access_audit;
@@ -25,6 +24,7 @@ use std::sync::Arc;
 
 use aquifer_audit::Audit;
 use aquifer_client::Source;
+use aquifer_heartbeat::Port;
 use aquifer_runtime::TaskGroup;
 use aquifer_server::Decommissioner;
 use aquifer_types::NodeId;
@@ -32,23 +32,20 @@ use futures::future::BoxFuture;
 use hyper::Method;
 use serde_json::json;
 
-pub(crate) use access::OpenMetadata;
-pub use access::{AccessSpec, Changes};
-pub use client::AdminClient;
-pub(crate) use nodes::NodeAdmin;
-pub(crate) use recovery::Looks;
-pub use recovery::{Gap, GivenUp, GoesOn, Recovery};
-pub(crate) use relay::{ADMIN, Relay};
-pub(crate) use request::{Action, Answer, Request};
-pub use request::{Backlog, NodeReport, SpoolReport, State, Verdict};
-pub(crate) use router::{Call, Reply, Router};
-pub(crate) use socket::SocketError;
-pub use socket::{MAX_BODY_BYTES, SOCKET};
-pub use storage::MARKER;
-pub(crate) use storage::OpenStore;
-
-use aquifer_heartbeat::Port;
-
+pub(crate) use self::access::OpenMetadata;
+pub use self::access::{AccessSpec, Changes};
+pub use self::client::AdminClient;
+pub(crate) use self::nodes::NodeAdmin;
+pub(crate) use self::recovery::TakeoverWatch;
+pub use self::recovery::{Gap, LossReport, Recovery, ResumeOffset};
+pub(crate) use self::relay::{ADMIN, Relay};
+pub(crate) use self::request::{Action, Answer, Request};
+pub use self::request::{Backlog, NodeReport, SpoolReport, State, Verdict};
+pub(crate) use self::router::{Call, Reply, Router};
+pub(crate) use self::socket::SocketError;
+pub use self::socket::{MAX_BODY_BYTES, SOCKET};
+pub use self::storage::MARKER;
+pub(crate) use self::storage::OpenStore;
 use crate::http::Health;
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
@@ -63,16 +60,16 @@ pub(crate) struct OpenLayers {
     pub(crate) health: Option<Arc<dyn Health>>,
 }
 
-/// What operators ask about nodes, whichever way they come.
+/// The operations on nodes, shared by the admin socket, the console and the Kafka API.
 #[derive(Clone)]
-pub(crate) struct Operators {
+pub(crate) struct NodeOperations {
     relay: Arc<Relay>,
     store: OpenStore,
     metadata: OpenMetadata,
     check: SelfCheck,
 }
 
-impl Operators {
+impl NodeOperations {
     /// The active controller's answer, with what this node knows of the store and of itself. Without a quorum the answer says so first:
     /// a leader that has lost its majority would answer from its stale image.
     pub(crate) async fn ask(&self, request: Request) -> Result<Answer, String> {
@@ -85,7 +82,7 @@ impl Operators {
             (Err(lost), Action::SafeToStop) => {
                 return Ok(Answer::Verdict(Verdict { node, safe: false, reasons: vec![lost] }));
             }
-            (Err(lost), _) => return Err(format!("{lost}. Nothing was changed")),
+            (Err(lost), _) => return Err(format!("{lost}. No change was made")),
         };
         Ok(match self.store.consider(answer).await {
             Answer::Node(report) if node == self.check.node => {
@@ -112,7 +109,7 @@ impl Operators {
     }
 }
 
-impl Decommissioner for Operators {
+impl Decommissioner for NodeOperations {
     fn decommission(&self, node: NodeId) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(
             async move { self.relay.ask(Request { node, action: Action::Decommission }).await.map(drop) },
@@ -129,10 +126,10 @@ pub(crate) fn start(
     check: &SelfCheck,
     port: Option<&Port>,
     min_copies: usize,
-    looks: Looks,
+    takeover_watch: TakeoverWatch,
     open: OpenLayers,
     tasks: &TaskGroup,
-) -> Result<Operators, SocketError> {
+) -> Result<NodeOperations, SocketError> {
     let source = &check.source;
     let admin = match source {
         Source::Member(quorum) => {
@@ -145,43 +142,48 @@ pub(crate) fn start(
         relay::serve(port, admin);
     }
     let relay = Arc::new(Relay::new(source.clone(), port.cloned(), admin));
-    let operators =
-        Operators { relay, store: open.store.clone(), metadata: open.metadata.clone(), check: check.clone() };
+    let operations = NodeOperations {
+        relay,
+        store: open.store.clone(),
+        metadata: open.metadata.clone(),
+        check: check.clone(),
+    };
     let audit = open.audit.clone();
-    socket::serve(&dir.join(SOCKET), routes(&operators, looks, open), audit, tasks)?;
-    Ok(operators)
+    socket::serve(&dir.join(SOCKET), routes(&operations, takeover_watch, open), audit, tasks)?;
+    Ok(operations)
 }
 
 /// All that the socket answers.
-fn routes(operators: &Operators, looks: Looks, open: OpenLayers) -> Router {
+fn routes(operations: &NodeOperations, takeover_watch: TakeoverWatch, open: OpenLayers) -> Router {
     let OpenLayers { metadata, health, audit, .. } = open;
     let ask = |action: Action| {
-        let operators = operators.clone();
+        let operations = operations.clone();
         move |call: Call| {
-            let operators = operators.clone();
+            let operations = operations.clone();
             async move {
                 match call.node() {
-                    Ok(node) => Reply::from(operators.ask(Request { node, action }).await),
+                    Ok(node) => Reply::from(operations.ask(Request { node, action }).await),
                     Err(reply) => reply,
                 }
             }
         }
     };
-    let (describing, accepting) = ((operators.clone(), looks.clone()), (operators.clone(), looks));
+    let (describing, accepting) =
+        ((operations.clone(), takeover_watch.clone()), (operations.clone(), takeover_watch));
     let describe = move |call: Call| {
-        let (operators, looks) = describing.clone();
+        let (operations, takeover_watch) = describing.clone();
         async move {
             match call.node() {
-                Ok(node) => Reply::from(recovery::describe(&operators, &looks, node).await),
+                Ok(node) => Reply::from(recovery::describe(&operations, &takeover_watch, node).await),
                 Err(bad) => bad,
             }
         }
     };
     let accept_loss = move |call: Call| {
-        let (operators, looks) = accepting.clone();
+        let (operations, takeover_watch) = accepting.clone();
         async move {
             match call.node() {
-                Ok(node) => Reply::from(recovery::accept_loss(&operators, &looks, node).await),
+                Ok(node) => Reply::from(recovery::accept_loss(&operations, &takeover_watch, node).await),
                 Err(bad) => bad,
             }
         }

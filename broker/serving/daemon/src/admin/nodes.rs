@@ -14,7 +14,7 @@ use tracing::info;
 use super::request::{Action, Answer, NodeReport, Request, State, Verdict};
 
 /// By then a voter that has died is known not to keep up, and a broker to be dead if its host says so.
-const UNTIL_MISSED: Duration = Duration::from_secs(2);
+const FAILURE_DETECTION: Duration = Duration::from_secs(2);
 /// Reasons in one answer; beyond, their number is told.
 const MOST_REASONS: usize = 1_000;
 
@@ -62,30 +62,28 @@ impl NodeAdmin {
         let brokers = names(image.brokers().map(|broker| broker.node).collect());
         let members = names(members.iter().map(|member| member.node).collect());
         let brokers = if brokers.is_empty() { "none".to_owned() } else { brokers };
-        Err(format!(
-            "there is no node {node} in this cluster: its brokers are {brokers}, its controllers {members}"
-        ))
+        Err(format!("there is no node {node} in this cluster (brokers: {brokers}; controllers: {members})"))
     }
 
     async fn drain(&self, node: NodeId, for_good: bool) -> Result<(), String> {
         let (image, voters) = (self.quorum.image(), voters(&self.quorum));
         if for_good && voters.all.len() == 1 && voters.all.contains(&node) {
             return Err(format!(
-                "node {node} is the only voter of the metadata quorum: start another controller first (process.roles=controller, in the controller.quorum.bootstrap.servers of all)"
+                "node {node} is the only voter of the metadata quorum: first start another controller (process.roles=controller), and add it to controller.quorum.bootstrap.servers on all nodes"
             ));
         }
         let Some(broker) = image.broker(node) else {
             return match for_good {
                 // It has no partitions: from now on it gets no vote again, and then loses the one that it has.
                 true => self.propose(UnregisterBroker { node }).await,
-                false => Err(format!("node {node} is no broker: there is nothing to drain")),
+                false => Err(format!("node {node} is not a broker, so it has no partitions to drain")),
             };
         };
         let takers = image.brokers().filter(|other| other.node != node && other.takes_more()).count();
         let led = image.led_count(broker.node);
         if takers == 0 && (led > 0 || broker.leaving.is_none()) {
             return Err(format!(
-                "no other broker is in service that could lead partitions, and broker {node} leads {}: start one, or take one back with `aquifer node resume ID`",
+                "no other broker is in service to take over from broker {node}, which leads {}: start another broker, or resume a drained one with `aquifer node resume ID`",
                 Counted(led, "partition")
             ));
         }
@@ -103,7 +101,7 @@ impl NodeAdmin {
 
     async fn propose(&self, command: impl Into<Command>) -> Result<(), String> {
         let command = command.into();
-        info!(?command, "asked by an operator");
+        info!(?command, "proposing a command that an operator requested");
         match self.quorum.propose(command).await {
             Ok((_, Ok(_))) => Ok(()),
             Ok((_, Err(rejection))) => Err(rejection.to_string()),
@@ -117,7 +115,7 @@ impl NodeAdmin {
         if !verdict.safe || voters(&self.quorum).all.len() == 1 {
             return verdict;
         }
-        sleep(UNTIL_MISSED).await;
+        sleep(FAILURE_DETECTION).await;
         self.verdict(node)
     }
 
@@ -134,8 +132,11 @@ impl NodeAdmin {
         let leaves = state == State::Decommissioning;
         let mut left = if leaves { image.left_of(node) } else { Vec::new() };
         if leaves && voter {
-            let stays =
-                if voters.lose(node) { "" } else { ", and the others could decide nothing without it now" };
+            let stays = if voters.lose(node) {
+                ""
+            } else {
+                ", and the remaining live voters would not form a majority without it"
+            };
             left.push(format!("it is a voter of the metadata quorum{stays}"));
         }
         let live = image.broker(node).map_or(voters.current.contains(&node), Broker::is_live);

@@ -1,4 +1,4 @@
-//! Brokers that cannot be taken over, and giving up what only their lost copies had.
+//! `aquifer recover`: reports blocked takeovers, and accepts the loss of records that have no remaining copy.
 
 use aquifer_mirror::{AcceptedLoss, PeerCopies, Takeovers};
 use aquifer_stream::{LostRecords, LostSpool};
@@ -6,12 +6,12 @@ use aquifer_types::{Counted, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::Operators;
+use super::NodeOperations;
 
-/// This node's takeovers, once its broker looks after them.
-pub(crate) type Looks = watch::Receiver<Option<Takeovers<PeerCopies>>>;
+/// This node's takeovers; `None` until its broker has started them.
+pub(crate) type TakeoverWatch = watch::Receiver<Option<Takeovers<PeerCopies>>>;
 
-/// How it stands with a broker's takeover.
+/// The state of a broker's takeover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     /// The dead broker.
@@ -23,15 +23,15 @@ pub struct Recovery {
     pub stale: bool,
 }
 
-/// What was given up.
+/// The result of `aquifer recover --accept-loss`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GivenUp {
+pub struct LossReport {
     /// The dead broker.
     pub node: NodeId,
     /// A sentence for each WAL segment that was ended where its longest copy ends.
     pub given_up: Vec<String>,
     /// The offset at which each of its partitions continues.
-    pub partitions: Vec<GoesOn>,
+    pub partitions: Vec<ResumeOffset>,
     /// What only lost spools had.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<Gap>,
@@ -50,49 +50,53 @@ pub struct Gap {
     pub last: u64,
 }
 
-/// Where a partition goes on.
+/// The offset at which a partition resumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GoesOn {
+pub struct ResumeOffset {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// What was acknowledged at this offset or behind it, and is not here, is lost.
+    /// Records that were acknowledged at or after this offset are lost.
     pub offset: u64,
 }
 
 /// For a question about this broker.
-fn takeovers(looks: &Looks, node: NodeId) -> Result<Takeovers<PeerCopies>, String> {
-    let takeovers = looks.borrow().clone().ok_or(
-        "this node takes over nobody: it is no broker of a cluster, or has not started yet; ask a broker",
+fn takeovers(takeover_watch: &TakeoverWatch, node: NodeId) -> Result<Takeovers<PeerCopies>, String> {
+    let takeovers = takeover_watch.borrow().clone().ok_or(
+        "this node does not perform takeovers, because it is not a broker in a cluster or has not started yet; run the command on a running broker",
     )?;
     let brokers = takeovers.brokers();
     if brokers.contains(&node) {
         return Ok(takeovers);
     }
     let brokers: Vec<_> = brokers.iter().map(ToString::to_string).collect();
-    Err(format!("there is no broker {node} in this cluster: its brokers are {}", brokers.join(", ")))
+    Err(format!("there is no broker {node} in this cluster (brokers: {})", brokers.join(", ")))
 }
 
 /// What a takeover waits for, as far as this broker tried.
-pub(crate) async fn describe(operators: &Operators, looks: &Looks, node: NodeId) -> Result<Recovery, String> {
-    if let Some(lost) = operators.quorum_lost().await {
+pub(crate) async fn describe(
+    operations: &NodeOperations,
+    takeover_watch: &TakeoverWatch,
+    node: NodeId,
+) -> Result<Recovery, String> {
+    if let Some(lost) = operations.quorum_lost().await {
         let blocked = format!(
             "{lost}. Until then the state of node {node} is unknown, and no broker can be taken over"
         );
         return Ok(Recovery { node, blocked: Some(blocked), stale: true });
     }
-    let takeovers = takeovers(looks, node)?;
+    let takeovers = takeovers(takeover_watch, node)?;
     let blocked = takeovers.blocked().remove(&node).or_else(|| {
         takeovers.recovers_itself(node).then(|| {
-            format!("node {node} is running and ends what an earlier process of it left in the WAL; ask that node what it waits for")
+            format!("node {node} is running and is recovering the WAL of its previous process; run this command on that node to see what it is waiting for")
         })
     });
-    let lost = operators.store.streams().map_or(0, |streams| streams.lost_objects(LostSpool::Of(node)));
+    let lost = operations.store.streams().map_or(0, |streams| streams.lost_objects(LostSpool::Of(node)));
     let blocked = blocked.or_else(|| {
         (lost > 0).then(|| {
             format!(
-                "no live broker holds {} that the object store has not yet. Bring a holder back with its disk; to give those records up: `aquifer recover {node} --accept-loss`",
+                "no live broker holds {} that the object store does not have yet. Restart a broker that has a spool replica on its disk, or accept the loss of those records with `aquifer recover {node} --accept-loss`",
                 Counted(lost, "object")
             )
         })
@@ -102,16 +106,16 @@ pub(crate) async fn describe(operators: &Operators, looks: &Looks, node: NodeId)
 
 /// Takes the broker over with what answers, and gives up what only its spool and those of other dead brokers had.
 pub(crate) async fn accept_loss(
-    operators: &Operators,
-    looks: &Looks,
+    operations: &NodeOperations,
+    takeover_watch: &TakeoverWatch,
     node: NodeId,
-) -> Result<GivenUp, String> {
-    if let Some(lost) = operators.quorum_lost().await {
-        return Err(format!("{lost}. Nothing was given up: --accept-loss cannot replace a lost quorum"));
+) -> Result<LossReport, String> {
+    if let Some(lost) = operations.quorum_lost().await {
+        return Err(format!("{lost}. No records were discarded: --accept-loss cannot restore a lost quorum"));
     }
     let AcceptedLoss { taken, goes_on_at } =
-        takeovers(looks, node)?.accept_loss(node).await.map_err(|error| error.to_string())?;
-    let lost = match operators.store.streams() {
+        takeovers(takeover_watch, node)?.accept_loss(node).await.map_err(|error| error.to_string())?;
+    let lost = match operations.store.streams() {
         Some(streams) => streams.give_up(LostSpool::Of(node), aquifer_partition::filler).await?,
         None => Vec::new(),
     };
@@ -121,8 +125,8 @@ pub(crate) async fn accept_loss(
         first: offsets.start,
         last: offsets.end - 1,
     };
-    let goes_on = |(topic, partition, offset)| GoesOn { topic, partition, offset };
-    Ok(GivenUp {
+    let goes_on = |(topic, partition, offset)| ResumeOffset { topic, partition, offset };
+    Ok(LossReport {
         node,
         given_up: taken.given_up.iter().map(ToString::to_string).collect(),
         partitions: goes_on_at.into_iter().map(goes_on).collect(),

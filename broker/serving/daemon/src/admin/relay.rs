@@ -1,4 +1,4 @@
-//! The way from any node to the active controller.
+//! Forwards admin requests from any node to the active controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,9 +31,9 @@ pub(super) const ASK_LIMIT: Duration = Duration::from_secs(10);
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 #[derive(Serialize, Deserialize)]
-enum Told {
+enum RelayResponse {
     Answer(Result<Answer, String>),
-    /// Who leads the quorum, as far as known.
+    /// This node is not the active controller. Carries the quorum leader, if known.
     NotActive(Option<NodeId>),
 }
 
@@ -44,11 +44,11 @@ pub(super) fn serve(port: &Port, admin: &Arc<NodeAdmin>) {
         let admin = admin.clone();
         async move {
             let request = serde_json::from_slice(&request).map_err(|error| Declined(error.to_string()))?;
-            let told = match admin.quorum.status().role {
-                Role::Leader => Told::Answer(admin.answer(request).await),
-                _ => Told::NotActive(admin.quorum.leader().map(|leader| leader.node)),
+            let response = match admin.quorum.status().role {
+                Role::Leader => RelayResponse::Answer(admin.answer(request).await),
+                _ => RelayResponse::NotActive(admin.quorum.leader().map(|leader| leader.node)),
             };
-            Ok(serde_json::to_vec(&told).expect("texts and numbers always encode").into())
+            Ok(serde_json::to_vec(&response).expect("texts and numbers always encode").into())
         }
     });
 }
@@ -71,7 +71,7 @@ impl Relay {
         let Some(port) = &self.port else {
             return match &self.admin {
                 Some(admin) => admin.answer(request).await,
-                None => Err("this node has no way to a controller".to_owned()),
+                None => Err("this node has no connection to a controller".to_owned()),
             };
         };
         let bytes: Bytes = serde_json::to_vec(&request).expect("numbers and names always encode").into();
@@ -82,18 +82,18 @@ impl Relay {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(format!(
-                    "the active controller did not answer within {ASK_LIMIT:?} ({reason}); does a majority of the controllers run?"
+                    "the active controller did not respond within {ASK_LIMIT:?} ({reason}); check that a majority of the controllers is running"
                 ));
             }
             if let Some(node) = hint.take().or_else(|| self.likely(turn)) {
                 match port.peers.call(node, &ADMIN, bytes.clone(), left).await {
-                    Ok(told) => match serde_json::from_slice(&told) {
-                        Ok(Told::Answer(answer)) => return answer,
-                        Ok(Told::NotActive(leader)) => {
-                            reason = format!("node {node} does not lead the quorum");
+                    Ok(response) => match serde_json::from_slice(&response) {
+                        Ok(RelayResponse::Answer(answer)) => return answer,
+                        Ok(RelayResponse::NotActive(leader)) => {
+                            reason = format!("node {node} is not the active controller");
                             hint = leader.filter(|leader| *leader != node);
                         }
-                        Err(error) => reason = format!("node {node} answers what cannot be read: {error}"),
+                        Err(error) => reason = format!("cannot parse the response of node {node}: {error}"),
                     },
                     Err(error) => reason = format!("node {node}: {error}"),
                 }

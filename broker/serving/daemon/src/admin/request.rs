@@ -1,4 +1,4 @@
-//! What can be asked about a node, and the answers.
+//! The admin requests about a node, and their responses.
 
 use std::fmt;
 
@@ -136,7 +136,7 @@ impl fmt::Display for State {
             Self::Drained => "drained",
             Self::Decommissioning => "decommissioning",
             Self::Decommissioned => "decommissioned",
-            Self::Controller => "a controller, no broker",
+            Self::Controller => "a dedicated controller",
             Self::Absent => "not in the cluster; it may join",
         })
     }

@@ -1,4 +1,4 @@
-//! Which path of the admin API is answered by what.
+//! Routes the requests of the admin API by method and path.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -49,7 +49,7 @@ impl Call {
     pub(crate) fn node(&self) -> Result<NodeId, Reply> {
         let text = self.parameter("node").unwrap_or_default();
         let node = text.parse().ok().map(NodeId).filter(|node| *node <= NodeId::MAX);
-        node.ok_or_else(|| Reply::error(StatusCode::BAD_REQUEST, format!("'{text}' is no node id")))
+        node.ok_or_else(|| Reply::error(StatusCode::BAD_REQUEST, format!("'{text}' is not a valid node id")))
     }
 }
 
@@ -94,23 +94,23 @@ impl Router {
         match known {
             true => Reply::error(
                 StatusCode::METHOD_NOT_ALLOWED,
-                format!("{path} takes another method than {method}"),
+                format!("{path} does not support the method {method}"),
             ),
-            false => Reply::error(StatusCode::NOT_FOUND, format!("there is no {path}")),
+            false => Reply::error(StatusCode::NOT_FOUND, format!("unknown path {path}")),
         }
     }
 }
 
 fn matched(pattern: &'static str, path: &str) -> Option<Vec<(&'static str, String)>> {
     let mut parameters = Vec::new();
-    let (mut wanted, mut given) = (pattern.split('/'), path.split('/'));
+    let (mut wanted, mut actual) = (pattern.split('/'), path.split('/'));
     loop {
-        match (wanted.next(), given.next()) {
+        match (wanted.next(), actual.next()) {
             (None, None) => return Some(parameters),
-            (Some(wanted), Some(given)) => {
+            (Some(wanted), Some(actual)) => {
                 match wanted.strip_prefix('{').and_then(|name| name.strip_suffix('}')) {
-                    Some(name) => parameters.push((name, given.to_owned())),
-                    None if wanted == given => {}
+                    Some(name) => parameters.push((name, actual.to_owned())),
+                    None if wanted == actual => {}
                     None => return None,
                 }
             }

@@ -57,7 +57,7 @@ impl SocketError {
 /// # Errors
 /// It cannot be made there.
 pub(super) fn serve(path: &Path, router: Router, audit: Audit, tasks: &TaskGroup) -> Result<(), SocketError> {
-    let failed = |source| SocketError { action: "cannot make", path: path.to_owned(), source };
+    let failed = |source| SocketError { action: "cannot create", path: path.to_owned(), source };
     let listener = bind(path).map_err(failed)?;
     let (group, path, router) = (tasks.clone(), path.to_owned(), Arc::new(router));
     tasks.spawn("admin listener", OnEnd::StopGroup, async move {
@@ -119,7 +119,9 @@ async fn accept(listener: &UnixListener, router: &Arc<Router>, audit: &Audit, gr
         };
         // The mode of the file says the same, but not before it is set.
         if !is_ours(&stream) {
-            warn!("a connection of another user to the admin socket was refused");
+            warn!(
+                "refused a connection to the admin socket from a user who is neither the node's user nor root"
+            );
             continue;
         }
         let user = stream.peer_cred().map_or(String::new(), |peer| format!("uid:{}", peer.uid()));
@@ -152,7 +154,7 @@ fn detached<F: Future<Output = Reply> + Send + 'static>(
         Ok::<_, Infallible>(())
     });
     let unfinished =
-        |_| Reply::error(StatusCode::SERVICE_UNAVAILABLE, "the request was not finished; see the node's log");
+        |_| Reply::error(StatusCode::SERVICE_UNAVAILABLE, "the request did not complete; see the node's log");
     async move { reply.await.unwrap_or_else(unfinished) }
 }
 
@@ -166,9 +168,9 @@ async fn respond(router: &Router, audit: &Audit, actor: Actor, request: Request<
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let reply = match Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await {
         Ok(body) => router.answer(&method, &path, body.to_bytes(), actor.clone()).await,
-        Err(error) => Reply::error(StatusCode::BAD_REQUEST, format!("the request cannot be read: {error}")),
+        Err(error) => Reply::error(StatusCode::BAD_REQUEST, format!("cannot read the request: {error}")),
     };
-    info!(%method, path, status = reply.status.as_u16(), "admin");
+    info!(%method, path, status = reply.status.as_u16(), "admin request");
     if method != Method::GET && !path.ends_with("/preview") {
         audit.tell(|| changed(actor, &path, &reply));
     }
@@ -215,7 +217,7 @@ mod tests {
         let answer =
             client.ask::<String>(Method::GET, "/hello/world").await.map_err(|error| error.to_string());
         let unknown = client.ask::<String>(Method::GET, "/bye").await.expect_err("no such route");
-        assert!(unknown.to_string().contains("there is no /bye"), "{unknown}");
+        assert!(unknown.to_string().contains("unknown path /bye"), "{unknown}");
         tasks.shutdown(Duration::from_secs(5)).await.expect("it stops");
         let gone = client.ask::<String>(Method::GET, "/hello/world").await.expect_err("nobody serves");
         assert!(gone.to_string().contains("cannot reach the admin socket"), "{gone}");

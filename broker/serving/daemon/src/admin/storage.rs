@@ -49,7 +49,7 @@ impl OpenStore {
             }
         };
         match timeout(limit, marker).await {
-            Err(_) => Err(format!("the object store {url} did not answer within {limit:?}")),
+            Err(_) => Err(format!("the object store {url} did not respond within {limit:?}")),
             Ok(Err(error)) if error.kind == ErrorKind::NotFound => Err(format!(
                 "the object store {url} has no '{MARKER}' object: it is missing, empty or not mounted"
             )),
@@ -107,21 +107,20 @@ impl OpenStore {
 
 async fn trouble(store: &Store) -> Option<String> {
     match timeout(ANSWER_LIMIT, store.head_once(MARKER)).await {
-        Err(_) => Some(away(format!("{} said nothing within {ANSWER_LIMIT:?}", store.url()))),
+        Err(_) => Some(unavailable(format!("{} did not respond within {ANSWER_LIMIT:?}", store.url()))),
         Ok(Err(error)) if matches!(error.kind, ErrorKind::Timeout | ErrorKind::Unavailable) => {
-            Some(away(error.to_string()))
+            Some(unavailable(error.to_string()))
         }
         // It answers. What is wrong with keys or certificates may be just what the restart is for.
         Ok(_) => {
             let full = store.refusal().filter(|refusal| refusal.kind == ErrorKind::Full);
-            full.map(|refusal| format!("the object store takes nothing, {NO_SPOOL}: {refusal}"))
+            full.map(|refusal| format!("the object store is full, {NO_SPOOL}: {refusal}"))
         }
     }
 }
 
-const NO_SPOOL: &str =
-    "and too few spools have room for what a WAL holds (wal.spool.size), so partitions would stay closed";
+const NO_SPOOL: &str = "and too few spools have free space for the contents of a WAL (wal.spool.size), so the node's partitions would stay offline";
 
-fn away(reason: String) -> String {
-    format!("the object store is away, {NO_SPOOL}: {reason}")
+fn unavailable(reason: String) -> String {
+    format!("the object store is unavailable, {NO_SPOOL}: {reason}")
 }

@@ -1,4 +1,4 @@
-//! Where the partitions end that a node leads, as it tells the others.
+//! The end offsets of the partitions that a node leads, served to the other nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,19 +28,19 @@ const MOST: usize = 200_000;
 const CALL_LIMIT: Duration = Duration::from_secs(5);
 
 /// The ends of partitions, by topic and index.
-pub(super) type Told = Vec<(TopicId, Vec<(i32, i64)>)>;
+pub(super) type EndOffsets = Vec<(TopicId, Vec<(i32, i64)>)>;
 
 /// Answers the other nodes from now on.
 pub(super) fn serve(port: &Port, partitions: &Partitions) {
     let partitions = partitions.clone();
     port.listener.serve(&ENDS, move |_: Caller, _: Bytes| {
-        let told = here(&partitions);
-        async move { Ok(serde_json::to_vec(&told).expect("numbers always encode").into()) }
+        let offsets = here(&partitions);
+        async move { Ok(serde_json::to_vec(&offsets).expect("numbers always encode").into()) }
     });
 }
 
 /// Those of this node.
-pub(super) fn here(partitions: &Partitions) -> Told {
+pub(super) fn here(partitions: &Partitions) -> EndOffsets {
     let mut topics = BTreeMap::<TopicId, Vec<(i32, i64)>>::new();
     for partition in partitions.open().iter().take(MOST) {
         let id = partition.id();
@@ -50,12 +50,12 @@ pub(super) fn here(partitions: &Partitions) -> Told {
 }
 
 /// Those of another node; none if it does not answer.
-pub(super) async fn ask(peers: &Peers, node: NodeId) -> Told {
+pub(super) async fn ask(peers: &Peers, node: NodeId) -> EndOffsets {
     let answer = peers.call(node, &ENDS, Bytes::new(), CALL_LIMIT).await;
-    let told = answer.map_err(|error| error.to_string());
-    let told = told.and_then(|bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string()));
-    told.unwrap_or_else(|reason| {
-        debug!(%node, reason, "a leader did not tell where its partitions end");
+    let offsets = answer.map_err(|error| error.to_string());
+    let offsets = offsets.and_then(|bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string()));
+    offsets.unwrap_or_else(|reason| {
+        debug!(%node, reason, "cannot get the end offsets from a partition leader");
         Vec::new()
     })
 }

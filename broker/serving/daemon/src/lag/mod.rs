@@ -25,10 +25,10 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-pub(crate) use ends::ENDS;
+pub(crate) use self::ends::ENDS;
 
 /// How often it is looked: most scrape every 15 s or less often.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Committed offsets that are looked at: groups beyond are left out.
 const MOST_OFFSETS: usize = 100_000;
@@ -66,7 +66,7 @@ pub(crate) struct PartitionLag {
 type Ends = HashMap<(TopicId, i32), i64>;
 
 /// Who is asked.
-pub(crate) struct Watch {
+pub(crate) struct LagMonitor {
     pub(crate) node: NodeId,
     pub(crate) groups: Groups,
     pub(crate) partitions: Partitions,
@@ -75,33 +75,33 @@ pub(crate) struct Watch {
     pub(crate) port: Option<Port>,
 }
 
-impl Watch {
+impl LagMonitor {
     /// Looks every few seconds, until `tasks` stops. Answers the other nodes too.
     pub(crate) fn start(self, tasks: &TaskGroup) -> watch::Receiver<Arc<Lags>> {
         if let Some(port) = &self.port {
             ends::serve(port, &self.partitions);
         }
-        let (tell, lags) = watch::channel(Arc::default());
+        let (sender, lags) = watch::channel(Arc::default());
         let stopping = tasks.stopping().clone();
         tasks.spawn("consumer lag", OnEnd::Continue, async move {
-            let looking = async {
-                let mut looks = interval(LOOK_EVERY);
-                looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let updating = async {
+                let mut ticks = interval(CHECK_INTERVAL);
+                ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
                 loop {
-                    looks.tick().await;
+                    ticks.tick().await;
                     // While groups are being loaded, what was seen before stands.
-                    if let Some(lags) = self.look().await {
-                        tell.send_replace(Arc::new(lags));
+                    if let Some(lags) = self.compute().await {
+                        sender.send_replace(Arc::new(lags));
                     }
                 }
             };
-            let _: Option<()> = stopping.run_until_cancelled(looking).await;
+            let _: Option<()> = stopping.run_until_cancelled(updating).await;
             Ok::<_, Infallible>(())
         });
         lags
     }
 
-    async fn look(&self) -> Option<Lags> {
+    async fn compute(&self) -> Option<Lags> {
         let progress = self.groups.progress(MOST_OFFSETS).await.ok()?;
         let image = self.metadata.image();
         let ends = self.ends(&image, &progress).await;
@@ -116,13 +116,13 @@ impl Watch {
         });
         let leaders: BTreeSet<NodeId> = read.collect();
         let asked = leaders.into_iter().map(|leader| self.ends_of(leader));
-        let told = join_all(asked).await.into_iter().flatten();
+        let offsets = join_all(asked).await.into_iter().flatten();
         let ends =
-            told.flat_map(|(topic, ends)| ends.into_iter().map(move |(index, end)| ((topic, index), end)));
+            offsets.flat_map(|(topic, ends)| ends.into_iter().map(move |(index, end)| ((topic, index), end)));
         ends.collect()
     }
 
-    async fn ends_of(&self, leader: NodeId) -> ends::Told {
+    async fn ends_of(&self, leader: NodeId) -> ends::EndOffsets {
         match &self.port {
             _ if leader == self.node => ends::here(&self.partitions),
             Some(port) => ends::ask(&port.peers, leader).await,

@@ -25,9 +25,9 @@ struct EscapingVisitor<'a>(DefaultVisitor<'a>);
 
 impl<'writer> FormatFields<'writer> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, writer: Writer<'writer>, fields: R) -> fmt::Result {
-        let mut visitor = EscapingVisitor(DefaultVisitor::new(writer, true));
-        fields.record(&mut visitor);
-        visitor.0.finish()
+        let mut peer = EscapingVisitor(DefaultVisitor::new(writer, true));
+        fields.record(&mut peer);
+        peer.0.finish()
     }
 }
 

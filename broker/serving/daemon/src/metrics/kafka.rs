@@ -10,7 +10,7 @@ use aquifer_quorum::{Quorum, Role};
 use aquifer_server::Replicas;
 
 use super::encoder::{Encoder, Family, Metric, Value};
-use super::topics::{Led, Topics};
+use super::topics::{LedPartition, Topics};
 use super::{BrokerLayers, catalog};
 use crate::lag::{GroupLag, Lags, PartitionLag};
 
@@ -35,7 +35,7 @@ pub(super) fn exporter(
 }
 
 fn partitions(out: &mut Encoder<'_>, topics: &Topics, limit: usize) -> Result {
-    type Read = fn(&Led, &Replicas) -> i64;
+    type Read = fn(&LedPartition, &Replicas) -> i64;
     const METRICS: [(Metric, Read); 7] = [
         (catalog::KAFKA_CURRENT_OFFSET, |led, _| led.partition.high_watermark()),
         (catalog::KAFKA_OLDEST_OFFSET, |led, _| led.partition.log_start_offset()),
@@ -150,12 +150,12 @@ pub(super) fn jmx(
     out.single(catalog::JMX_GLOBAL_PARTITIONS, image.partition_count())
 }
 
-fn replicas(topics: &Topics, led: &Led) -> Replicas {
+fn replicas(topics: &Topics, led: &LedPartition) -> Replicas {
     let id = led.partition.id();
     Replicas::of(&topics.image, id.topic_id, id.index)
 }
 
-fn partition_series<'v>(family: &mut Family<'_>, led: &Led, value: impl Into<Value<'v>>) -> Result {
+fn partition_series<'v>(family: &mut Family<'_>, led: &LedPartition, value: impl Into<Value<'v>>) -> Result {
     let id = led.partition.id();
     family.series(&[&id.index.to_string(), &id.topic], value)
 }

@@ -17,7 +17,7 @@ pub(super) struct Topics {
     /// Traffic of all topics, including deleted ones.
     pub(super) total: Traffic,
     /// The partitions that this node leads, sorted by topic and index.
-    pub(super) partitions: Vec<Led>,
+    pub(super) partitions: Vec<LedPartition>,
 }
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ pub(super) struct TopicUse {
 }
 
 /// A partition that this node leads.
-pub(super) struct Led {
+pub(super) struct LedPartition {
     pub(super) partition: Arc<Partition>,
     /// Its size in the WAL and the object store together.
     pub(super) bytes: u64,
@@ -53,9 +53,9 @@ impl Topics {
                 of.log_bytes += log_bytes;
                 of.store_bytes += store_bytes;
             }
-            partitions.push(Led { partition, bytes: log_bytes + store_bytes });
+            partitions.push(LedPartition { partition, bytes: log_bytes + store_bytes });
         }
-        partitions.sort_unstable_by(|a: &Led, b: &Led| {
+        partitions.sort_unstable_by(|a: &LedPartition, b: &LedPartition| {
             let (a, b) = (a.partition.id(), b.partition.id());
             (&a.topic, a.index).cmp(&(&b.topic, b.index))
         });

@@ -41,30 +41,30 @@ pub struct InternalPort {
 }
 
 pub(super) fn check(
-    given: &RawConfig,
+    raw: &RawConfig,
     options: &NodeOptions,
     roles: Roles,
     problems: &mut Problems,
 ) -> Option<ClusterSettings> {
-    let servers = problems.keep(servers(given, options))?;
+    let servers = problems.keep(servers(raw, options))?;
     let alone = servers.len() <= 1 && roles.broker && roles.controller;
     if !roles.controller && servers.is_empty() {
         problems.add(OptionError::Missing {
             name: "controller.quorum.bootstrap.servers",
-            remedy: "a broker must know where the controllers are, such as controller.quorum.bootstrap.servers=192.0.2.10:9093",
+            remedy: "a broker needs the addresses of the controllers, such as controller.quorum.bootstrap.servers=192.0.2.10:9093",
         });
     }
     let (heartbeat, session) = (options.heartbeat, options.session);
     if session < heartbeat * 4 {
         let expected =
-            format!("at least four times 'broker.heartbeat.interval.ms', {}", 4 * heartbeat.as_millis());
-        problems.add(given.invalid("broker.session.timeout.ms", expected));
+            format!("at least four times 'broker.heartbeat.interval.ms' ({})", 4 * heartbeat.as_millis());
+        problems.add(raw.invalid("broker.session.timeout.ms", expected));
     }
-    let internal = internal(given, options, alone, problems)?;
+    let internal = internal(raw, options, alone, problems)?;
     Some(ClusterSettings { alone, servers, internal, heartbeat, session, rebalance: options.rebalance })
 }
 
-fn servers(given: &RawConfig, options: &NodeOptions) -> Result<Vec<String>, OptionError> {
+fn servers(raw: &RawConfig, options: &NodeOptions) -> Result<Vec<String>, OptionError> {
     let mut found = Vec::new();
     for (name, entries) in [
         ("controller.quorum.bootstrap.servers", &options.bootstrap_servers),
@@ -74,7 +74,7 @@ fn servers(given: &RawConfig, options: &NodeOptions) -> Result<Vec<String>, Opti
             let address = entry.split_once('@').map_or(entry.as_str(), |(_, address)| address);
             let valid = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
             if !valid {
-                return Err(given.invalid(name, "host:port or id@host:port in each entry".to_owned()));
+                return Err(raw.invalid(name, "host:port or id@host:port in each entry".to_owned()));
             }
             if !found.iter().any(|known| known == address) {
                 found.push(address.to_owned());
@@ -87,15 +87,15 @@ fn servers(given: &RawConfig, options: &NodeOptions) -> Result<Vec<String>, Opti
 /// The internal port. A node that is alone opens it only where that is safe as configured: a stock Kafka file has a
 /// plain one on all interfaces, which nobody needs then. `None` if something is wrong with it.
 fn internal(
-    given: &RawConfig,
+    raw: &RawConfig,
     options: &NodeOptions,
     alone: bool,
     problems: &mut Problems,
 ) -> Option<Option<InternalPort>> {
-    let listeners: ListenerOptions = read(given, problems)?;
+    let listeners: ListenerOptions = read(raw, problems)?;
     let name = options.internal_listeners.first().cloned().unwrap_or_default();
     let address_of = |option: &'static str, entries: &[String]| -> Result<_, OptionError> {
-        Ok(find(&addresses(given, option, entries)?, &name).map(|(_, host, port)| (host.clone(), *port)))
+        Ok(find(&addresses(raw, option, entries)?, &name).map(|(_, host, port)| (host.clone(), *port)))
     };
     let Some((host, port)) = problems.keep(address_of("listeners", &listeners.listeners))? else {
         if alone {
@@ -103,7 +103,7 @@ fn internal(
         }
         problems.add(OptionError::Missing {
             name: "listeners",
-            remedy: "a node of a cluster needs an internal port, named in 'controller.listener.names', such as listeners=PLAINTEXT://192.0.2.10:9092,CONTROLLER://192.0.2.10:9093",
+            remedy: "a node in a cluster needs a listener for the internal port, named in 'controller.listener.names', such as listeners=PLAINTEXT://192.0.2.10:9092,CONTROLLER://192.0.2.10:9093",
         });
         return None;
     };
@@ -113,7 +113,7 @@ fn internal(
         "SSL" => tls(options, problems).map(Security::Tls),
         _ => {
             let expected = format!("SSL for '{name}', or PLAINTEXT on a loopback address");
-            problems.add(given.invalid("listener.security.protocol.map", expected));
+            problems.add(raw.invalid("listener.security.protocol.map", expected));
             None
         }
     };
@@ -126,16 +126,16 @@ fn internal(
         // A host name is checked when the port is opened.
         if host.is_empty() || address.is_some() {
             let expected = format!(
-                "SSL for '{name}', which other machines can reach; `aquifer certs` makes the certificates"
+                "SSL for '{name}', because other machines can reach it; create the certificates with `aquifer certs`"
             );
-            problems.add(given.invalid("listener.security.protocol.map", expected));
+            problems.add(raw.invalid("listener.security.protocol.map", expected));
         }
     }
     let everywhere = host.is_empty() || address.is_some_and(|address| address.is_unspecified());
     if everywhere && advertised.as_ref().is_none_or(|(host, _)| host.is_empty()) {
         problems.add(OptionError::Missing {
             name: "advertised.listeners",
-            remedy: "an internal port on all interfaces must say where the other nodes reach it, such as advertised.listeners=CONTROLLER://192.0.2.10:9093",
+            remedy: "an internal port that listens on all interfaces needs an advertised address for the other nodes, such as advertised.listeners=CONTROLLER://192.0.2.10:9093",
         });
         return None;
     }
@@ -149,8 +149,7 @@ fn internal(
 
 fn tls(options: &NodeOptions, problems: &mut Problems) -> Option<TlsFiles> {
     let mut file = |name: &'static str, path: &Option<PathBuf>| {
-        let remedy =
-            "the internal port speaks mutual TLS; `aquifer certs` makes the files and says what to set";
+        let remedy = "the internal port uses mutual TLS; `aquifer certs` creates the files and prints the options to set";
         problems.keep(path.clone().ok_or(OptionError::Missing { name, remedy }))
     };
     let keystore = file("listener.name.controller.ssl.keystore.location", &options.internal_keystore);

@@ -29,16 +29,16 @@ enum Verdict {
 
 /// Adds refused options to `problems` and returns the warnings. `internal_names` is `controller.listener.names`.
 pub(super) fn check(
-    given: &RawConfig,
+    raw: &RawConfig,
     settings: &Settings,
     internal_names: &[String],
     problems: &mut Problems,
 ) -> Vec<String> {
-    let ports = Ports { given, settings, internal_names };
+    let ports = Ports { raw, settings, internal_names };
     let mut warnings: Vec<_> =
         settings.listeners.iter().filter_map(|listener| ports.exposure(listener)).collect();
-    for (name, spec) in given.specs().filter(|(_, spec)| spec.effect == Effect::Full) {
-        let (Some(value), Some((_, origin))) = (given.text(name), given.get(name)) else { continue };
+    for (name, spec) in raw.specs().filter(|(_, spec)| spec.effect == Effect::Full) {
+        let (Some(value), Some((_, origin))) = (raw.text(name), raw.get(name)) else { continue };
         let option = Setting { spec, value: value.trim() };
         let verdict = match Scope::of(name, spec.name) {
             Some(scope) => ports.scoped(&option, scope),
@@ -92,7 +92,7 @@ impl Setting<'_> {
     /// Why a listener whose protocol suits the option does not use it.
     fn unused_by(&self, listener: &Listener) -> Option<String> {
         if self.spec.name == MAPPING_RULES && listener.sasl.is_some() {
-            return Some("on a SASL_SSL listener the login names the user".to_owned());
+            return Some("on a SASL_SSL listener, SASL authentication determines the principal".to_owned());
         }
         let missing = self.mechanism().filter(|mechanism| !offers(listener, mechanism))?;
         Some(format!("{missing} is not in 'sasl.enabled.mechanisms'"))
@@ -108,7 +108,7 @@ fn unused(reason: &str) -> Verdict {
 }
 
 struct Ports<'a> {
-    given: &'a RawConfig,
+    raw: &'a RawConfig,
     settings: &'a Settings,
     internal_names: &'a [String],
 }
@@ -158,7 +158,7 @@ impl Ports<'_> {
             _ if !option.is_tls() && !option.is_sasl() => Verdict::Effective,
             _ if suited.peek().is_none() => {
                 let protocol = if option.is_tls() { "TLS" } else { "SASL" };
-                unused(&format!("no listener for clients uses {protocol}"))
+                unused(&format!("no client listener uses {protocol}"))
             }
             _ => {
                 let reasons: Option<Vec<_>> = suited.map(|listener| option.unused_by(listener)).collect();
@@ -173,10 +173,10 @@ impl Ports<'_> {
         let own =
             |listener: &Listener| format!("listener.name.{}.{CLIENT_AUTH}", listener.name.to_lowercase());
         let skipped = listeners.iter().filter(|listener| listener.protocol == SecurityProtocol::SaslSsl);
-        if let Some(own) = skipped.map(own).find(|own| self.given.get(own).is_none()) {
+        if let Some(own) = skipped.map(own).find(|own| self.raw.get(own).is_none()) {
             return Verdict::Unused(format!("does not apply to SASL_SSL listeners; set '{own}'"));
         }
-        let reason = "no listener for clients uses TLS, so no client is asked for a certificate";
+        let reason = "no client listener uses TLS, so no client is asked for a certificate";
         if listeners.iter().any(|listener| listener.tls.is_some()) {
             Verdict::Effective
         } else if self.has_internal_tls() {
@@ -205,11 +205,11 @@ impl Ports<'_> {
             return self.of_internal_port(option);
         }
         if !self.settings.roles.broker {
-            return unused("a controller has no listeners for clients");
+            return unused("a dedicated controller has no client listeners");
         }
         let names: Vec<_> = self.settings.listeners.iter().map(|listener| listener.name.as_str()).collect();
         let reason =
-            format!("no listener is called '{}' ('listeners' has {})", scope.listener, names.join(", "));
+            format!("no listener is named '{}' ('listeners' has {})", scope.listener, names.join(", "));
         if option.spec.name == JAAS && !self.has_default_login(scope) {
             return unused(&reason);
         }
@@ -220,7 +220,7 @@ impl Ports<'_> {
     fn has_default_login(&self, scope: Scope<'_>) -> bool {
         let is_general = |name: &str| Scope::of(name, JAAS).is_none_or(|scope| scope.mechanism.is_none());
         scope.mechanism.is_some_and(|name| name.eq_ignore_ascii_case(OAUTHBEARER))
-            || self.given.specs().any(|(name, spec)| spec.name == JAAS && is_general(name))
+            || self.raw.specs().any(|(name, spec)| spec.name == JAAS && is_general(name))
     }
 
     fn of_http_port(&self, option: &Setting<'_>) -> Verdict {

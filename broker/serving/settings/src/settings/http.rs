@@ -17,15 +17,16 @@ const JMX_EXPORTER: &str = "jmx_exporter";
 options! {
     /// How the HTTP port is protected.
     pub struct HttpOptions {
-        /// Whether the HTTP port speaks TLS. It takes the keystore of `ssl.*`, or one of its own from `listener.name.http.ssl.*`, where
-        /// `ssl.client.auth` can ask for certificates too.
+        /// Security protocol of the HTTP port. With `SSL`, the port uses the keystore of `ssl.*`, unless `listener.name.http.ssl.*`
+        /// overrides it. To request client certificates, set `listener.name.http.ssl.client.auth`.
         protocol: String =
             ours("http.security.protocol", Kind::Choice(&["PLAINTEXT", "SSL"])).default("PLAINTEXT"),
-        /// What `/metrics` asks for: as password of HTTP's basic authentication, with any user name, or as bearer token. `/livez` and
-        /// `/readyz` then tell strangers yes or no, without the reason. Without it everybody may read everything.
+        /// Password that `/metrics` requires, sent with HTTP basic authentication (any user name) or as a bearer token. `/livez` and
+        /// `/readyz` need no password, but `/readyz` then omits the reason why a node is not ready. If unset, every client that
+        /// reaches the port can read the metrics and that reason.
         password: Option<Secret> = ours("http.password", Kind::Secret),
-        /// Whether the port serves the web console. Where clients log in, its users do so too; else it only shows, to the node's own
-        /// machine or for `http.password`.
+        /// Whether the HTTP port serves the web console. If Kafka clients authenticate, console users must sign in too. Otherwise the
+        /// console is read-only, and is available only from the node's own machine or with `http.password`.
         console: bool = ours("console.enable", Kind::Bool).default("true"),
     }
 }
@@ -34,13 +35,13 @@ options! {
     /// What `/metrics` has.
     #[derive(Clone, Debug)]
     pub struct MetricsOptions {
-        /// Names of exporters for Apache Kafka under which `/metrics` tells the same once more, for dashboards and alerts that a site has
-        /// already. `kafka_exporter`: `kafka_consumergroup_lag`, `kafka_topic_partition_current_offset` and so on; `jmx_exporter`:
+        /// Exporters for Apache Kafka whose metric names `/metrics` also provides, for use with existing dashboards and
+        /// alerts. `kafka_exporter`: `kafka_consumergroup_lag`, `kafka_topic_partition_current_offset` and so on; `jmx_exporter`:
         /// `kafka_server_brokertopicmetrics_bytesin_total`, `kafka_log_log_size` and so on.
         names: Vec<String> =
             ours("metrics.exporter.names", Kind::ListOf(&[KAFKA_EXPORTER, JMX_EXPORTER])).default(""),
-        /// The most series that a metric has of topics, partitions or groups. The first ones by name have them, and
-        /// `aquifer_metrics_left_out` counts what lacks them.
+        /// Maximum number of series of each per-topic, per-partition or per-group metric. The first ones in name order are
+        /// exported, and `aquifer_metrics_left_out` counts the omitted ones.
         pub max_series: usize =
             ours("metrics.max.series", Kind::Int { min: 0, max: 1_000_000 }).default("5000"),
     }
@@ -65,7 +66,7 @@ pub struct HttpSettings {
     pub listen: Option<String>,
     /// The certificate that it shows, if it speaks TLS.
     pub tls: Option<TlsOptions>,
-    /// What who wants to read metrics must know.
+    /// `http.password`
     pub password: Option<Secret>,
     /// Whether it serves the console.
     pub console: bool,
@@ -73,15 +74,15 @@ pub struct HttpSettings {
     pub metrics: MetricsOptions,
 }
 
-pub(super) fn check(given: &RawConfig, node: &NodeOptions, problems: &mut Problems) -> Option<HttpSettings> {
-    let options: HttpOptions = read(given, problems)?;
-    let listen = problems.keep(listen(given, node));
+pub(super) fn check(raw: &RawConfig, node: &NodeOptions, problems: &mut Problems) -> Option<HttpSettings> {
+    let options: HttpOptions = read(raw, problems)?;
+    let listen = problems.keep(listen(raw, node));
     let protocol = match options.protocol.as_str() {
         "SSL" => SecurityProtocol::Ssl,
         _ => SecurityProtocol::Plaintext,
     };
-    let tls = problems.keep(security::tls(given, LISTENER, protocol));
-    let metrics = read(given, problems);
+    let tls = problems.keep(security::tls(raw, LISTENER, protocol));
+    let metrics = read(raw, problems);
     Some(HttpSettings {
         listen: listen?,
         tls: tls?,
@@ -91,10 +92,10 @@ pub(super) fn check(given: &RawConfig, node: &NodeOptions, problems: &mut Proble
     })
 }
 
-fn listen(given: &RawConfig, options: &NodeOptions) -> Result<Option<String>, OptionError> {
+fn listen(raw: &RawConfig, options: &NodeOptions) -> Result<Option<String>, OptionError> {
     let port = |address: &String| address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     match options.http_listen.as_ref().is_none_or(|address| port(address).is_some()) {
         true => Ok(options.http_listen.clone()),
-        false => Err(given.invalid("http.listen", "host:port".to_owned())),
+        false => Err(raw.invalid("http.listen", "host:port".to_owned())),
     }
 }

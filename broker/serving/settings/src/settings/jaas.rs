@@ -33,8 +33,8 @@ pub(super) fn check(module: &LoginModule) -> Result<(), String> {
     let begins = |name: &str, prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     match module.options.keys().find(|name| begins(name, &TOKEN_CHECKS) && !begins(name, &HARMLESS)) {
         Some(name) => Err(format!(
-            "a login module without '{name}', which would have no effect; tokens are checked as the options \
-             'sasl.oauthbearer.*' say"
+            "a login module without '{name}', which would have no effect; configure token validation with the \
+             'sasl.oauthbearer.*' options"
         )),
         None => Ok(()),
     }

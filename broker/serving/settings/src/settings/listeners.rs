@@ -14,14 +14,14 @@ use crate::raw::RawConfig;
 options! {
     /// Where clients and other nodes connect.
     pub struct ListenerOptions {
-        /// Addresses to listen on, `NAME://host:port`. An empty host means all interfaces. Port 0 takes a free one.
+        /// Addresses to listen on, each as `NAME://host:port`. An empty host means all interfaces. Port 0 selects a free port.
         pub(super) listeners: Vec<String> =
             kafka("listeners", Kind::List).default("PLAINTEXT://127.0.0.1:9092"),
-        /// Addresses that clients are told, by listener name. Default: those of `listeners`. Prefer an address to
-        /// `localhost`, which some clients try over IPv6 first.
+        /// Addresses advertised to clients and other nodes, by listener name. Defaults to the addresses in `listeners`. Prefer an IP
+        /// address to `localhost`, which some clients try over IPv6 first.
         pub(super) advertised: Vec<String> = kafka("advertised.listeners", Kind::List),
-        /// The security protocol of each listener name; case does not matter. Clients are served over `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` and `SASL_SSL`; the internal
-        /// port speaks `SSL` (mutual TLS), or `PLAINTEXT` on a loopback address.
+        /// Maps listener names to security protocols, case-insensitively. Client listeners support `PLAINTEXT`, `SSL`,
+        /// `SASL_PLAINTEXT` and `SASL_SSL`. The internal port uses `SSL` (mutual TLS), or `PLAINTEXT` on a loopback address.
         pub(super) protocols: String = kafka("listener.security.protocol.map", Kind::Text)
             .default("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
     }
@@ -42,13 +42,8 @@ impl ListenerOptions {
     }
 
     /// An entry that is dropped would leave its listener with the protocol of its name, which may need no login.
-    fn check_map(
-        &self,
-        given: &RawConfig,
-        node: &NodeOptions,
-        listed: &[Address],
-    ) -> Result<(), OptionError> {
-        let invalid = |expected: String| Err(given.invalid(MAP, expected));
+    fn check_map(&self, raw: &RawConfig, node: &NodeOptions, listed: &[Address]) -> Result<(), OptionError> {
+        let invalid = |expected: String| Err(raw.invalid(MAP, expected));
         if let Some(entry) = entries(&self.protocols).find(|entry| entry.matches(':').count() != 1) {
             return invalid(format!("NAME:PROTOCOL in each entry, not '{entry}'"));
         }
@@ -65,7 +60,7 @@ impl ListenerOptions {
         let is_mapped = |name: &str| self.mapped().any(|(mapped, _)| mapped.eq_ignore_ascii_case(name));
         match (listed.iter().find(|(name, ..)| !is_mapped(name)), stray) {
             (Some((listener, ..)), Some((stray, _))) => {
-                invalid(format!("an entry for the listener '{listener}'; no listener is called '{stray}'"))
+                invalid(format!("an entry for the listener '{listener}'; no listener is named '{stray}'"))
             }
             _ => Ok(()),
         }
@@ -95,7 +90,7 @@ pub struct Listener {
 pub(super) type Address = (String, String, u16);
 
 pub(super) fn addresses(
-    given: &RawConfig,
+    raw: &RawConfig,
     name: &'static str,
     listed: &[String],
 ) -> Result<Vec<Address>, OptionError> {
@@ -105,7 +100,7 @@ pub(super) fn addresses(
         let host = host.trim_start_matches('[').trim_end_matches(']');
         Some((listener.to_owned(), host.to_owned(), port.parse().ok()?))
     };
-    let parse = |entry| parse(entry).ok_or_else(|| given.invalid(name, "NAME://host:port".to_owned()));
+    let parse = |entry| parse(entry).ok_or_else(|| raw.invalid(name, "NAME://host:port".to_owned()));
     listed.iter().map(parse).collect()
 }
 
@@ -121,42 +116,42 @@ pub(super) fn is_loopback(host: &str) -> bool {
 
 /// The listeners for clients, which only a broker has.
 pub(super) fn check(
-    given: &RawConfig,
+    raw: &RawConfig,
     is_broker: bool,
     node: &NodeOptions,
     problems: &mut Problems,
 ) -> Option<Vec<Listener>> {
-    let options: ListenerOptions = read(given, problems)?;
-    let listed = problems.keep(addresses(given, "listeners", &options.listeners));
-    let advertised = problems.keep(addresses(given, "advertised.listeners", &options.advertised));
+    let options: ListenerOptions = read(raw, problems)?;
+    let listed = problems.keep(addresses(raw, "listeners", &options.listeners));
+    let advertised = problems.keep(addresses(raw, "advertised.listeners", &options.advertised));
     let (listed, advertised) = (listed?, advertised?);
-    for checked in [unique(given, &listed), reachable(given, &advertised), http(given, node, &listed)] {
+    for checked in [unique(raw, &listed), reachable(raw, &advertised), http(raw, node, &listed)] {
         problems.keep(checked);
     }
-    problems.keep(options.check_map(given, node, &listed));
+    problems.keep(options.check_map(raw, node, &listed));
     if !is_broker {
         return Some(Vec::new());
     }
     for (name, ..) in &advertised {
         if find(&listed, name).is_none() {
-            let expected = format!("names that 'listeners' has; '{name}' is none of them");
-            problems.add(given.invalid("advertised.listeners", expected));
+            let expected = format!("only listener names from 'listeners', which does not include '{name}'");
+            problems.add(raw.invalid("advertised.listeners", expected));
         }
     }
     let clients: Vec<_> = listed.into_iter().filter(|(name, ..)| !node.is_internal(name)).collect();
     if clients.is_empty() {
-        problems.add(given.invalid("listeners", "at least one listener for clients".to_owned()));
+        problems.add(raw.invalid("listeners", "at least one client listener".to_owned()));
     }
     // Of each what is wrong with it, not only of the first.
     let checked: Vec<_> = clients
         .into_iter()
-        .map(|address| problems.keep(for_clients(given, &options, address, &advertised)))
+        .map(|address| problems.keep(for_clients(raw, &options, address, &advertised)))
         .collect();
     checked.into_iter().collect()
 }
 
 fn for_clients(
-    given: &RawConfig,
+    raw: &RawConfig,
     options: &ListenerOptions,
     (name, host, port): Address,
     advertised: &[Address],
@@ -168,47 +163,47 @@ fn for_clients(
         "SASL_SSL" => SecurityProtocol::SaslSsl,
         _ => {
             let expected = format!("PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL for '{name}'");
-            return Err(given.invalid(MAP, expected));
+            return Err(raw.invalid(MAP, expected));
         }
     };
-    let told = find(advertised, &name).map(|(_, host, port)| (host.clone(), *port));
+    let announced = find(advertised, &name).map(|(_, host, port)| (host.clone(), *port));
     let wildcard = host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
-    if wildcard && told.is_none() {
+    if wildcard && announced.is_none() {
         return Err(OptionError::Missing {
             name: "advertised.listeners",
-            remedy: "a listener on all interfaces must say which address clients should use, such as advertised.listeners=PLAINTEXT://192.0.2.10:9092",
+            remedy: "a listener on all interfaces needs an advertised address for clients, such as advertised.listeners=PLAINTEXT://192.0.2.10:9092",
         });
     }
-    if told.as_ref().is_some_and(|(host, _)| host.is_empty()) {
-        return Err(given.invalid("advertised.listeners", "a host in each address".to_owned()));
+    if announced.as_ref().is_some_and(|(host, _)| host.is_empty()) {
+        return Err(raw.invalid("advertised.listeners", "a host in each address".to_owned()));
     }
-    let tls = security::tls(given, &name, protocol)?;
-    let sasl = sasl::sasl(given, &name, protocol)?;
-    Ok(Listener { name, host, port, advertised: told, protocol, tls, sasl })
+    let tls = security::tls(raw, &name, protocol)?;
+    let sasl = sasl::sasl(raw, &name, protocol)?;
+    Ok(Listener { name, host, port, advertised: announced, protocol, tls, sasl })
 }
 
-fn unique(given: &RawConfig, listed: &[Address]) -> Result<(), OptionError> {
+fn unique(raw: &RawConfig, listed: &[Address]) -> Result<(), OptionError> {
     let mut names = BTreeSet::new();
     match listed.iter().find(|(name, ..)| !names.insert(name.to_ascii_uppercase())) {
         Some((name, ..)) => {
-            Err(given.invalid("listeners", format!("another name for each; '{name}' comes twice")))
+            Err(raw.invalid("listeners", format!("unique listener names, but '{name}' appears twice")))
         }
         None => Ok(()),
     }
 }
 
-fn reachable(given: &RawConfig, advertised: &[Address]) -> Result<(), OptionError> {
+fn reachable(raw: &RawConfig, advertised: &[Address]) -> Result<(), OptionError> {
     let is_nowhere = |host: &str| host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
     match advertised.iter().find(|(_, host, _)| is_nowhere(host)) {
         Some((_, host, _)) => {
-            let expected = format!("addresses that clients can connect to, which {host} is not");
-            Err(given.invalid("advertised.listeners", expected))
+            let expected = format!("addresses that clients can connect to, not {host}");
+            Err(raw.invalid("advertised.listeners", expected))
         }
         None => Ok(()),
     }
 }
 
-fn http(given: &RawConfig, node: &NodeOptions, listed: &[Address]) -> Result<(), OptionError> {
+fn http(raw: &RawConfig, node: &NodeOptions, listed: &[Address]) -> Result<(), OptionError> {
     let Some(http) = &node.http_listen else { return Ok(()) };
     let taken = listed.iter().find(|(_, host, port)| {
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
@@ -216,7 +211,7 @@ fn http(given: &RawConfig, node: &NodeOptions, listed: &[Address]) -> Result<(),
     });
     match taken {
         Some((name, ..)) => {
-            Err(given.invalid("http.listen", format!("another port than that of the listener '{name}'")))
+            Err(raw.invalid("http.listen", format!("a port other than that of the listener '{name}'")))
         }
         None => Ok(()),
     }

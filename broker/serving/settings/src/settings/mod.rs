@@ -1,4 +1,4 @@
-//! What was given, checked, in the types that the layers work with.
+//! Validates the raw options and converts them to the settings of each layer.
 
 mod cluster;
 mod effect;
@@ -24,22 +24,21 @@ use aquifer_server::{BrokerOption, ServerConfig};
 use aquifer_transactions::TransactionConfig;
 use aquifer_types::{ClusterId, NodeId};
 
+pub use self::cluster::{ClusterSettings, InternalPort};
+pub(crate) use self::http::HttpOptions;
+pub use self::http::{HttpSettings, MetricsOptions};
+pub use self::listeners::Listener;
+pub(crate) use self::listeners::ListenerOptions;
+pub(crate) use self::node::NodeOptions;
+pub use self::node::{Roles, metadata_dir};
+pub(crate) use self::sasl::SaslOptions;
+pub use self::sasl::{GSSAPI, OAUTHBEARER, SaslSettings};
+pub(crate) use self::security::{AccessOptions, FoundingOptions};
+pub(crate) use self::storage::StorageOptions;
+pub use self::storage::StorageSettings;
 use super::known;
 use super::problems::Problems;
 use super::raw::RawConfig;
-
-pub use cluster::{ClusterSettings, InternalPort};
-pub(crate) use http::HttpOptions;
-pub use http::{HttpSettings, MetricsOptions};
-pub use listeners::Listener;
-pub(crate) use listeners::ListenerOptions;
-pub(crate) use node::NodeOptions;
-pub use node::{Roles, metadata_dir};
-pub(crate) use sasl::SaslOptions;
-pub use sasl::{GSSAPI, OAUTHBEARER, SaslSettings};
-pub(crate) use security::{AccessOptions, FoundingOptions};
-pub(crate) use storage::StorageOptions;
-pub use storage::StorageSettings;
 
 /// Options that were checked: of each layer its own settings, and what the node does with the rest.
 #[derive(Clone, Debug)]
@@ -83,16 +82,16 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Checks what was given.
+    /// Validates the raw options.
     ///
     /// # Errors
-    /// Everything that is missing or wrong, as far as one thing can be told without another.
-    pub fn from_raw(given: &RawConfig) -> Result<Self, Problems> {
-        let mut problems = given.problems().clone();
+    /// Every missing or invalid option, except those whose check depends on another invalid option.
+    pub fn from_raw(raw: &RawConfig) -> Result<Self, Problems> {
+        let mut problems = raw.problems().clone();
         // What is not even well formed counts as not given, so that the rest can be looked at in the same run.
-        let mut sound = given.sound(&mut problems);
-        limits::size_request_memory(&mut sound);
-        match check(&sound, &mut problems) {
+        let mut validated = raw.validated(&mut problems);
+        limits::size_request_memory(&mut validated);
+        match check(&validated, &mut problems) {
             Some(settings) if problems.is_empty() => Ok(settings),
             _ => Err(problems),
         }
@@ -103,9 +102,9 @@ impl Settings {
 ///
 /// # Errors
 /// Everything that is wrong.
-pub fn check_values(given: &RawConfig) -> Result<(), Problems> {
-    let mut problems = given.problems().clone();
-    given.sound(&mut problems);
+pub fn check_values(raw: &RawConfig) -> Result<(), Problems> {
+    let mut problems = raw.problems().clone();
+    raw.validated(&mut problems);
     if problems.is_empty() { Ok(()) } else { Err(problems) }
 }
 
@@ -113,46 +112,46 @@ pub fn check_values(given: &RawConfig) -> Result<(), Problems> {
 ///
 /// # Errors
 /// Everything that is wrong.
-pub fn store_options(given: &RawConfig) -> Result<StoreOptions, Problems> {
-    let mut problems = given.problems().clone();
-    let sound = given.sound(&mut problems);
-    match storage::store_options(&sound, &mut problems) {
+pub fn store_options(raw: &RawConfig) -> Result<StoreOptions, Problems> {
+    let mut problems = raw.problems().clone();
+    let validated = raw.validated(&mut problems);
+    match storage::store_options(&validated, &mut problems) {
         Some(options) if problems.is_empty() => Ok(options),
         _ => Err(problems),
     }
 }
 
 /// The settings, if nothing they need is missing or wrong.
-fn check(given: &RawConfig, problems: &mut Problems) -> Option<Settings> {
-    let options: NodeOptions = read(given, problems)?;
+fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
+    let options: NodeOptions = read(raw, problems)?;
     let node = problems.keep(node::id(&options));
-    let metadata_dir = problems.keep(metadata_dir(given));
-    let roles = problems.keep(node::roles(given, &options));
+    let metadata_dir = problems.keep(metadata_dir(raw));
+    let roles = problems.keep(node::roles(raw, &options));
     let is_broker = roles.is_some_and(|roles| roles.broker);
-    let listeners = listeners::check(given, is_broker, &options, problems);
-    let cluster = roles.and_then(|roles| cluster::check(given, &options, roles, problems));
-    let cluster_id = problems.keep(node::cluster_id(given, &options));
-    let http = http::check(given, &options, problems);
-    let storage = storage::check(given, is_broker, cluster.as_ref(), problems);
-    let access = security::access(given, problems);
-    let first_users = security::first_users(given, problems);
-    let limits = limits::requests(given, problems);
-    let warnings = limits::connections(given, problems);
-    let groups = groups(given, problems);
-    let transactions = read(given, problems);
-    let (node, kafkas, storage) = (NodeId(node?), broker_options(given), storage?);
+    let listeners = listeners::check(raw, is_broker, &options, problems);
+    let cluster = roles.and_then(|roles| cluster::check(raw, &options, roles, problems));
+    let cluster_id = problems.keep(node::cluster_id(raw, &options));
+    let http = http::check(raw, &options, problems);
+    let storage = storage::check(raw, is_broker, cluster.as_ref(), problems);
+    let access = security::access(raw, problems);
+    let first_users = security::first_users(raw, problems);
+    let limits = limits::requests(raw, problems);
+    let warnings = limits::connections(raw, problems);
+    let groups = groups(raw, problems);
+    let transactions = read(raw, problems);
+    let (node, kafka_options, storage) = (NodeId(node?), broker_options(raw), storage?);
     let server = ServerConfig {
         node,
         limits: limits?,
         listeners: listeners.iter().flatten().map(|listener| listener.name.clone()).collect(),
-        quotas: read(given, problems)?,
+        quotas: read(raw, problems)?,
         log_dir: storage.log_dir(),
-        options: kafkas.clone(),
-        broker_options: shown(given),
-        tokens: read(given, problems)?,
-        ..read(given, problems)?
+        options: kafka_options.clone(),
+        broker_options: shown(raw),
+        tokens: read(raw, problems)?,
+        ..read(raw, problems)?
     };
-    let partitions = PartitionsConfig { node, options: kafkas, ..read(given, problems)? };
+    let partitions = PartitionsConfig { node, options: kafka_options, ..read(raw, problems)? };
     let mut settings = Settings {
         node,
         roles: roles?,
@@ -163,7 +162,7 @@ fn check(given: &RawConfig, problems: &mut Problems) -> Option<Settings> {
         http: http?,
         listeners: listeners?,
         access: access?,
-        audit: read(given, problems)?,
+        audit: read(raw, problems)?,
         first_users: first_users?,
         server,
         partitions,
@@ -173,42 +172,42 @@ fn check(given: &RawConfig, problems: &mut Problems) -> Option<Settings> {
         storage: storage.settings,
         warnings: warnings?,
     };
-    let unused = effect::check(given, &settings, &options.internal_listeners, problems);
-    settings.warnings.extend(unused.into_iter().chain(given.encoding_warnings()));
+    let unused = effect::check(raw, &settings, &options.internal_listeners, problems);
+    settings.warnings.extend(unused.into_iter().chain(raw.encoding_warnings()));
     Some(settings)
 }
 
 /// The settings of one layer.
-fn read<T: Options>(given: &RawConfig, problems: &mut Problems) -> Option<T> {
-    problems.keep(T::read(given).map_err(|invalid| given.invalid(invalid.name, invalid.expected)))
+fn read<T: Options>(raw: &RawConfig, problems: &mut Problems) -> Option<T> {
+    problems.keep(T::read(raw).map_err(|invalid| raw.invalid(invalid.name, invalid.expected)))
 }
 
-fn groups(given: &RawConfig, problems: &mut Problems) -> Option<GroupConfig> {
-    let groups: GroupConfig = read(given, problems)?;
+fn groups(raw: &RawConfig, problems: &mut Problems) -> Option<GroupConfig> {
+    let groups: GroupConfig = read(raw, problems)?;
     if groups.min_session_timeout_ms > groups.max_session_timeout_ms {
         let expected = "at most 'group.max.session.timeout.ms'".to_owned();
-        problems.add(given.invalid("group.min.session.timeout.ms", expected));
+        problems.add(raw.invalid("group.min.session.timeout.ms", expected));
     }
     Some(groups)
 }
 
 /// Kafka's options among what was given, as plain numbers and words; some of them give topics their defaults.
-fn broker_options(given: &RawConfig) -> BrokerOptions {
-    let kafkas = given.specs().filter(|(_, spec)| spec.owner == Owner::Kafka && !spec.is_secret());
-    kafkas.filter_map(|(name, _)| Some((name.to_owned(), given.shown_value(name)?))).collect()
+fn broker_options(raw: &RawConfig) -> BrokerOptions {
+    let kafka_options = raw.specs().filter(|(_, spec)| spec.owner == Owner::Kafka && !spec.is_secret());
+    kafka_options.filter_map(|(name, _)| Some((name.to_owned(), raw.shown_value(name)?))).collect()
 }
 
 /// Every option as DescribeConfigs shows it, also once more for each listener that has its own value.
-fn shown(given: &RawConfig) -> Vec<BrokerOption> {
+fn shown(raw: &RawConfig) -> Vec<BrokerOption> {
     let show = |name: &str, spec: Spec| {
         let source = match spec.effect {
             Effect::Instead(other) => other,
             _ => name,
         };
-        let set = given.get(source).map(|_| given.shown_value(source).unwrap_or_default());
-        BrokerOption { name: name.to_owned(), spec, set, default: given.shown_default(&spec) }
+        let set = raw.get(source).map(|_| raw.shown_value(source).unwrap_or_default());
+        BrokerOption { name: name.to_owned(), spec, set, default: raw.shown_default(&spec) }
     };
-    let scoped = given.specs().filter(|(name, spec)| *name != spec.name);
+    let scoped = raw.specs().filter(|(name, spec)| *name != spec.name);
     known::all()
         .map(|spec| show(spec.name, spec))
         .chain(scoped.map(|(name, spec)| show(name, spec)))

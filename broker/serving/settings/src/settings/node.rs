@@ -12,46 +12,47 @@ options! {
     pub struct NodeOptions {
         /// The id of this node, unique in the cluster. It must not change once the node has run.
         pub(super) id: Option<u32> = kafka("node.id", NATURAL),
-        /// What the node is: `broker`, `controller`, or both. Controllers form the metadata quorum; 1, 3 or 5 of them.
+        /// Roles of this node: `broker`, `controller`, or both. The controllers form the metadata quorum; run 1, 3 or 5 of them.
         pub(super) roles: Vec<String> = kafka("process.roles", Kind::List).default("broker,controller"),
-        /// The id of the cluster, a UUID in Kafka's base64 form. Without it the first start makes one. A node refuses
-        /// directories and stores of another cluster.
+        /// The id of the cluster, a UUID in Kafka's base64 form. If unset, an id is generated when the cluster is created. A node
+        /// refuses to use directories and object stores that belong to another cluster.
         pub(super) cluster_id: Option<String> = ours("cluster.id", Kind::Text),
-        /// The rack, room or host group this broker stands in, as clients see it.
+        /// The rack, room or host group of this broker, as reported to clients.
         pub(super) rack: Option<String> = kafka("broker.rack", Kind::Text),
-        /// Where the controllers' internal ports are, `host:port` each; the same list on every node. A controller with an
-        /// empty `metadata.dir` founds or joins the cluster only after it has asked all of them. Without it the node is a
-        /// cluster of its own.
+        /// Addresses of the controllers' internal ports, each as `host:port`. Use the same list on every node. A controller with an
+        /// empty `metadata.dir` creates or joins the cluster only after it has queried all of them. If the list is empty, the node
+        /// forms a single-node cluster.
         pub(super) bootstrap_servers: Vec<String> = kafka("controller.quorum.bootstrap.servers", Kind::List).default(""),
-        /// The older form, `id@host:port` each; only the addresses count. Membership is dynamic (KIP-853) in either form.
+        /// The older form of `controller.quorum.bootstrap.servers`, each entry as `id@host:port`. The ids are ignored: quorum
+        /// membership is dynamic (KIP-853) with either option.
         pub(super) voters: Vec<String> = kafka("controller.quorum.voters", Kind::List).default(""),
-        /// Which of `listeners` is the internal port: metadata quorum, metadata feed and heartbeats, between all nodes,
-        /// brokers too. The first name counts.
+        /// Name of the listener that is the internal port. It carries all traffic between nodes, including the metadata quorum,
+        /// metadata updates and heartbeats, so brokers need it too. Only the first name is used for the internal port.
         pub(super) internal_listeners: Vec<String> =
             kafka("controller.listener.names", Kind::List).default("CONTROLLER"),
-        /// PEM file with this node's private key and certificate for the internal port, whose URI name is
-        /// `aquifer://node/ID`. `aquifer certs` makes it.
+        /// PEM file with this node's private key and certificate for the internal port. The certificate must have the URI
+        /// subject alternative name `aquifer://node/ID`. `aquifer certs` creates the file.
         pub(super) internal_keystore: Option<PathBuf> =
             kafka("listener.name.controller.ssl.keystore.location", Kind::Text),
-        /// PEM file with the cluster's CA for the internal port.
+        /// PEM file with the cluster's CA certificate for the internal port.
         pub(super) internal_truststore: Option<PathBuf> =
             kafka("listener.name.controller.ssl.truststore.location", Kind::Text),
-        /// How often a broker tells the active controller that it is alive.
+        /// Interval between a broker's heartbeats to the active controller.
         pub(super) heartbeat: Duration =
             kafka("broker.heartbeat.interval.ms", Kind::Int { min: 50, max: 60_000 }).default("250"),
-        /// A broker that was not heard for so long is fenced. A process that ends is noticed at once, by its connections.
-        /// At least four heartbeats.
+        /// The active controller fences a broker that has sent no heartbeat for this long. A broker process that exits is detected
+        /// immediately, because its connections close. Must be at least four times `broker.heartbeat.interval.ms`.
         pub(super) session: Duration =
             kafka("broker.session.timeout.ms", Kind::Int { min: 500, max: 600_000 }).default("2000"),
-        /// Whether the active controller moves partitions so that each broker leads its share, once nothing has happened
-        /// for 10 s. A partition whose replicas were assigned by a user goes to the first of them in service, as Kafka
-        /// elects the preferred leader; all others are spread by number. Brokers that are drained or stopping are emptied
-        /// in any case. The same value on every controller.
+        /// Whether the active controller balances partitions across the brokers once the cluster has been stable for 10 s. A
+        /// partition with a user-defined replica assignment moves to its first replica that is in service, as in Kafka's preferred
+        /// leader election. All other partitions are spread evenly by count. Partitions are moved off drained and stopping brokers
+        /// regardless of this option. Use the same value on every controller.
         pub(super) rebalance: bool = kafka("auto.leader.rebalance.enable", Kind::Bool).default("true"),
-        /// Directory of the metadata quorum's log and snapshots, and of the admin socket `admin.sock`. Give it a disk that
-        /// keeps what was flushed.
+        /// Directory of the metadata quorum's log and snapshots, and of the admin socket `admin.sock`. It must be on a
+        /// disk that does not lose synced writes.
         pub(super) metadata_dir: Option<PathBuf> = ours("metadata.dir", Kind::Text),
-        /// Address of the HTTP port with `/livez`, `/readyz` and `/metrics`. Empty: none.
+        /// Address of the HTTP port, which serves `/livez`, `/readyz`, `/metrics` and the web console. An empty value disables it.
         pub(super) http_listen: Option<String> = ours("http.listen", Kind::Text).default("127.0.0.1:9644"),
     }
 }
@@ -73,32 +74,32 @@ pub struct Roles {
 }
 
 pub(super) fn id(options: &NodeOptions) -> Result<u32, OptionError> {
-    let remedy = "give this node a number, such as node.id=1";
+    let remedy = "set a unique number for this node, such as node.id=1";
     options.id.ok_or(OptionError::Missing { name: "node.id", remedy })
 }
 
-pub(super) fn roles(given: &RawConfig, options: &NodeOptions) -> Result<Roles, OptionError> {
+pub(super) fn roles(raw: &RawConfig, options: &NodeOptions) -> Result<Roles, OptionError> {
     let has = |name: &str| options.roles.iter().any(|role| role == name);
     let roles = Roles { broker: has("broker"), controller: has("controller") };
     let known = options.roles.iter().all(|role| role == "broker" || role == "controller");
     if options.roles.is_empty() || !known {
         let expected = "'broker', 'controller' or 'broker,controller'".to_owned();
-        return Err(given.invalid("process.roles", expected));
+        return Err(raw.invalid("process.roles", expected));
     }
     Ok(roles)
 }
 
-pub(super) fn cluster_id(given: &RawConfig, options: &NodeOptions) -> Result<Option<ClusterId>, OptionError> {
+pub(super) fn cluster_id(raw: &RawConfig, options: &NodeOptions) -> Result<Option<ClusterId>, OptionError> {
     let parsed = options.cluster_id.as_deref().map(str::parse).transpose();
     let expected = "a UUID in Kafka's base64 form, 22 characters";
-    parsed.map_err(|_| given.invalid("cluster.id", expected.to_owned()))
+    parsed.map_err(|_| raw.invalid("cluster.id", expected.to_owned()))
 }
 
 /// Where the quorum's log is and the admin socket; all that `aquifer node` needs.
-pub fn metadata_dir(given: &RawConfig) -> Result<PathBuf, OptionError> {
-    let dir: Option<PathBuf> = given.value("metadata.dir")?;
+pub fn metadata_dir(raw: &RawConfig) -> Result<PathBuf, OptionError> {
+    let dir: Option<PathBuf> = raw.value("metadata.dir")?;
     dir.ok_or(OptionError::Missing {
         name: "metadata.dir",
-        remedy: "name the directory of the quorum's log and of the admin socket, in the file of --config or with --set metadata.dir=DIR",
+        remedy: "set the directory of the metadata log and the admin socket, in the --config file or with --set metadata.dir=DIR",
     })
 }

@@ -29,17 +29,17 @@ const JAAS: &str = "sasl.jaas.config";
 options! {
     /// How users log in.
     pub struct SaslOptions {
-        /// Mechanisms that clients of `SASL_PLAINTEXT` and `SASL_SSL` listeners may log in with: `SCRAM-SHA-256`, `SCRAM-SHA-512`,
+        /// SASL mechanisms offered on `SASL_PLAINTEXT` and `SASL_SSL` listeners: `SCRAM-SHA-256`, `SCRAM-SHA-512`,
         /// `PLAIN`, `GSSAPI` (Kerberos), `OAUTHBEARER`.
         mechanisms: Vec<String> =
             kafka("sasl.enabled.mechanisms", Kind::List).default("GSSAPI").per_listener(),
-        /// What a mechanism needs, in Kafka's form. Users of PLAIN with their passwords: `…PlainLoginModule required
-        /// user_alice="secret";`. The key of GSSAPI: `…Krb5LoginModule required useKeyTab=true storeKey=true
-        /// keyTab="/etc/aquifer/kafka.keytab" principal="kafka/host@REALM";`. SCRAM needs none, its users are in the cluster's
-        /// metadata (`kafka-configs.sh --entity-type users`).
+        /// JAAS login module of a mechanism, in Kafka's format. For PLAIN, it lists the users and passwords: `…PlainLoginModule required
+        /// user_alice="secret";`. For GSSAPI, it names the keytab: `…Krb5LoginModule required useKeyTab=true storeKey=true
+        /// keyTab="/etc/aquifer/kafka.keytab" principal="kafka/host@REALM";`. SCRAM needs no login module: its users are
+        /// stored in the cluster metadata (`kafka-configs.sh --entity-type users`).
         jaas: Option<Secret> = kafka(JAAS, Kind::Secret).per_mechanism(),
-        /// After how long a connection must log in again, which clients do by themselves. 0: never. A listener, or one of its
-        /// mechanisms, may have its own limit: `listener.name.LISTENER.MECHANISM.connections.max.reauth.ms`.
+        /// Maximum session lifetime, after which a connection must re-authenticate; clients do so automatically. 0 disables the limit.
+        /// It can be set per listener, or per mechanism with `listener.name.LISTENER.MECHANISM.connections.max.reauth.ms`.
         max_session: Duration = kafka(REAUTH, Kind::Int { min: 0, max: i64::MAX }).default("0").per_mechanism(),
     }
 }
@@ -63,24 +63,24 @@ pub struct SaslSettings {
 
 /// How the clients of a listener log in, by its security protocol.
 pub(super) fn sasl(
-    given: &RawConfig,
+    raw: &RawConfig,
     listener: &str,
     protocol: SecurityProtocol,
 ) -> Result<Option<SaslSettings>, OptionError> {
     if !matches!(protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) {
         return Ok(None);
     }
-    let reader = Reader { given, scope: Scoped::listener(given, listener) };
+    let reader = Reader { raw, scope: Scoped::listener(raw, listener) };
     let options: SaslOptions = reader.read()?;
     let mechanisms = options.mechanisms;
     if mechanisms.is_empty() || mechanisms.iter().any(|name| !MECHANISMS.contains(&name.as_str())) {
-        let expected = format!("some of {}, for the listener '{listener}'", MECHANISMS.join(", "));
+        let expected = format!("one or more of {} for the listener '{listener}'", MECHANISMS.join(", "));
         return Err(reader.invalid("sasl.enabled.mechanisms", expected));
     }
     let mut max_sessions = BTreeMap::new();
     let (mut plain, mut kerberos, mut oauth) = (PlainUsers::default(), None, None);
     for mechanism in &mechanisms {
-        let reader = Reader { given, scope: reader.scope.mechanism(mechanism) };
+        let reader = Reader { raw, scope: reader.scope.mechanism(mechanism) };
         let options: SaslOptions = reader.read()?;
         if !options.max_session.is_zero() {
             max_sessions.insert(mechanism.clone(), options.max_session);
@@ -99,14 +99,14 @@ pub(super) fn sasl(
 
 /// Reads the options of one listener, or of one of its mechanisms.
 struct Reader<'a> {
-    given: &'a RawConfig,
+    raw: &'a RawConfig,
     scope: Scoped<'a>,
 }
 
 impl Reader<'_> {
     /// Names the option as it was given, with its prefix.
     fn invalid(&self, name: &str, expected: String) -> OptionError {
-        self.given.invalid(&self.scope.source(name), expected)
+        self.raw.invalid(&self.scope.source(name), expected)
     }
 
     fn read<T: Options>(&self) -> Result<T, OptionError> {
@@ -125,7 +125,7 @@ impl Reader<'_> {
         let plain = PlainUsers::of(modules);
         if plain.is_empty() {
             let expected = format!(
-                "at least one user of PLAIN, as user_NAME=\"password\". JAAS files are not read: copy the login module of \
+                "at least one PLAIN user, as user_NAME=\"password\". JAAS files are not read: copy the login module of \
                  the KafkaServer section to 'listener.name.{}.plain.{JAAS}'",
                 listener.to_lowercase()
             );

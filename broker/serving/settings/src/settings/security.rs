@@ -13,12 +13,12 @@ const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 options! {
     /// What users may do.
     pub struct AccessOptions {
-        /// Who decides what users may do: `org.apache.kafka.metadata.authorizer.StandardAuthorizer`, by the cluster's ACLs.
-        /// Without it everybody may do everything.
+        /// Set to `org.apache.kafka.metadata.authorizer.StandardAuthorizer` to authorize requests by the cluster's ACLs. No other class
+        /// is supported. If unset, every client has all permissions.
         pub(super) authorizer: Option<String> = kafka("authorizer.class.name", Kind::Text),
-        /// Users that may do everything, such as `User:admin;User:root`.
+        /// Principals that have all permissions, separated by semicolons, such as `User:admin;User:root`.
         pub(super) super_users: Option<String> = kafka("super.users", Kind::Text),
-        /// Whether everybody may use what no ACL names.
+        /// Whether every user may access a resource that has no ACLs.
         pub(super) allow_if_none: bool = kafka("allow.everyone.if.no.acl.found", Kind::Bool).default("false"),
     }
 }
@@ -26,25 +26,26 @@ options! {
 options! {
     /// What a cluster begins with.
     pub struct FoundingOptions {
-        /// Users of SCRAM that a new cluster begins with, in the form of Kafka's `--add-scram`: `SCRAM-SHA-256=[name=admin,password=…]`, with
-        /// commas between several. Give it to all controllers. Only the start that founds the cluster uses it: after that
-        /// `aquifer access` and `kafka-configs.sh` change users.
+        /// Initial SCRAM users of a new cluster, separated by commas, in the format of Kafka's `--add-scram`:
+        /// `SCRAM-SHA-256=[name=admin,password=…]`. Set it on all controllers. It is used only when the cluster is created; afterwards,
+        /// manage users with `aquifer user`, `aquifer access` or `kafka-configs.sh`.
         first_users: Option<Secret> = ours("cluster.first.users", Kind::Secret),
     }
 }
 
 /// Who can log in from the beginning.
-pub(super) fn first_users(given: &RawConfig, problems: &mut Problems) -> Option<Vec<NewUser>> {
-    let options: FoundingOptions = read(given, problems)?;
+pub(super) fn first_users(raw: &RawConfig, problems: &mut Problems) -> Option<Vec<NewUser>> {
+    let options: FoundingOptions = read(raw, problems)?;
     let text = options.first_users.as_ref().map_or("", Secret::reveal);
     let users = NewUser::parse_all(text);
-    problems
-        .keep(users.map_err(|wrong| given.invalid("cluster.first.users", format!("users of SCRAM: {wrong}"))))
+    problems.keep(
+        users.map_err(|wrong| raw.invalid("cluster.first.users", format!("a list of SCRAM users: {wrong}"))),
+    )
 }
 
 /// What decides what users may do; `None`: everybody may do everything.
-pub(super) fn access(given: &RawConfig, problems: &mut Problems) -> Option<Option<RulesConfig>> {
-    let options: AccessOptions = read(given, problems)?;
+pub(super) fn access(raw: &RawConfig, problems: &mut Problems) -> Option<Option<RulesConfig>> {
+    let options: AccessOptions = read(raw, problems)?;
     match options.authorizer.as_deref() {
         None | Some("") => return Some(None),
         Some(STANDARD) => {}
@@ -53,7 +54,7 @@ pub(super) fn access(given: &RawConfig, problems: &mut Problems) -> Option<Optio
                 "{STANDARD}, with the permissions expressed as ACLs: other Java classes cannot be loaded, and without \
                  an authorizer every client may do everything"
             );
-            problems.add(given.invalid("authorizer.class.name", expected));
+            problems.add(raw.invalid("authorizer.class.name", expected));
             return None;
         }
     }
@@ -61,28 +62,29 @@ pub(super) fn access(given: &RawConfig, problems: &mut Problems) -> Option<Optio
     let super_users = super_users.split(';').map(str::trim).filter(|user| !user.is_empty());
     let super_users: std::collections::BTreeSet<_> = super_users.map(str::to_owned).collect();
     if super_users.iter().any(|user| !user.starts_with("User:")) {
-        problems
-            .add(given.invalid("super.users", "names like User:alice, separated by semicolons".to_owned()));
+        problems.add(
+            raw.invalid("super.users", "principals such as User:alice, separated by semicolons".to_owned()),
+        );
     }
     Some(Some(RulesConfig { super_users, allow_if_none: options.allow_if_none }))
 }
 
 /// How a listener speaks TLS, by its security protocol.
 pub(super) fn tls(
-    given: &RawConfig,
+    raw: &RawConfig,
     listener: &str,
     protocol: SecurityProtocol,
 ) -> Result<Option<TlsOptions>, OptionError> {
     if !matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
         return Ok(None);
     }
-    let scope = Scoped::listener(given, listener);
+    let scope = Scoped::listener(raw, listener);
     let mut options = TlsOptions::read(&scope)
-        .map_err(|invalid| given.invalid(&scope.source(invalid.name), invalid.expected))?;
+        .map_err(|invalid| raw.invalid(&scope.source(invalid.name), invalid.expected))?;
     // A login or a password says who it is, and only a listener's own option asks its clients for certificates as well.
     let is_kafkas = protocol == SecurityProtocol::Ssl && listener != super::http::LISTENER;
     let own = format!("listener.name.{}.ssl.client.auth", listener.to_lowercase());
-    if !is_kafkas && given.text(&own).is_none() {
+    if !is_kafkas && raw.text(&own).is_none() {
         options.client_auth = "none".to_owned();
     }
     if protocol == SecurityProtocol::SaslSsl {

@@ -65,10 +65,10 @@ fn kafka_options() -> impl Iterator<Item = (&'static str, Option<&'static str>)>
     lines.map(|line| line.split_once('=').map_or((line, None), |(name, default)| (name, Some(default))))
 }
 
-fn given(assignments: &[&str]) -> RawConfig {
-    let mut given = RawConfig::default();
-    LEAST.iter().chain(assignments).for_each(|assignment| given.set(assignment));
-    given
+fn raw(assignments: &[&str]) -> RawConfig {
+    let mut raw = RawConfig::default();
+    LEAST.iter().chain(assignments).for_each(|assignment| raw.set(assignment));
+    raw
 }
 
 fn secured(more: &[&str]) -> Result<Settings, Problems> {
@@ -107,9 +107,9 @@ fn enforced(settings: &Settings) -> String {
 fn every_default_of_kafka_is_accepted() {
     let mut refused = Vec::new();
     for (name, default) in kafka_options() {
-        let given = given(&[&format!("{name}={}", default.unwrap_or_default())]);
+        let raw = raw(&[&format!("{name}={}", default.unwrap_or_default())]);
         let problems =
-            if default.is_some() { check_values(&given).err() } else { Some(given.problems().clone()) };
+            if default.is_some() { check_values(&raw).err() } else { Some(raw.problems().clone()) };
         refused.extend(problems.filter(|problems| !problems.is_empty()).map(|problems| problems.to_string()));
     }
     assert!(kafka_options().count() > 350 && refused.is_empty(), "{refused:#?}");
@@ -150,8 +150,8 @@ fn every_security_option_of_kafka_takes_effect_or_is_refused() {
         for prefix in prefixes.iter().map(String::as_str).chain([""]) {
             let name = format!("{prefix}{base}");
             let assignment = format!("{name}={}", other_value(&spec));
-            let given = given(&[SECURED, &[assignment.as_str()]].concat());
-            let Ok(after) = Settings::from_raw(&given) else { continue };
+            let raw = raw(&[SECURED, &[assignment.as_str()]].concat());
+            let Ok(after) = Settings::from_raw(&raw) else { continue };
             let names_it = |lines: &[String]| lines.iter().any(|line| line.contains(&format!("'{name}'")));
             // A warning is enough only where the option has no client to restrict: the port or the mechanism is off, or
             // the login and not the certificate names the user.
@@ -159,7 +159,7 @@ fn every_security_option_of_kafka_takes_effect_or_is_refused() {
                 .contains(&prefix)
                 || name == "listener.name.both.ssl.principal.mapping.rules";
             let is_reported =
-                is_unrestrictive && names_it(given.notices()) || has_no_client && names_it(&after.warnings);
+                is_unrestrictive && names_it(raw.notices()) || has_no_client && names_it(&after.warnings);
             if enforced(&after) == before && !is_reported {
                 dropped.push(name);
             }
@@ -195,11 +195,11 @@ fn kafkas_own_classes_and_harmless_vendor_options_are_accepted_with_a_notice() {
         "offsets.commit.required.acks=-1",
         "port=6667",
     ] {
-        let given = given(&[SECURED, &[line]].concat());
-        assert!(Settings::from_raw(&given).is_ok() && given.notices().len() == 1, "{line}");
+        let raw = raw(&[SECURED, &[line]].concat());
+        assert!(Settings::from_raw(&raw).is_ok() && raw.notices().len() == 1, "{line}");
     }
     for line in ["confluent.authorizer.access.rule.providers=CONFLUENT", "ldap.user.search.base=x"] {
-        assert!(error(&[line]).contains("cannot be honoured"), "{line}");
+        assert!(error(&[line]).contains("is not supported"), "{line}");
     }
 }
 
@@ -268,12 +268,12 @@ fn listener_names_and_protocols_match_in_any_case() {
     for (map, reason) in [
         ("SSL=SASL_SSL", "NAME:PROTOCOL"),
         ("SSL:SSL,ssl:SASL_SSL", "one protocol for 'ssl'"),
-        ("SLL:SASL_SSL", "no listener is called 'SLL'"),
+        ("SLL:SASL_SSL", "no listener is named 'SLL'"),
     ] {
         let error = error(&["listeners=SSL://127.0.0.1:1", &format!("listener.security.protocol.map={map}")]);
         assert!(error.contains(reason), "{error}");
     }
-    assert!(error(&["listeners=PLAINTEXT://h:1,plaintext://h:2"]).contains("comes twice"));
+    assert!(error(&["listeners=PLAINTEXT://h:1,plaintext://h:2"]).contains("appears twice"));
 }
 
 #[test]
@@ -286,9 +286,9 @@ fn an_open_node_is_valid_but_has_warnings() {
             &["listeners=PLAINTEXT://:1", "advertised.listeners=PLAINTEXT://h:1"],
             "read, write and delete everything",
         ),
-        (&["sasl.enabled.mechanisms=PLAIN"], "no listener for clients uses SASL"),
-        (&["ssl.keystore.location=/k"], "no listener for clients uses TLS"),
-        (&[misplaced.as_str()], "no listener is called 'gone'"),
+        (&["sasl.enabled.mechanisms=PLAIN"], "no client listener uses SASL"),
+        (&["ssl.keystore.location=/k"], "no client listener uses TLS"),
+        (&[misplaced.as_str()], "no listener is named 'gone'"),
         (&[SECURED, &["ssl.client.auth=required"]].concat(), "set 'listener.name.both.ssl.client.auth'"),
         (&["max.connections.per.ip=5", "max.connections.per.ip.overrides=host:9"], "no effect for 'host'"),
     ] {
@@ -311,20 +311,20 @@ fn placeholders_are_resolved_or_refused() {
     assert!(error(&[&secret]).contains("add config.providers=file"));
     assert!(error(&["http.password=${PASSWORD}"]).contains("not expanded"));
 
-    let mut given = given(&[
+    let mut raw = raw(&[
         &secret,
         "metadata.dir=${env:DATA}/metadata",
         "config.providers=file,env",
         "config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider",
         "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
     ]);
-    given.environment([("DATA".to_owned(), "/data".to_owned())].into_iter());
-    let settings = Settings::from_raw(&given).expect("valid");
+    raw.environment([("DATA".to_owned(), "/data".to_owned())].into_iter());
+    let settings = Settings::from_raw(&raw).expect("valid");
     assert_eq!(settings.server.tokens.secret.expect("set").reveal(), "hush");
-    assert_eq!(given.secrets(), ["hush"], "a support bundle must hide it");
-    assert!(given.all().all(|(_, value, _)| value != "hush"), "the quickstart must not copy it");
+    assert_eq!(raw.secrets(), ["hush"], "a support bundle must hide it");
+    assert!(raw.all().all(|(_, value, _)| value != "hush"), "the quickstart must not copy it");
     fs::remove_file(file).expect("removed");
-    assert_eq!(metadata_dir(&given), Ok("/data/metadata".into()), "`aquifer node` needs no secrets");
+    assert_eq!(metadata_dir(&raw), Ok("/data/metadata".into()), "`aquifer node` needs no secrets");
 }
 
 #[test]
@@ -348,9 +348,9 @@ fn utf8_in_the_file_is_reported() {
     let read = |text: &str| {
         let file = tempfile::NamedTempFile::new().expect("a file");
         fs::write(file.path(), text).expect("written");
-        let mut given = given(&[]);
-        given.file(file.path()).expect("well formed");
-        Settings::from_raw(&given)
+        let mut raw = raw(&[]);
+        raw.file(file.path()).expect("well formed");
+        Settings::from_raw(&raw)
     };
     let warnings = read("http.password=grün").expect("valid").warnings;
     assert!(warnings[0].contains("ISO 8859-1") && !warnings[0].contains("gr"), "{warnings:?}");

@@ -17,34 +17,34 @@ use crate::raw::RawConfig;
 options! {
     /// Where records go, and what it takes to acknowledge one.
     pub struct StorageOptions {
-        /// Where primary storage is: `s3://bucket/prefix`, `hdfs://nameservice/path`, `file:///path` (one directory that
-        /// all nodes see) or `memory://` (tests only: lost at exit).
+        /// URL of the object store: `s3://bucket/prefix`, `hdfs://nameservice/path`, `file:///path` (a directory that all
+        /// nodes share) or `memory://` (for tests only: the data is lost when the process exits).
         store_url: Option<String> = ours("store.url", Kind::Text),
-        /// Directory of the write-ahead log, on a local NVMe with a file system that knows O_DIRECT (ext4, XFS).
+        /// Directory of the write-ahead log (WAL). Use a local NVMe disk with a file system that supports O_DIRECT (ext4, XFS).
         wal_dir: Option<PathBuf> = ours("wal.dir", Kind::Text),
-        /// What a record takes to be acknowledged. `local`: this node's disk. `mirror`: two other brokers' disks too, all
-        /// of them synced; fewer while brokers are away, but not fewer than `wal.min.copies`. `mirror-fast`: the same
-        /// copies, and two of them must be synced. `object`: an object in the store, committed in the quorum; the WAL is a
-        /// buffer that may be lost, for brokers without a durable disk, and acknowledgements are as slow as uploads.
-        /// Default: `mirror` on a node that names other controllers, else `local`.
+        /// When a record is acknowledged. `local`: when it is synced to this broker's disk. `mirror`: when it is synced on this broker
+        /// and on two WAL mirrors; while brokers are unavailable, fewer copies suffice, down to `wal.min.copies`. `mirror-fast`: the
+        /// same copies are written, but only two of them must be synced. `object`: when it is in the object store and committed to
+        /// the metadata quorum. The WAL is then only a buffer that may be lost, which suits brokers without a durable disk, and an
+        /// acknowledgement takes as long as an upload. Defaults to `mirror` if other controllers are configured, otherwise to `local`.
         mode: Option<String> = ours("wal.mode", Kind::Choice(&["local", "mirror", "mirror-fast", "object"])),
-        /// With `wal.mode` mirror or mirror-fast: with fewer copies than this, the node's own included, nothing is
-        /// acknowledged, and nothing parked in the spool. A node waits for so many at its start.
+        /// Minimum number of copies, including the broker's own, if `wal.mode` is `mirror` or `mirror-fast`. With fewer copies, the
+        /// broker acknowledges no writes and spools no objects. A starting broker waits until this many copies are available.
         min_copies: usize = ours("wal.min.copies", Kind::Int { min: 1, max: 3 }).default("2"),
-        /// With `wal.mode=object`, in place of `store.offload.interval.ms`: records are uploaded when the oldest has waited
-        /// this long. Each upload is an object, and an entry of the metadata until it is merged into a larger one.
+        /// Replaces `store.offload.interval.ms` if `wal.mode=object`: records are uploaded when the oldest has waited this long. Each
+        /// upload creates an object, which takes up a metadata entry until it is merged into a larger object.
         object_interval: Duration =
             ours("wal.object.interval.ms", Kind::Int { min: 10, max: 2_000 }).default("250"),
-        /// With `wal.mode=object`, in place of `store.offload.bytes`: records are uploaded when this many bytes wait.
+        /// Replaces `store.offload.bytes` if `wal.mode=object`: records are uploaded when this many bytes are waiting.
         object_bytes: u64 =
             ours("wal.object.bytes", Kind::Bytes { min: 64 << 10, max: 256 << 20 }).default("8MiB"),
-        /// Size of the log below `wal.dir` in which a broker of a cluster keeps copies of other brokers' segments. Half of
-        /// it is for copies, an eighth for each segment; that is also the most memory they take. An eighth should not be
-        /// less than `wal.unoffloaded.max.bytes`, or it is what slows producers down, and must hold the largest record
-        /// batch (`max.message.bytes`) twice: the start checks it for `message.max.bytes`, not for each topic.
+        /// Size of the mirror log under `wal.dir`, in which a broker stores copies of other brokers' WAL segments. All copies together
+        /// may use half of this size, and each segment one eighth; the same limits apply to their memory. One eighth should be at
+        /// least `wal.unoffloaded.max.bytes`, or this option becomes the limit that throttles producers. One eighth must also hold the
+        /// largest record batch twice. Startup checks this for `message.max.bytes`, but not for each topic's `max.message.bytes`.
         mirror_bytes: u64 =
             ours("wal.mirror.size", Kind::Bytes { min: 64 << 20, max: i64::MAX }).default("2GiB"),
-        /// How the WAL does its I/O: `io_uring` (with O_DIRECT), or `threads` for kernels and containers without io_uring.
+        /// I/O engine of the WAL: `io_uring` (with O_DIRECT), or `threads` for kernels and containers without io_uring.
         engine: String = ours("wal.io.engine", Kind::Choice(&["io_uring", "threads"])).default("io_uring"),
     }
 }
@@ -89,14 +89,14 @@ impl Checked {
 
 /// A controller that is no broker has no storage, but by the options that it shares with the brokers it knows their copies.
 pub(super) fn check(
-    given: &RawConfig,
+    raw: &RawConfig,
     is_broker: bool,
     cluster: Option<&ClusterSettings>,
     problems: &mut Problems,
 ) -> Option<Checked> {
-    let options: StorageOptions = read(given, problems)?;
-    let mode = cluster.and_then(|cluster| problems.keep(mode(given, &options, cluster)));
-    let settings = if is_broker { Some(settings(given, &options, mode, problems)) } else { None };
+    let options: StorageOptions = read(raw, problems)?;
+    let mode = cluster.and_then(|cluster| problems.keep(mode(raw, &options, cluster)));
+    let settings = if is_broker { Some(settings(raw, &options, mode, problems)) } else { None };
     let min_copies = match mode? {
         WalMode::Local | WalMode::Object => 1,
         WalMode::Mirror | WalMode::MirrorFast => options.min_copies,
@@ -109,19 +109,19 @@ pub(super) fn check(
 }
 
 fn settings(
-    given: &RawConfig,
+    raw: &RawConfig,
     options: &StorageOptions,
     mode: Option<WalMode>,
     problems: &mut Problems,
 ) -> Option<StorageSettings> {
-    let url = problems.keep(store_url(given, options));
-    let wal_dir = problems.keep(wal_dir(given, options));
-    let engine = options.engine.parse().map_err(|expected| given.invalid("wal.io.engine", expected));
+    let url = problems.keep(store_url(raw, options));
+    let wal_dir = problems.keep(wal_dir(raw, options));
+    let engine = options.engine.parse().map_err(|expected| raw.invalid("wal.io.engine", expected));
     let engine = problems.keep(engine);
-    let store = store_options(given, problems);
-    let (wal, streams) = (read::<WalConfig>(given, problems), read::<StreamsConfig>(given, problems));
-    let spool = read::<SpoolConfig>(given, problems);
-    let mirror = mode.and_then(|mode| problems.keep(mirror_bytes(given, options, mode)));
+    let store = store_options(raw, problems);
+    let (wal, streams) = (read::<WalConfig>(raw, problems), read::<StreamsConfig>(raw, problems));
+    let spool = read::<SpoolConfig>(raw, problems);
+    let mirror = mode.and_then(|mode| problems.keep(mirror_bytes(raw, options, mode)));
     let mirror = WalConfig { capacity_bytes: mirror?, ..WalConfig::default() };
     let (mode, streams) = (mode?, streams?);
     let streams = match mode {
@@ -153,30 +153,30 @@ fn settings(
     })
 }
 
-fn store_url(given: &RawConfig, options: &StorageOptions) -> Result<String, OptionError> {
+fn store_url(raw: &RawConfig, options: &StorageOptions) -> Result<String, OptionError> {
     let url = options.store_url.clone().ok_or(OptionError::Missing {
         name: "store.url",
-        remedy: "say where primary storage is, such as s3://bucket/prefix, hdfs://nameservice/path or file:///path",
+        remedy: "set the URL of the object store, such as s3://bucket/prefix, hdfs://nameservice/path or file:///path",
     })?;
     match aquifer_objects::check_url(&url) {
         Ok(()) => Ok(url),
-        Err(error) => Err(given.invalid("store.url", format!("a store: {error}"))),
+        Err(error) => Err(raw.invalid("store.url", format!("an object store URL: {error}"))),
     }
 }
 
-fn wal_dir(given: &RawConfig, options: &StorageOptions) -> Result<PathBuf, OptionError> {
-    let remedy = "name a directory on a local disk for the write-ahead log";
+fn wal_dir(raw: &RawConfig, options: &StorageOptions) -> Result<PathBuf, OptionError> {
+    let remedy = "set a directory on a local disk for the write-ahead log";
     let dir = options.wal_dir.clone().ok_or(OptionError::Missing { name: "wal.dir", remedy })?;
     // Paths that differ in a last slash are equal.
-    if given.value::<Option<PathBuf>>("metadata.dir")?.is_some_and(|metadata| metadata == dir) {
-        return Err(given.invalid("wal.dir", "another directory than 'metadata.dir'".to_owned()));
+    if raw.value::<Option<PathBuf>>("metadata.dir")?.is_some_and(|metadata| metadata == dir) {
+        return Err(raw.invalid("wal.dir", "a directory other than 'metadata.dir'".to_owned()));
     }
     Ok(dir)
 }
 
 /// Mirrors are reached over the internal port.
 fn mode(
-    given: &RawConfig,
+    raw: &RawConfig,
     options: &StorageOptions,
     cluster: &ClusterSettings,
 ) -> Result<WalMode, OptionError> {
@@ -191,36 +191,36 @@ fn mode(
     if matches!(mode, WalMode::Mirror | WalMode::MirrorFast) && cluster.internal.is_none() {
         let expected =
             "'local' or 'object' on a node without an internal port (controller.listener.names)".to_owned();
-        return Err(given.invalid("wal.mode", expected));
+        return Err(raw.invalid("wal.mode", expected));
     }
     Ok(mode)
 }
 
 /// Each segment has an eighth of a mirror's log, and goes on only if that holds the largest batch twice.
-fn mirror_bytes(given: &RawConfig, options: &StorageOptions, mode: WalMode) -> Result<u64, OptionError> {
+fn mirror_bytes(raw: &RawConfig, options: &StorageOptions, mode: WalMode) -> Result<u64, OptionError> {
     const BATCHES: u64 = 2 * 8;
-    let largest_batch: u64 = given.value("message.max.bytes")?;
+    let largest_batch: u64 = raw.value("message.max.bytes")?;
     match mode {
         WalMode::Mirror | WalMode::MirrorFast if options.mirror_bytes < BATCHES * largest_batch => {
             let expected =
-                format!("at least {BATCHES} times 'message.max.bytes', {}", BATCHES * largest_batch);
-            Err(given.invalid("wal.mirror.size", expected))
+                format!("at least {BATCHES} times 'message.max.bytes' ({})", BATCHES * largest_batch);
+            Err(raw.invalid("wal.mirror.size", expected))
         }
         _ => Ok(options.mirror_bytes),
     }
 }
 
 /// How the store is reached.
-pub(super) fn store_options(given: &RawConfig, problems: &mut Problems) -> Option<StoreOptions> {
-    let store: Option<StoreOptions> = read(given, problems);
-    let (s3, hdfs) = (read::<S3Options>(given, problems), read(given, problems));
+pub(super) fn store_options(raw: &RawConfig, problems: &mut Problems) -> Option<StoreOptions> {
+    let store: Option<StoreOptions> = read(raw, problems);
+    let (s3, hdfs) = (read::<S3Options>(raw, problems), read(raw, problems));
     let is_url = |url: &String| url.starts_with("http://") || url.starts_with("https://");
     if s3.as_ref().and_then(|s3| s3.endpoint.as_ref()).is_some_and(|url| !is_url(url)) {
-        problems.add(given.invalid("store.s3.endpoint", "http://host:port or https://host:port".to_owned()));
+        problems.add(raw.invalid("store.s3.endpoint", "http://host:port or https://host:port".to_owned()));
     }
     if s3.as_ref().and_then(|s3| s3.endpoint.as_ref()).is_some_and(|url| url.contains('@')) {
         let expected = "an address without credentials; set 'store.s3.access.key' and 'store.s3.secret.key'";
-        problems.add(given.invalid("store.s3.endpoint", expected.to_owned()));
+        problems.add(raw.invalid("store.s3.endpoint", expected.to_owned()));
     }
     Some(StoreOptions { s3: s3?, hdfs: hdfs?, ..store? })
 }

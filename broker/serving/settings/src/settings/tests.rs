@@ -8,9 +8,9 @@ use super::*;
 pub(super) const LEAST: [&str; 4] = ["node.id=1", "metadata.dir=/m", "wal.dir=/w", "store.url=file:///s"];
 
 fn of(assignments: &[&str]) -> Result<Settings, Problems> {
-    let mut given = RawConfig::default();
-    assignments.iter().for_each(|assignment| given.set(assignment));
-    Settings::from_raw(&given)
+    let mut raw = RawConfig::default();
+    assignments.iter().for_each(|assignment| raw.set(assignment));
+    Settings::from_raw(&raw)
 }
 
 pub(super) fn settings(more: &[&str]) -> Result<Settings, Problems> {
@@ -40,7 +40,7 @@ fn an_error_names_option_value_place_and_remedy() {
 #[test]
 fn a_missing_option_says_what_to_give() {
     let error = of(&LEAST[1..]).expect_err("refused").to_string();
-    assert_eq!(error, "option 'node.id' is required: give this node a number, such as node.id=1");
+    assert_eq!(error, "option 'node.id' is required: set a unique number for this node, such as node.id=1");
 }
 
 /// The lines of an error of several problems, without the first.
@@ -83,7 +83,7 @@ fn all_that_is_wrong_is_named_in_one_run_and_each_once() {
         "SASL_SSL for 'SSL'",
         "'advertised.listeners' is required",
         "'broker.session.timeout.ms' has the value '500'",
-        "'listeners' is required: a node of a cluster needs an internal port",
+        "'listeners' is required: a node in a cluster needs a listener for the internal port",
         "'queued.max.request.bytes' has the value '1MiB'",
     ];
     for word in words {
@@ -128,10 +128,10 @@ const THREE: &str = "controller.quorum.voters=1@10.0.0.1:9093,2@10.0.0.2:9093,3@
 
 #[test]
 fn a_node_of_a_cluster_needs_an_internal_port_and_its_certificates() {
-    assert!(error(&[THREE]).contains("a node of a cluster needs an internal port"));
+    assert!(error(&[THREE]).contains("a node in a cluster needs a listener for the internal port"));
     let listeners = "listeners=PLAINTEXT://10.0.0.1:9092,CONTROLLER://10.0.0.1:9093";
     let tls = "listener.security.protocol.map=CONTROLLER:SSL,PLAINTEXT:PLAINTEXT";
-    assert!(error(&[THREE, listeners, tls]).contains("`aquifer certs` makes the files"));
+    assert!(error(&[THREE, listeners, tls]).contains("`aquifer certs` creates the files"));
     let files = [
         "listener.name.controller.ssl.keystore.location=/k.pem",
         "listener.name.controller.ssl.truststore.location=/t.pem",
@@ -142,7 +142,7 @@ fn a_node_of_a_cluster_needs_an_internal_port_and_its_certificates() {
     assert_eq!(settings.listeners.len(), 1, "clients have no business at the internal port");
     let large = ["message.max.bytes=16MiB", "wal.mirror.size=128MiB"];
     let refused = error(&[THREE, listeners, tls, files[0], files[1], large[0], large[1]]);
-    assert!(refused.contains("at least 16 times 'message.max.bytes', 268435456"), "{refused}");
+    assert!(refused.contains("at least 16 times 'message.max.bytes' (268435456)"), "{refused}");
 }
 
 #[test]
@@ -150,14 +150,14 @@ fn a_controller_alone_needs_no_store_and_a_broker_alone_needs_controllers() {
     let controller = ["process.roles=controller", "listeners=CONTROLLER://127.0.0.1:1"];
     let settings = of(&[&LEAST[..2], &controller].concat()).expect("valid");
     assert!(settings.storage.is_none() && settings.listeners.is_empty());
-    assert!(error(&["process.roles=broker"]).contains("a broker must know where the controllers are"));
+    assert!(error(&["process.roles=broker"]).contains("a broker needs the addresses of the controllers"));
     assert!(error(&["process.roles=zookeeper"]).contains("'broker,controller'"));
 }
 
 #[test]
 fn a_session_is_several_heartbeats() {
     let error = error(&["broker.session.timeout.ms=900", "broker.heartbeat.interval.ms=250"]);
-    assert!(error.contains("at least four times 'broker.heartbeat.interval.ms', 1000"), "{error}");
+    assert!(error.contains("at least four times 'broker.heartbeat.interval.ms' (1000)"), "{error}");
 }
 
 #[test]
@@ -196,23 +196,23 @@ fn producers_do_not_wait_for_uploads_that_are_paced_for_others() {
 
 #[test]
 fn what_cannot_stand_together_is_told() {
-    for (sets, told) in [
-        (&["listeners=PLAINTEXT://h:1,PLAINTEXT://h:2"][..], "'PLAINTEXT' comes twice"),
+    for (sets, message) in [
+        (&["listeners=PLAINTEXT://h:1,PLAINTEXT://h:2"][..], "'PLAINTEXT' appears twice"),
         (&["advertised.listeners=PLAINTEXT://0.0.0.0:1"], "which 0.0.0.0 is not"),
         (&["listeners=PLAINTEXT://127.0.0.1:1", "http.listen=127.0.0.1:1"], "than that of the listener"),
-        (&["wal.dir=/a/", "metadata.dir=/a"], "another directory than 'metadata.dir'"),
+        (&["wal.dir=/a/", "metadata.dir=/a"], "a directory other than 'metadata.dir'"),
         (&["store.s3.endpoint=127.0.0.1:9000"], "expected http://host:port"),
     ] {
         let said = error(sets);
-        assert!(said.contains(told), "{sets:?}: {said}");
+        assert!(said.contains(message), "{sets:?}: {said}");
     }
-    let sound = [
+    let validated = [
         "listeners=PLAINTEXT://0.0.0.0:0,CONTROLLER://127.0.0.1:0",
         "advertised.listeners=PLAINTEXT://h:1",
         "http.listen=127.0.0.1:0",
         "store.s3.endpoint=https://s3:9000",
     ];
-    assert!(settings(&sound).is_ok());
+    assert!(settings(&validated).is_ok());
 }
 
 #[test]
