@@ -128,3 +128,19 @@ async fn a_security_option_without_effect_cannot_be_set_dynamically() {
     let locked_out = set("max.connections.per.ip", "0").await.expect_err("no address is listed");
     assert!(locked_out.to_string().contains("no client could connect"), "{locked_out}");
 }
+
+#[test]
+fn the_binary_and_cluster_status_report_the_same_version_and_commit() {
+    let output = |arguments: &[&str]| {
+        let output = Command::new(env!("CARGO_BIN_EXE_aquifer")).args(arguments).output().expect("it runs");
+        String::from_utf8(output.stdout).expect("UTF-8")
+    };
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("AQUIFER_COMMIT"));
+    assert_eq!(output(&["--version"]), format!("aquifer {version} ({commit})\n"));
+
+    let node = Node::start();
+    let status = output(&["cluster", "status", "--format", "json", "--bootstrap-server", &node.address]);
+    let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
+    assert_eq!(status["nodes"][0]["version"], version, "{status}");
+    assert_eq!(status["nodes"][0]["commit"], commit, "{status}");
+}
