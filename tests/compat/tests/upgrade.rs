@@ -102,8 +102,11 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     let command = cluster.terminate(3).await;
     cluster.launch(3, &with(&old, &command));
     let said = cluster.until_ended(3).await;
-    // This is the released binary's text.
-    assert!(said.contains("written by a later release of aquifer"), "{said}");
+    // The released binary fails either when it decodes a newer command, or when it applies the new level.
+    let unsupported =
+        format!("supports aquifer.version 1 to {RELEASED_LEVEL}, and the cluster is at {newest}");
+    let refusals = ["written by a later release of aquifer", unsupported.as_str()];
+    assert!(refusals.iter().any(|refusal| said.contains(refusal)), "{said}");
     cluster.start_again(3, &command).await;
     more(&mut clients).await;
     clients.tell("enough").await;
