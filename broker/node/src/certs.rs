@@ -286,7 +286,7 @@ mod tests {
         let ca = dir.path().join("ca.pem");
         let files = TlsFiles { certificate: keystore.clone(), key: keystore, ca };
         let error = files.check(NodeId(1)).expect_err("it is no node's").to_string();
-        assert!(error.contains("names no node"), "{error}");
+        assert!(error.contains("contains no node id"), "{error}");
         for bad in ["", "../x", "a/b", "a b"] {
             assert!(make_for_host(dir.path(), &[bad.to_owned()], false).is_err(), "{bad}");
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_image::{Command, Image, Outcome, Rejection, UpdateFeatures};
 use aquifer_quorum::{Described, Effect, ReadIndexError};
-use aquifer_runtime::{OnEnd, Random, TaskGroup};
+use aquifer_runtime::{Backoff, OnEnd, Random, TaskGroup};
 use aquifer_types::LogIndex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -73,7 +73,7 @@ impl MetadataClient {
             Some(limit) => match timeout(limit, formed).await {
                 Ok(formed) => formed,
                 Err(_) => {
-                    let reason = format!("no cluster was formed within {limit:?}");
+                    let reason = format!("the cluster was not formed within {limit:?}");
                     return Err(ProposeError::Unavailable { reason });
                 }
             },
@@ -100,12 +100,12 @@ impl MetadataClient {
         let command = Arc::new(command.into());
         self.image().check_level(&command)?;
         let deadline = Instant::now() + self.config.propose_limit;
-        let mut pauses = Pauses::new(RETRY);
+        let mut backoff = JitteredBackoff::new(RETRY);
         loop {
             let proposed = timeout_at(deadline, self.source.propose(command.clone())).await;
             let Ok(proposed) = proposed else {
                 return Err(ProposeError::Unknown {
-                    reason: format!("no answer within {:?}", self.config.propose_limit),
+                    reason: format!("no response within {:?}", self.config.propose_limit),
                 });
             };
             match proposed {
@@ -117,7 +117,7 @@ impl MetadataClient {
                     return Err(ProposeError::Unknown { reason: error.to_string() });
                 }
                 Err(error) => {
-                    let pause = pauses.next(&self.random);
+                    let pause = backoff.next(&self.random);
                     if !is_passing(&error) || Instant::now() + pause >= deadline {
                         return Err(ProposeError::Unavailable { reason: error.to_string() });
                     }
@@ -139,7 +139,7 @@ impl MetadataClient {
     ) -> Result<Outcome, Rejection> {
         let command = command.into();
         let (began, mut told) = (Instant::now(), None::<Instant>);
-        let mut pauses = Pauses::new(ASK_AGAIN);
+        let mut backoff = JitteredBackoff::new(ASK_AGAIN);
         loop {
             let error = match self.propose(command.clone()).await {
                 Ok(outcome) => return Ok(outcome),
@@ -148,9 +148,9 @@ impl MetadataClient {
             };
             if told.is_none_or(|told| told.elapsed() >= TELL_INTERVAL) {
                 told = Some(Instant::now());
-                warn!(%error, waited_s = began.elapsed().as_secs(), "{what} is not known to have happened: asking again");
+                warn!(%error, waited_s = began.elapsed().as_secs(), "could not confirm {what}; proposing it again");
             }
-            sleep(pauses.next(&self.random)).await;
+            sleep(backoff.next(&self.random)).await;
         }
     }
 
@@ -164,9 +164,9 @@ impl MetadataClient {
             let index = self.source.read_index().await.map_err(|error| error.to_string())?;
             let mut changes = self.changes();
             let there = changes.wait_for(|image| image.applied() >= index).await;
-            there.map(drop).map_err(|_| "the metadata feed has ended".to_owned())
+            there.map(drop).map_err(|_| "metadata replication to this node has stopped".to_owned())
         };
-        let late = |_| Err(format!("it heard nothing of the quorum within {limit:?}"));
+        let late = |_| Err(format!("no response from the metadata quorum within {limit:?}"));
         timeout(limit, caught_up).await.unwrap_or_else(late).map_err(Behind)
     }
 
@@ -204,11 +204,15 @@ impl MetadataClient {
         let there = changes.wait_for(|image| image.applied() >= index);
         match timeout_at(deadline, there).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => {
-                Err(ProposeError::Unknown { reason: format!("it is entry {index}, but the feed has ended") })
-            }
+            Ok(Err(_)) => Err(ProposeError::Unknown {
+                reason: format!(
+                    "the change was committed as entry {index}, but metadata replication to this node has stopped"
+                ),
+            }),
             Err(_) => Err(ProposeError::Unknown {
-                reason: format!("it is entry {index}, which has not arrived here yet"),
+                reason: format!(
+                    "the change was committed as entry {index}, which has not been replicated to this node yet"
+                ),
             }),
         }
     }
@@ -220,20 +224,16 @@ impl fmt::Debug for MetadataClient {
     }
 }
 
-/// Pauses that double from the first to the longest, each shortened by up to a half so that brokers do not ask in step.
-struct Pauses {
-    next: Duration,
-    longest: Duration,
-}
+/// Exponential back-off in which each delay is shortened by up to half, so that brokers do not retry in lockstep.
+struct JitteredBackoff(Backoff);
 
-impl Pauses {
+impl JitteredBackoff {
     fn new([first, longest]: [Duration; 2]) -> Self {
-        Self { next: first, longest }
+        Self(Backoff::new(first, longest))
     }
 
     fn next(&mut self, random: &Random) -> Duration {
-        let pause = self.next;
-        self.next = (pause * 2).min(self.longest);
+        let pause = self.0.next_delay();
         let micros = u64::try_from(pause.as_micros()).expect("a second at most");
         Duration::from_micros(micros - random.below(micros / 2 + 1))
     }
@@ -246,7 +246,8 @@ fn is_passing(error: &aquifer_quorum::ProposeError) -> bool {
 
 fn feed_ended() -> ProposeError {
     ProposeError::Unavailable {
-        reason: "the metadata feed has ended: the quorum's member on this node has stopped".to_owned(),
+        reason: "metadata replication has stopped because the quorum member on this node has stopped"
+            .to_owned(),
     }
 }
 
@@ -256,8 +257,8 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_the_longest_and_differ() {
-        let (random, mut pauses) = (Random::seeded(1), Pauses::new(ASK_AGAIN));
-        let drawn: Vec<u128> = (0..40).map(|_| pauses.next(&random).as_millis()).collect();
+        let (random, mut backoff) = (Random::seeded(1), JitteredBackoff::new(ASK_AGAIN));
+        let drawn: Vec<u128> = (0..40).map(|_| backoff.next(&random).as_millis()).collect();
         assert!((10..=20).contains(&drawn[0]), "{drawn:?}");
         assert!(drawn[6..].iter().all(|pause| (500..=1_000).contains(pause)), "{drawn:?}");
         assert!(drawn[6..].iter().any(|pause| *pause != drawn[6]), "{drawn:?}");

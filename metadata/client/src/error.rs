@@ -3,7 +3,7 @@ use aquifer_quorum::Effect;
 
 /// The image here may not have what was committed last.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("this broker cannot tell whether its metadata are current: {0}")]
+#[error("this broker cannot confirm that its metadata is up to date: {0}")]
 pub struct Behind(pub(crate) String);
 
 /// Why a proposal did not succeed.

@@ -1,10 +1,10 @@
-//! A broker's view of the metadata: the image, its changes, and a way to propose.
+//! A broker's access to the metadata: the current image, change notifications and proposals.
 //!
-//! [`MetadataClient::start`] follows the feed of a [`Source`] (the quorum's member in this process, or controllers
-//! elsewhere) with one task, which alone applies entries to its own image
-//! and publishes each state whole. [`MetadataClient::propose`] returns after that image has what was proposed, so
-//! that a broker reads its own writes, and [`MetadataClient::catch_up`] after it has everybody's. It does not know who
-//! leads, where the quorum's members are, or what the commands mean.
+//! [`MetadataClient::start`] replicates the metadata log from a [`Source`], which is either the quorum member in this process or
+//! the remote controllers. One task applies the entries and publishes each image atomically. [`MetadataClient::propose`] returns
+//! after the local image contains the proposed change, so that a broker reads its own writes. [`MetadataClient::catch_up`]
+//! returns after the image contains all committed changes. Out of scope: quorum leadership, the addresses of the members, and the
+//! meaning of commands.
 //!
 //! ```text
 //!   Source::pull ──> follower task: Image::apply ──> watch: Arc<Image> ──> image(), changes()

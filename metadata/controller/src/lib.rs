@@ -1,14 +1,13 @@
 //! The controller's decisions: pure functions of (image, policy, now).
 //!
-//! Whoever runs the controller calls [`due`] on every new image and every few seconds, does each
-//! [`Duty`], and asks again. Nothing is remembered between two calls: what was not done, or was done
-//! and not recorded, is simply due again, so that a controller may die anywhere and another one go on.
-//! [`place`] chooses the leaders of new partitions, [`evacuate`] those of partitions whose broker leaves, [`successors`] those
-//! of partitions whose broker died, [`balance`] what moves so that each broker leads its share, [`mirrors`] the mirrors of a
-//! WAL segment. [`Liveness`] is the active controller's memory of whom it heard, and says who is to be fenced; [`Rebalance`]
-//! is its memory of how long nothing happened, and says what moves now. [`stop_hazards`] are the reasons not to stop a node.
+//! The caller runs [`due`] for every new image and every few seconds, and performs each [`Duty`]. No state is kept between calls:
+//! a duty that was not performed, or not recorded, is due again, so another controller can take over at any point. [`place`]
+//! chooses leaders for new partitions, [`evacuate`] for the partitions of a draining broker, and [`successors`] for those of a
+//! failed broker. [`balance`] chooses moves that even out leadership, and [`mirrors`] chooses the mirrors of a WAL segment.
+//! [`Liveness`] tracks heartbeats on the active controller and decides which brokers to fence. [`Rebalance`] tracks how long the
+//! cluster has been stable and decides when partitions move. [`stop_hazards`] lists the reasons why a node is not safe to stop.
 //!
-//! It does not know how duties are carried out: no raft, no object store, no clock, no tasks.
+//! This crate does not perform duties: it uses no Raft, object store, clock or tasks.
 //!
 //! ```text
 //!   Image, now ──> due() ──> ExpirePrepared ────────────────────────────> propose

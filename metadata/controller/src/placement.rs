@@ -11,11 +11,11 @@ use aquifer_types::NodeId;
 pub enum PlaceError {
     /// Nobody can lead a partition.
     #[error(
-        "no broker is in service that could lead a partition: start one, or take one back with `aquifer node resume ID`"
+        "no broker is in service to lead a partition; start a broker, or return one to service with `aquifer node resume ID`"
     )]
     NoBroker,
     /// More partitions than a topic can have: refused before anything is sized by the number.
-    #[error("{count} partitions were asked for, a topic has at most {MAX_PARTITIONS_PER_TOPIC}")]
+    #[error("{count} partitions were requested, but a topic can have at most {MAX_PARTITIONS_PER_TOPIC}")]
     TooMany {
         /// The number asked for.
         count: usize,

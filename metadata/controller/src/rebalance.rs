@@ -12,11 +12,11 @@ use crate::placement::may_lead;
 pub struct Rebalance {
     /// How long nothing must have happened before partitions move for balance; `None`: they never do.
     quiet_ms: Option<u64>,
-    rest: Option<Rest>,
+    rest: Option<QuietPeriod>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Rest {
+struct QuietPeriod {
     /// When a broker last came, went or changed.
     brokers: LogIndex,
     since_ms: u64,
@@ -50,7 +50,7 @@ impl Rebalance {
         }
         let brokers = image.changed().brokers;
         let rest = self.rest.filter(|rest| rest.brokers == brokers);
-        let rest = *self.rest.insert(rest.unwrap_or(Rest { brokers, since_ms: now_ms }));
+        let rest = *self.rest.insert(rest.unwrap_or(QuietPeriod { brokers, since_ms: now_ms }));
         match now_ms.saturating_sub(rest.since_ms) >= quiet_ms {
             true => balance(image),
             false => Vec::new(),

@@ -39,14 +39,14 @@ fn majority(voters: usize) -> usize {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Hazard {
     /// The quorum has no other voter.
-    #[error("node {node} is the only voter of the metadata quorum: without it nothing can be decided")]
+    #[error("node {node} is the only voter of the metadata quorum; no metadata can change without it")]
     OnlyVoter {
         /// The node.
         node: NodeId,
     },
     /// The quorum could decide nothing.
     #[error(
-        "the metadata quorum of {all} voters needs {} of them, and without node {node} only {left} would be there: {}",
+        "the metadata quorum of {all} voters needs a majority of {}, but without node {node} only {left} would be available: {}",
         majority(*all), away(absent)
     )]
     NoMajority {
@@ -68,7 +68,7 @@ pub enum Hazard {
         partitions: usize,
     },
     /// What a dead broker wrote is being recovered.
-    #[error("the takeover of broker {broker} is under way: its WAL has {} to be ended ({})",
+    #[error("the takeover of broker {broker} is in progress: its WAL has {} left to recover ({})",
         Counted(segments.len(), "segment"), listed(segments))]
     TakeOver {
         /// The dead broker.
@@ -77,7 +77,7 @@ pub enum Hazard {
         segments: Vec<SegmentId>,
     },
     /// Another broker is on its way out.
-    #[error("broker {broker} is leaving too and still leads {}", Counted(*partitions, "partition"))]
+    #[error("broker {broker} is also being drained or stopped and still leads {}", Counted(*partitions, "partition"))]
     Leaving {
         /// The other broker.
         broker: NodeId,
@@ -85,7 +85,7 @@ pub enum Hazard {
         partitions: usize,
     },
     /// Copies are missing that the owner has not replaced yet.
-    #[error("WAL segment {segment} of broker {owner} has {live} of its {copies} copies")]
+    #[error("WAL segment {segment} of broker {owner} has only {live} of its {copies} copies available")]
     UnderCopied {
         /// The segment.
         segment: SegmentId,
@@ -97,7 +97,7 @@ pub enum Hazard {
         copies: usize,
     },
     /// The node holds what nobody else does.
-    #[error("the node holds the only copy that is left of WAL segment {segment} of broker {owner}")]
+    #[error("the node holds the only remaining copy of WAL segment {segment} of broker {owner}")]
     LastCopy {
         /// The segment.
         segment: SegmentId,
@@ -106,7 +106,7 @@ pub enum Hazard {
     },
     /// The node's spool holds what no other live broker does.
     #[error(
-        "the node holds the only copy that is left of {} that the object store has not yet: nobody could read them",
+        "the node holds the only remaining spool replica of {} not yet uploaded to the object store; those records would become unreadable",
         Counted(*objects, "object")
     )]
     LastHolder {
@@ -125,9 +125,9 @@ pub enum Hazard {
 
 fn away(absent: &[NodeId]) -> String {
     match absent {
-        [] => "all the others answer".to_owned(),
-        [node] => format!("node {node} does not answer or lags behind"),
-        nodes => format!("nodes {} do not answer or lag behind", listed(nodes)),
+        [] => "all other voters are responding".to_owned(),
+        [node] => format!("node {node} is unreachable or lagging"),
+        nodes => format!("nodes {} are unreachable or lagging", listed(nodes)),
     }
 }
 
@@ -138,10 +138,10 @@ fn waiting(partitions: usize) -> String {
 
 fn too_few(left: usize, needed: usize) -> String {
     match left {
-        0 => "no other broker would be left in service".to_owned(),
+        0 => "no other broker would remain in service".to_owned(),
         left => {
             format!(
-                "only {left} of the {needed} brokers that the WAL needs (wal.min.copies) would be left in service"
+                "only {left} of the {needed} brokers that the WAL requires (wal.min.copies) would remain in service"
             )
         }
     }
@@ -395,14 +395,14 @@ mod tests {
         };
         assert_eq!(
             no_majority(3, &[THREE]),
-            "the metadata quorum of 3 voters needs 2 of them, and without node 1 only 1 would be there: \
-             node 3 does not answer or lags behind"
+            "the metadata quorum of 3 voters needs a majority of 2, but without node 1 only 1 would be available: \
+             node 3 is unreachable or lagging"
         );
-        assert!(no_majority(4, &[TWO, THREE]).ends_with(": nodes 2, 3 do not answer or lag behind"));
+        assert!(no_majority(4, &[TWO, THREE]).ends_with(": nodes 2, 3 are unreachable or lagging"));
         let told = [
             (
                 Hazard::OnlyVoter { node: ONE },
-                "node 1 is the only voter of the metadata quorum: without it nothing can be decided",
+                "node 1 is the only voter of the metadata quorum; no metadata can change without it",
             ),
             (
                 Hazard::Waiting { broker: TWO, partitions: 1 },
@@ -414,16 +414,16 @@ mod tests {
             ),
             (
                 Hazard::TakeOver { broker: TWO, segments: vec![SegmentId(7), SegmentId(9)] },
-                "the takeover of broker 2 is under way: its WAL has 2 segments to be ended (7, 9)",
+                "the takeover of broker 2 is in progress: its WAL has 2 segments left to recover (7, 9)",
             ),
             (
                 Hazard::Leaving { broker: TWO, partitions: 1 },
-                "broker 2 is leaving too and still leads 1 partition",
+                "broker 2 is also being drained or stopped and still leads 1 partition",
             ),
-            (Hazard::TooFewBrokers { left: 0, needed: 1 }, "no other broker would be left in service"),
+            (Hazard::TooFewBrokers { left: 0, needed: 1 }, "no other broker would remain in service"),
             (
                 Hazard::TooFewBrokers { left: 1, needed: 2 },
-                "only 1 of the 2 brokers that the WAL needs (wal.min.copies) would be left in service",
+                "only 1 of the 2 brokers that the WAL requires (wal.min.copies) would remain in service",
             ),
         ];
         for (hazard, text) in told {

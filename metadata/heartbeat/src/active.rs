@@ -47,7 +47,7 @@ const FENCE_LIMIT: Duration = Duration::from_secs(15);
 const FENCE_AGAIN: Duration = Duration::from_millis(20);
 
 #[derive(Serialize, Deserialize)]
-struct Beat {
+struct HeartbeatRequest {
     epoch: BrokerEpoch,
 }
 
@@ -61,7 +61,7 @@ enum Reply {
 /// A broker whose process must end.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "broker {node} was taken for dead by the controller, or another process of the node has registered; this process cannot go on, start it again"
+    "broker {node} was fenced by the active controller, or another process has registered with the same node id; this process cannot continue and must be restarted"
 )]
 struct Fenced {
     node: NodeId,
@@ -94,7 +94,8 @@ fn take_beat(
     caller: Caller,
     beat: &[u8],
 ) -> Result<Bytes, Declined> {
-    let Beat { epoch } = serde_json::from_slice(beat).map_err(|error| Declined(error.to_string()))?;
+    let HeartbeatRequest { epoch } =
+        serde_json::from_slice(beat).map_err(|error| Declined(error.to_string()))?;
     let reply = match quorum.role() {
         Role::Leader => {
             beats.try_send((caller.node, epoch)).map_err(|error| Declined(error.to_string()))?;
@@ -169,7 +170,7 @@ impl Controller {
         for attempt in self.pending.attempts(due, now_ms) {
             if attempt.is_first {
                 let broker = attempt.fence.node;
-                warn!(%broker, session = ?self.session, "no heartbeat within the session: fencing");
+                warn!(%broker, session = ?self.session, "fencing a broker: no heartbeat within the session timeout");
             }
             self.fence(attempt);
         }
@@ -203,7 +204,7 @@ impl Controller {
                 Probe::Silent => false,
             };
             if ended && let Some(fence) = Liveness::ended(&quorum.image(), node, registered) {
-                warn!(broker = %node, "its process has ended: fencing");
+                warn!(broker = %node, "fencing a broker: its process has exited");
                 fence_ended(&quorum, fence).await;
             }
         });
@@ -216,8 +217,8 @@ impl Controller {
             let broker = attempt.fence.node;
             match propose(&quorum, &attempt.fence).await {
                 Ok(()) => {}
-                Err(error) if attempt.warns => warn!(%broker, %error, "not fenced yet"),
-                Err(error) => debug!(%broker, %error, "not fenced yet"),
+                Err(error) if attempt.warns => warn!(%broker, %error, "could not fence the broker yet"),
+                Err(error) => debug!(%broker, %error, "could not fence the broker yet"),
             }
             // The block must own all of the attempt, not only the fields it reads, to keep it in flight.
             drop(attempt);
@@ -240,9 +241,9 @@ async fn fence_ended(quorum: &Quorum, fence: FenceBroker) {
     while let Err(error) = propose(quorum, &fence).await {
         if quorum.role() != Role::Leader || Instant::now() >= deadline {
             // Whoever leads next looks again.
-            return warn!(broker = %fence.node, %error, "not fenced yet");
+            return warn!(broker = %fence.node, %error, "could not fence the broker yet");
         }
-        debug!(broker = %fence.node, %error, "not fenced yet: asking again");
+        debug!(broker = %fence.node, %error, "could not fence the broker yet; retrying");
         sleep(FENCE_AGAIN).await;
     }
 }
@@ -250,7 +251,7 @@ async fn fence_ended(quorum: &Quorum, fence: FenceBroker) {
 async fn propose(quorum: &Quorum, fence: &FenceBroker) -> Result<(), ProposeError> {
     let command = aquifer_image::Command::from(fence.clone());
     if let (_, Err(rejection)) = quorum.propose(command).await? {
-        info!(broker = %fence.node, %rejection, "not fenced");
+        info!(broker = %fence.node, %rejection, "the request to fence the broker was rejected");
     }
     Ok(())
 }
@@ -322,7 +323,8 @@ impl Heart {
     /// One beat to the controller that is believed active. If it was not heard: who is active, as far as that one says.
     async fn tell(&self, hint: Option<NodeId>, misses: usize) -> Result<NodeId, Option<NodeId>> {
         let controller = hint.or_else(|| self.likely(misses)).ok_or(None)?;
-        let beat = serde_json::to_vec(&Beat { epoch: self.epoch }).expect("a number always encodes");
+        let beat =
+            serde_json::to_vec(&HeartbeatRequest { epoch: self.epoch }).expect("a number always encodes");
         let limit = self.interval * 2;
         let answer = self.port.peers.call(controller, &HEARTBEAT, beat.into(), limit).await;
         match answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()) {

@@ -1,7 +1,7 @@
-//! Who of the brokers lives: heartbeats, probes and fences.
+//! Broker failure detection: heartbeats, probes and fencing.
 //!
-//! Each broker runs a [`Heart`]; each controller runs [`start_controller`], which decides only while its member leads
-//! the metadata quorum. [`Port`] is the internal port they share with everything else between the nodes of a cluster.
+//! Each broker runs a [`Heart`]. Each controller runs [`start_controller`], which acts only while that controller leads the
+//! metadata quorum. [`Port`] is the internal port, which carries all traffic between the nodes of a cluster.
 //!
 //! ```text
 //!   Heart ──> HEARTBEAT ──> active controller: Liveness ── silent for a session ──> FenceBroker
@@ -9,7 +9,7 @@
 //!   Peers::gone ── its connections broke ──> probe: refused, or another process ────────┘
 //! ```
 //!
-//! It does not know what a fence means for partitions, nor how a port is opened.
+//! Out of scope: the effect of fencing on partitions, and opening the port.
 
 mod active;
 mod pending;

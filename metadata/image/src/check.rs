@@ -11,7 +11,7 @@ use crate::snapshot::derive;
 
 /// A broken invariant: a bug of ours, or a damaged snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("metadata invariant broken: {0}")]
+#[error("metadata invariant violated: {0}")]
 pub struct Violation(String);
 
 /// Returns the violation unless the condition holds.
@@ -38,10 +38,14 @@ impl Image {
     fn check_topics(&self) -> Result<(), Violation> {
         let mut partitions = 0;
         for (id, topic) in &self.topics {
-            ensure!(topic.id == *id, "topic {id} is kept under the id of {}", topic.id);
-            ensure!(check_topic_name(&topic.name).is_ok(), "topic {id} is named `{}`", topic.name);
+            ensure!(topic.id == *id, "topic {id} is stored under the id of {}", topic.id);
+            ensure!(
+                check_topic_name(&topic.name).is_ok(),
+                "topic {id} has the invalid name `{}`",
+                topic.name
+            );
             let indexes = self.partitions_of(*id).map(|(index, _)| index);
-            ensure!(indexes.eq(0..topic.partition_count), "topic {id} lacks a partition or has too many");
+            ensure!(indexes.eq(0..topic.partition_count), "topic {id} has missing or extra partitions");
             partitions += self.partitions_of(*id).count();
         }
         ensure!(partitions == self.partitions.len(), "a partition belongs to no topic");
@@ -50,18 +54,24 @@ impl Image {
                 let fits = self.stream(id).is_some_and(|stream| {
                     (stream.id, stream.kind, stream.topic, stream.partition) == (id, kind, topic, index)
                 });
-                ensure!(fits, "partition {topic}-{index}: its {kind:?} stream {id} is missing or another's");
+                ensure!(
+                    fits,
+                    "partition {topic}-{index}: its {kind:?} stream {id} is missing or belongs to another partition"
+                );
             }
             ensure!(partition.leader_epoch.0 >= 0, "partition {topic}-{index} has a negative leader epoch");
             if let Some(leader) = partition.leader {
                 ensure!(
                     self.broker(leader).is_some(),
-                    "partition {topic}-{index} is led by unknown {leader}"
+                    "partition {topic}-{index} is led by unknown broker {leader}"
                 );
             }
             if let Some(to) = partition.moving.map(|moving| moving.to) {
                 let takes = self.broker(to).is_some_and(|next| next.leaving.is_none());
-                ensure!(takes, "partition {topic}-{index} moves to {to}, which is unknown or leaves");
+                ensure!(
+                    takes,
+                    "partition {topic}-{index} is moving to broker {to}, which is unknown or being drained"
+                );
             }
         }
         for &(topic, index) in self.reassignments.keys() {
@@ -69,7 +79,7 @@ impl Image {
             let goes_on = self
                 .assigned_replicas(topic, index)
                 .is_some_and(|assigned| leader.is_none_or(|leader| !assigned.contains(&leader)));
-            ensure!(goes_on, "the reassignment of {topic}-{index} is over, or goes nowhere");
+            ensure!(goes_on, "the reassignment of {topic}-{index} is already complete or has no target");
         }
         ensure!(self.streams.len() == 2 * self.partitions.len(), "a stream belongs to no partition");
         Ok(())
@@ -79,7 +89,7 @@ impl Image {
     fn check_streams(&self) -> Result<(), Violation> {
         let mut ranges_seen = 0;
         for (&id, stream) in &self.streams {
-            ensure!(id.0 < self.next_stream, "stream {id} was never given out");
+            ensure!(id.0 < self.next_stream, "stream id {id} was never allocated");
             let Stream { start, end, .. } = *stream;
             let (mut next, mut bytes, mut records, mut ranges) = (None, 0, 0, 0);
             for range in self.ranges(id, 0) {
@@ -91,14 +101,14 @@ impl Image {
                 );
                 ensure!(
                     next.is_some() || range.first <= start,
-                    "stream {id}: its start {start} is in no range"
+                    "stream {id}: no range contains its start offset {start}"
                 );
                 ensure!(range.end > start, "stream {id}: range at {} is below {start}", range.first);
                 next = Some(range.end);
                 (bytes, records, ranges) = (bytes + range.bytes, records + range.records, ranges + 1);
             }
             ensure!(next.unwrap_or(end) == end, "stream {id}: ranges end at {next:?}, not at {end}");
-            ensure!(ranges > 0 || start >= end, "stream {id}: no range holds {start} to {end}");
+            ensure!(ranges > 0 || start >= end, "stream {id}: no range contains offsets {start} to {end}");
             let compacted = stream.compacted;
             ensure!(compacted <= end, "stream {id}: compacted up to {compacted}, beyond its end {end}");
             let totals = (stream.bytes, stream.records, stream.ranges);
@@ -117,32 +127,38 @@ impl Image {
             (*ranges, *bytes) = (*ranges + 1, *bytes + range.bytes);
         }
         for (&id, state) in &self.objects {
-            ensure!(id.0 < self.next_object, "object {id} was never given out");
+            ensure!(id.0 < self.next_object, "object id {id} was never allocated");
             let counted = live.remove(&id);
             match *state {
                 ObjectState::Committed { live_ranges, live_bytes, .. } => {
                     let kept = (live_ranges, live_bytes);
-                    ensure!(counted == Some(kept), "object {id} counts {kept:?}, its ranges say {counted:?}");
+                    ensure!(
+                        counted == Some(kept),
+                        "object {id} has the totals {kept:?}, but its ranges add up to {counted:?}"
+                    );
                 }
                 ObjectState::Prepared { .. } | ObjectState::Marked { .. } => {
                     ensure!(counted.is_none(), "object {id} is {state:?} but has live ranges");
                 }
             }
         }
-        ensure!(live.is_empty(), "ranges lie in objects that do not exist: {:?}", live.keys());
+        ensure!(live.is_empty(), "ranges refer to objects that do not exist: {:?}", live.keys());
         Ok(())
     }
 
     /// Epochs and segment ids are indexes of entries that were applied.
     fn check_brokers_and_segments(&self) -> Result<(), Violation> {
         for (&node, broker) in &self.brokers {
-            ensure!(broker.node == node, "broker {node} is kept under another's id");
-            ensure!(broker.epoch.0 <= self.applied.0, "broker {node} registered in the future");
-            ensure!(!self.is_decommissioned(node), "broker {node} is registered though it was forgotten");
+            ensure!(broker.node == node, "broker {node} is stored under another broker's id");
+            ensure!(
+                broker.epoch.0 <= self.applied.0,
+                "broker {node} has an epoch beyond the last applied entry"
+            );
+            ensure!(!self.is_decommissioned(node), "broker {node} is both registered and decommissioned");
         }
         for (&id, segment) in &self.segments {
-            ensure!(segment.id == id, "WAL segment {id} is kept under another's id");
-            ensure!(id.0 <= self.applied.0, "WAL segment {id} opened in the future");
+            ensure!(segment.id == id, "WAL segment {id} is stored under another segment's id");
+            ensure!(id.0 <= self.applied.0, "WAL segment {id} has an id beyond the last applied entry");
             ensure!(self.broker(segment.owner).is_some(), "WAL segment {id} has no owner");
             ensure!(segment.needed_copies() <= segment.copies(), "WAL segment {id} has too few copies");
             let Some((before, base)) = segment.continues else { continue };
@@ -158,10 +174,13 @@ impl Image {
     fn check_parked(&self) -> Result<(), Violation> {
         for (id, parked) in self.all_parked() {
             let is_needed = !matches!(self.object(id), None | Some(ObjectState::Marked { .. }));
-            ensure!(is_needed, "object {id} is parked, and nobody needs it");
+            ensure!(is_needed, "object {id} is spooled but is not referenced");
             for (at, holder) in parked.holders.iter().enumerate() {
                 let fits = self.broker(*holder).is_some() && !parked.holders[..at].contains(holder);
-                ensure!(fits, "object {id} is held by {holder}, which is unknown or named twice");
+                ensure!(
+                    fits,
+                    "object {id} has a spool replica on broker {holder}, which is unknown or listed twice"
+                );
             }
         }
         Ok(())
@@ -183,40 +202,44 @@ impl Image {
 
     /// What only grows from one image to a later one: stream ends and starts, ids, epochs.
     pub fn check_follows(&self, older: &Image) -> Result<(), Violation> {
-        ensure!(self.applied >= older.applied, "applied index went back to {}", self.applied);
-        ensure!(self.next_stream >= older.next_stream, "stream ids went back");
-        ensure!(self.next_object >= older.next_object, "object ids went back");
-        ensure!(self.next_producer >= older.next_producer, "producer ids went back");
+        ensure!(self.applied >= older.applied, "the applied index decreased to {}", self.applied);
+        ensure!(self.next_stream >= older.next_stream, "the next stream id decreased");
+        ensure!(self.next_object >= older.next_object, "the next object id decreased");
+        ensure!(self.next_producer >= older.next_producer, "the next producer id decreased");
         for (id, old) in &older.streams {
             if let Some(new) = self.stream(*id) {
-                ensure!(new.start >= old.start, "stream {id}: start went back to {}", new.start);
-                ensure!(new.end >= old.end, "stream {id}: committed end went back to {}", new.end);
-                ensure!(new.compacted >= old.compacted, "stream {id}: compacted only to {}", new.compacted);
+                ensure!(new.start >= old.start, "stream {id}: the start offset decreased to {}", new.start);
+                ensure!(new.end >= old.end, "stream {id}: the committed end offset decreased to {}", new.end);
+                ensure!(
+                    new.compacted >= old.compacted,
+                    "stream {id}: the compacted offset decreased to {}",
+                    new.compacted
+                );
             }
         }
         for (&(topic, index), old) in &older.partitions {
             if let Some(new) = self.partition(topic, index) {
                 let epoch = new.leader_epoch;
-                ensure!(epoch >= old.leader_epoch, "{topic}-{index}: leader epoch went back to {epoch}");
+                ensure!(epoch >= old.leader_epoch, "{topic}-{index}: the leader epoch decreased to {epoch}");
                 let broker_epoch = |image: &Image, leader: Option<NodeId>| image.broker_epoch(leader?);
                 let same_leader = new.leader == old.leader
                     && broker_epoch(self, new.leader) == broker_epoch(older, old.leader);
                 ensure!(
                     same_leader || epoch > old.leader_epoch,
-                    "{topic}-{index}: another leader process, but still leader epoch {epoch}"
+                    "{topic}-{index}: the leader process changed, but the leader epoch is still {epoch}"
                 );
             }
         }
         for (id, _) in self.all_parked().filter(|(id, _)| older.parked(*id).is_none()) {
             let was_stored = matches!(older.object(id), Some(ObjectState::Committed { .. }));
-            ensure!(!was_stored, "object {id} was in the store, and is parked again");
+            ensure!(!was_stored, "object {id} was already uploaded but is spooled again");
         }
         for (node, old) in &older.brokers {
             // Who was forgotten registers under a later entry, if at all.
             let epoch = self.broker_epoch(*node);
             ensure!(
                 epoch.is_none_or(|epoch| epoch >= old.epoch),
-                "broker {node}: epoch went back to {epoch:?}"
+                "broker {node}: the epoch decreased to {epoch:?}"
             );
         }
         Ok(())
@@ -248,12 +271,12 @@ mod tests {
         let commit = Commit { at_ms: 0, size_bytes: 0, fingerprint: 0 };
         let state = ObjectState::Committed { commit, live_ranges: 1, live_bytes: 5 };
         let text = violation(|image| _ = image.objects.insert(object, state));
-        assert!(text.ends_with("object 1 was never given out"), "{text}");
+        assert!(text.ends_with("object id 1 was never allocated"), "{text}");
         let text = violation(|image| {
             image.next_object = 2;
             image.objects.insert(object, state);
         });
-        assert!(text.ends_with("object 1 counts (1, 5), its ranges say None"), "{text}");
+        assert!(text.ends_with("object 1 has the totals (1, 5), but its ranges add up to None"), "{text}");
     }
 
     #[test]

@@ -30,8 +30,8 @@ pub enum DecodeError {
     },
     /// Written by a later release.
     #[error(
-        "metadata {kind} has format version {found}, this release reads up to {newest}: it was written by a \
-         later release of aquifer, use that one or a later one"
+        "metadata {kind} has format version {found}, but this release supports versions up to {newest}; \
+         run the later release of aquifer that wrote it, or a newer one"
     )]
     UnknownVersion {
         /// `command` or `snapshot`.
@@ -42,7 +42,9 @@ pub enum DecodeError {
         newest: u8,
     },
     /// The checksum does not match.
-    #[error("metadata {kind} of {length} bytes is damaged: CRC32C is {found:08x}, it says {expected:08x}")]
+    #[error(
+        "metadata {kind} of {length} bytes is damaged: computed CRC32C {found:08x}, expected {expected:08x}"
+    )]
     Damaged {
         /// `snapshot`.
         kind: &'static str,

@@ -126,7 +126,8 @@ impl Command {
 }
 
 /// What is known of a controller that is no broker and does not answer.
-const SILENT: &str = "does not say what it supports: it is away, or its release is from before features";
+const SILENT: &str =
+    "did not report its supported features: it is unavailable, or its release predates feature levels";
 
 /// Something that operators raise by itself (KIP-584).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -257,7 +258,7 @@ impl Image {
             let (lowest, highest) = (levels.start(), levels.end());
             (!levels.contains(&present)).then(|| {
                 format!(
-                    "supports {feature} {lowest} to {highest}, and the cluster is at {present}; start one that supports {present}"
+                    "supports {feature} {lowest} to {highest}, but the cluster is at level {present}; run a release that supports level {present}"
                 )
             })
         })

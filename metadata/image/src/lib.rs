@@ -1,9 +1,8 @@
 //! The cluster's metadata as a pure replicated state machine.
 //!
-//! [`Image::apply`] takes one [`Command`] of the metadata log after the other and answers each with an
-//! [`Outcome`] or a typed [`Rejection`]; equal logs give equal images on every node. A rejected command
-//! changes nothing. An image is an immutable value to its readers: cloning it is O(1), so that each
-//! broker publishes a whole one after each entry and reads it without locks.
+//! [`Image::apply`] applies each [`Command`] of the metadata log in order and returns an [`Outcome`] or a typed [`Rejection`].
+//! Equal logs produce equal images on every node, and a rejected command changes nothing. Readers see an image as an immutable
+//! value. Cloning is O(1), so each broker publishes a complete image after each entry and reads it without locks.
 //!
 //! ```text
 //!   metadata log    ... | 41 CreateTopic | 42 PrepareObjects | 43 CommitObject | ...
@@ -15,9 +14,9 @@
 //!                    +--------------- time limit -------------------------^
 //! ```
 //!
-//! It does not know who runs it (raft, snapshots, feeds), what time it is (commands carry `now_ms`), or what
-//! the bytes in objects mean. Decisions over time (what to expire, delete, where to place) are the controller
-//! crate's; the one exception is [`retention`], because it reads nothing but a stream's ranges.
+//! Out of scope: replication (Raft, snapshots, feeds), the clock (commands carry `now_ms`) and the contents of objects. Decisions
+//! about expiry, deletion and placement belong to the controller crate. The exception is [`retention`], because it reads only the
+//! ranges of a stream.
 
 mod apply;
 mod check;

@@ -15,8 +15,9 @@ pub enum Rejection {
     NotBootstrapped,
     /// An older release could not read the command.
     #[error(
-        "{command} needs aquifer.version {}, the cluster is at {}: when all nodes run a release that supports it, raise it with \
-         `kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature aquifer.version={}`",
+        "{command} requires aquifer.version {}, but the cluster is at level {}; when all nodes run a \
+         release that supports the required level, raise it with `kafka-features.sh --bootstrap-server \
+         HOST:PORT upgrade --feature aquifer.version={}`",
         needed.0, present.0, needed.0
     )]
     LevelTooLow {
@@ -53,8 +54,8 @@ pub enum Rejection {
     },
     /// The proposer was superseded by a later registration of its node.
     #[error(
-        "broker {node} speaks with epoch {given} but is registered with epoch {present}: a newer process \
-         of this node has taken over, this one must stop"
+        "broker {node} sent epoch {given} but is registered with epoch {present}: a newer process has \
+         registered with this node id, and this process must exit"
     )]
     StaleBrokerEpoch {
         /// The node.
@@ -66,7 +67,7 @@ pub enum Rejection {
     },
     /// The proposer is taken for dead.
     #[error(
-        "broker {node} was fenced by entry {at}: others take over what it led, its process must start over"
+        "broker {node} was fenced at metadata log entry {at}: other brokers take over its partitions, and its process must be restarted"
     )]
     BrokerFenced {
         /// The node.
@@ -75,22 +76,24 @@ pub enum Rejection {
         at: LogIndex,
     },
     /// The broker is on its way out of service.
-    #[error("broker {node} is being drained or stopped: it takes no partitions until it is back in service")]
+    #[error(
+        "broker {node} is being drained or stopped and cannot be assigned partitions until it is back in service"
+    )]
     BrokerLeaving {
         /// The node.
         node: NodeId,
     },
     /// The node was forgotten for good.
     #[error(
-        "node {node} was decommissioned and is not let in again; to take it back, run `aquifer node resume {node}` on \
-         another node, then start it"
+        "node {node} was decommissioned and cannot rejoin the cluster; to allow it to rejoin, run `aquifer \
+         node resume {node}` on another node, then start it"
     )]
     Decommissioned {
         /// The node.
         node: NodeId,
     },
     /// Something of the broker is left.
-    #[error("broker {node} cannot be forgotten: {reason}")]
+    #[error("broker {node} cannot be unregistered: {reason}")]
     BrokerInUse {
         /// The node.
         node: NodeId,
@@ -98,7 +101,7 @@ pub enum Rejection {
         reason: String,
     },
     /// The registration lacks something.
-    #[error("registration of broker {node} refused: {reason}")]
+    #[error("the registration of broker {node} was rejected: {reason}")]
     InvalidRegistration {
         /// The node.
         node: NodeId,
@@ -110,7 +113,7 @@ pub enum Rejection {
     InvalidTopicName(#[from] InvalidTopicName),
     /// The name differs from an existing one only in `.` and `_`.
     #[error(
-        "topic `{name}` collides with existing topic `{existing}`: in metric names `.` and `_` are the same"
+        "topic `{name}` collides with existing topic `{existing}`, because metric names do not distinguish `.` from `_`"
     )]
     TopicNameCollides {
         /// The name asked for.
@@ -179,13 +182,13 @@ pub enum Rejection {
         reason: String,
     },
     /// A change was made from a value that the config no longer has. Make it from the present one.
-    #[error("config `{name}` was changed by somebody else meanwhile")]
+    #[error("config `{name}` was changed concurrently by another request")]
     ConfigChanged {
         /// Its name.
         name: String,
     },
     /// A count outside its limits.
-    #[error("{what}: {given} is not within {least} to {most}")]
+    #[error("{what}: {given} is outside the allowed range of {least} to {most}")]
     OutOfLimits {
         /// What is counted.
         what: String,
@@ -197,7 +200,7 @@ pub enum Rejection {
         most: u64,
     },
     /// The numbers are used up.
-    #[error("no {what} are left")]
+    #[error("no more {what} are available")]
     Exhausted {
         /// Which ids.
         what: String,
@@ -205,7 +208,7 @@ pub enum Rejection {
     /// The proposer does not lead the stream's partition.
     #[error(
         "broker {node} does not lead stream {stream} (topic id {topic}, partition {partition}); {}",
-        leader.map_or_else(|| "nobody does".to_owned(), |leader| format!("broker {leader} does"))
+        leader.map_or_else(|| "the partition has no leader".to_owned(), |leader| format!("the leader is broker {leader}"))
     )]
     NotStreamLeader {
         /// The proposer.
@@ -244,7 +247,7 @@ pub enum Rejection {
         reason: String,
     },
     /// A start that no offset can have.
-    #[error("stream {stream} cannot be trimmed to {start}: larger than any offset")]
+    #[error("stream {stream} cannot be trimmed to {start}, which exceeds the maximum offset")]
     InvalidTrim {
         /// The stream.
         stream: StreamId,
@@ -252,13 +255,15 @@ pub enum Rejection {
         start: u64,
     },
     /// The object was never prepared, or is removed already.
-    #[error("object {object} is not known: never prepared, or expired and removed")]
+    #[error("object {object} is unknown: it was never prepared, or it has expired and been removed")]
     UnknownObject {
         /// The object.
         object: ObjectId,
     },
     /// The object was prepared by another process.
-    #[error("object {object} was prepared by broker {owner} with epoch {owner_epoch}, not by the committer")]
+    #[error(
+        "object {object} was prepared by broker {owner} with epoch {owner_epoch}, not by the broker that is committing it"
+    )]
     ForeignObject {
         /// The object.
         object: ObjectId,
@@ -268,13 +273,13 @@ pub enum Rejection {
         owner_epoch: BrokerEpoch,
     },
     /// The object's time limit passed before it was committed. Its bytes will be deleted: upload again.
-    #[error("object {object} was not committed in time and is given up: upload again under a new id")]
+    #[error("object {object} expired because it was not committed in time; upload it again with a new id")]
     ObjectExpired {
         /// The object.
         object: ObjectId,
     },
     /// The id was committed with another content.
-    #[error("object {object} is already committed with other ranges or another size")]
+    #[error("object {object} is already committed with different ranges or a different size")]
     CommitConflict {
         /// The object.
         object: ObjectId,
@@ -286,7 +291,7 @@ pub enum Rejection {
         object: ObjectId,
     },
     /// No such segment.
-    #[error("WAL segment {segment} is not known")]
+    #[error("WAL segment {segment} is unknown")]
     UnknownSegment {
         /// The segment.
         segment: SegmentId,
@@ -320,7 +325,7 @@ pub enum Rejection {
         twice: NodeId,
     },
     /// What the recoverer found does not fit what the image knows by now. It starts over from a newer image.
-    #[error("the takeover of broker {owner} is refused: {reason}")]
+    #[error("the takeover of broker {owner} was rejected: {reason}")]
     TakeOverConflict {
         /// The broker whose segments are taken over.
         owner: NodeId,

@@ -9,10 +9,10 @@ use aquifer_types::NodeId;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The request was not acted upon and will not be.
-    #[error("not delivered: {0}")]
+    #[error("request not delivered: {0}")]
     NotDelivered(String),
     /// It may have been acted upon, or may still be.
-    #[error("no answer: {0}")]
+    #[error("no response: {0}")]
     NoAnswer(String),
 }
 
@@ -20,7 +20,7 @@ pub enum CallError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     /// The host answers that nobody listens there: the process is not running.
-    #[error("{address} refuses connections: no process listens there")]
+    #[error("connection to {address} refused: no process is listening on that port")]
     Refused {
         /// Where.
         address: String,
@@ -34,7 +34,7 @@ pub enum DialError {
         reason: String,
     },
     /// Somebody listens there who is not the wanted node, or who does not accept this one.
-    #[error("{address} is not to be talked to: {reason}")]
+    #[error("the handshake with {address} failed: {reason}")]
     Stranger {
         /// Where.
         address: String,
@@ -51,14 +51,14 @@ impl From<DialError> for CallError {
 
 /// A request or stream that the server's side does not take. The caller sees [`CallError::NotDelivered`].
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("declined: {0}")]
+#[error("request rejected: {0}")]
 pub struct Declined(pub String);
 
 /// A stream has broken. What was sent may or may not have arrived.
 #[derive(Debug, thiserror::Error)]
 pub enum StreamError {
     /// The connection is gone.
-    #[error("the stream with node {node} is broken: {source}")]
+    #[error("the stream to node {node} failed: {source}")]
     Broken {
         /// The other end.
         node: NodeId,
@@ -66,7 +66,7 @@ pub enum StreamError {
         source: io::Error,
     },
     /// A frame was larger than the channel allows. Nothing of it was sent.
-    #[error("a frame of {bytes} bytes is larger than the {limit} that the channel {channel} allows")]
+    #[error("a frame of {bytes} bytes exceeds the limit of {limit} bytes for channel {channel}")]
     TooLarge {
         /// Its bytes.
         bytes: usize,
@@ -81,7 +81,7 @@ pub enum StreamError {
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// A PEM file cannot be used.
-    #[error("{}: {reason}; `aquifer certs` makes a set that fits", path.display())]
+    #[error("{}: {reason}; `aquifer certs` generates a valid set of certificates", path.display())]
     Pem {
         /// The file.
         path: PathBuf,
@@ -98,7 +98,7 @@ pub enum SetupError {
     },
     /// The certificate is not this node's.
     #[error(
-        "{}: the certificate {found}, but this is node {node}: it needs the URI name 'aquifer://node/{node}' among its subject alternative names; `aquifer certs` makes one",
+        "{}: the certificate {found}, but this is node {node}: its subject alternative names must include the URI 'aquifer://node/{node}'; `aquifer certs` generates such a certificate",
         path.display()
     )]
     NotThisNode {
@@ -111,7 +111,7 @@ pub enum SetupError {
     },
     /// The address cannot be listened on.
     #[error(
-        "cannot listen on {address}: {source}; another process may use the port, or the address is not this machine's"
+        "cannot listen on {address}: {source}; check that no other process uses the port and that the address belongs to this host"
     )]
     Listen {
         /// As configured.
@@ -121,7 +121,7 @@ pub enum SetupError {
     },
     /// Plain TCP beyond the machine.
     #[error(
-        "{address} is not a loopback address: between machines the internal port wants mutual TLS; `aquifer certs` makes the certificates"
+        "{address} is not a loopback address, and the internal port requires mutual TLS between hosts; generate the certificates with `aquifer certs`"
     )]
     PlainBeyondLoopback {
         /// As configured.
@@ -133,9 +133,11 @@ pub enum SetupError {
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            "; let the node's user read it, as by `chown root:aquifer FILE` and `chmod 640 FILE`, and enter its directories"
+            "; give the user that runs the node read access to the file and its directories, for example with `chown root:aquifer FILE` and `chmod 640 FILE`"
         }
-        io::ErrorKind::NotFound => "; put the files there that `aquifer certs` made for this node",
+        io::ErrorKind::NotFound => {
+            "; install the files that `aquifer certs` generated for this node at that path"
+        }
         _ => "",
     }
 }

@@ -250,7 +250,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 Some(header) => {
                     let limit = limit(&header);
                     if header.length > limit {
-                        return Err(invalid(format!("a frame of {} bytes, at most {limit}", header.length)));
+                        return Err(invalid(format!(
+                            "a frame of {} bytes exceeds the limit of {limit} bytes",
+                            header.length
+                        )));
                     }
                     let whole = HEADER_BYTES + header.length;
                     if self.buffer.len() >= whole {
@@ -265,7 +268,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let read = match self.silence {
                 None => read.await?,
                 Some(limit) => tokio::time::timeout(limit, read).await.map_err(|_| {
-                    io::Error::new(io::ErrorKind::TimedOut, format!("silent for {limit:?}"))
+                    io::Error::new(io::ErrorKind::TimedOut, format!("no data received for {limit:?}"))
                 })??,
             };
             if read == 0 {
@@ -281,7 +284,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let Some(mut bytes) = self.buffer.get(..HEADER_BYTES) else { return Ok(None) };
         let length = bytes.get_u32() as usize;
         let kind = bytes.get_u8();
-        let kind = Kind::from_byte(kind).ok_or_else(|| invalid(format!("a frame of kind {kind}")))?;
+        let kind = Kind::from_byte(kind).ok_or_else(|| invalid(format!("unknown frame type {kind}")))?;
         let channel = bytes.get_u8();
         bytes.advance(2);
         Ok(Some(Header { kind, channel, id: bytes.get_u64(), length }))
@@ -295,7 +298,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 header.kind.checksum(&frame[..CRC_AT], [&frame[HEADER_BYTES..]]),
             );
             if expected != found {
-                return Err(invalid(format!("CRC32C is {found:08x}, the frame says {expected:08x}")));
+                return Err(invalid(format!(
+                    "frame checksum mismatch: computed CRC32C {found:08x}, expected {expected:08x}"
+                )));
             }
         }
         Ok((header, frame.slice(HEADER_BYTES..)))
@@ -380,7 +385,7 @@ mod tests {
     async fn a_frame_over_the_limit_is_refused_by_its_header() {
         let bytes = written(vec![data(&[b"payload"])], false).await;
         let error = FrameReader::new(&bytes[..HEADER_BYTES], false).read(|_| 6).await.expect_err("too large");
-        assert_eq!(error.to_string(), "a frame of 7 bytes, at most 6");
+        assert_eq!(error.to_string(), "a frame of 7 bytes exceeds the limit of 6 bytes");
     }
 
     #[tokio::test]

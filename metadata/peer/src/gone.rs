@@ -49,7 +49,7 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn ended(&self, end: End) {
-        tracing::debug!(node = %self.node, ?end, "a connection ended");
+        tracing::debug!(node = %self.node, ?end, "a connection to another node was closed");
         // Nobody may be listening.
         let _ = self.news.send(Gone { node: self.node, instance: self.instance, end });
     }

@@ -20,7 +20,7 @@ const ANYBODY: u32 = u32::MAX;
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Form {
+pub(crate) enum ConnectionType {
     /// Many calls, multiplexed.
     Calls = 1,
     /// One stream.
@@ -32,7 +32,7 @@ pub(crate) enum Form {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) class: Class,
-    pub(crate) form: Form,
+    pub(crate) form: ConnectionType,
     pub(crate) node: NodeId,
     pub(crate) wanted: Option<NodeId>,
     /// Drawn by each start of the process.
@@ -55,19 +55,20 @@ impl Hello {
     pub(crate) fn decode(mut bytes: Bytes) -> io::Result<Self> {
         // A later version may append fields, never change these.
         if bytes.len() < HELLO_BYTES || bytes.get_u32() != MAGIC {
-            return Err(invalid("it does not speak the protocol of the internal port".to_owned()));
+            return Err(invalid("the peer does not use the protocol of the internal port".to_owned()));
         }
         let version = bytes.get_u16();
         if version == 0 {
-            return Err(invalid("version 0 of the internal protocol does not exist".to_owned()));
+            return Err(invalid("invalid internal protocol version 0".to_owned()));
         }
         let class = bytes.get_u8();
-        let class = Class::from_byte(class).ok_or_else(|| invalid(format!("connection class {class}")))?;
+        let class =
+            Class::from_byte(class).ok_or_else(|| invalid(format!("unknown connection class {class}")))?;
         let form = match bytes.get_u8() {
-            1 => Form::Calls,
-            2 => Form::Stream,
-            3 => Form::Probe,
-            form => return Err(invalid(format!("connection form {form}"))),
+            1 => ConnectionType::Calls,
+            2 => ConnectionType::Stream,
+            3 => ConnectionType::Probe,
+            form => return Err(invalid(format!("unknown connection type {form}"))),
         };
         let node = NodeId(bytes.get_u32());
         let wanted = Some(bytes.get_u32()).filter(|node| *node != ANYBODY).map(NodeId);
@@ -82,8 +83,13 @@ mod tests {
     #[test]
     fn a_hello_comes_back() {
         for wanted in [None, Some(NodeId(0)), Some(NodeId(7))] {
-            let hello =
-                Hello { class: Class::Bulk, form: Form::Stream, node: NodeId(3), wanted, instance: u64::MAX };
+            let hello = Hello {
+                class: Class::Bulk,
+                form: ConnectionType::Stream,
+                node: NodeId(3),
+                wanted,
+                instance: u64::MAX,
+            };
             assert_eq!(Hello::decode(hello.encode()).expect("well-formed"), hello);
         }
     }

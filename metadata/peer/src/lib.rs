@@ -1,9 +1,9 @@
-//! The internal port: what the nodes of a cluster say to each other, over mutual TLS.
+//! The internal port: communication between the nodes of a cluster, over mutual TLS.
 //!
-//! [`Peers`] reaches the other nodes by id: [`Peers::call`] asks and gets an answer, [`Peers::open`] begins a
-//! stream on a connection of its own, [`Peers::gone`] tells at once when a node's connections break, and
-//! [`Peers::probe`] asks whether its process lives. [`Listener`] serves this node's side with one handler for each
-//! [`Channel`]. The channels are declared by those who use them, with the limits that hold on every connection.
+//! [`Peers`] addresses the other nodes by id: [`Peers::call`] sends a request and returns the response, [`Peers::open`] opens a
+//! stream on a dedicated connection, [`Peers::gone`] immediately reports broken connections, and [`Peers::probe`] checks whether
+//! a node's process is running. [`Listener`] serves incoming requests with one handler per [`Channel`]. The crates that use a
+//! channel declare it, together with its per-connection limits.
 //!
 //! ```text
 //!   call ──> Class::Control ──────┐                        ┌──> Handler of the channel
@@ -14,10 +14,10 @@
 //!                     └──────────> Gone { node, instance, end } <──────┘
 //! ```
 //!
-//! Classes never wait for each other, so that a snapshot does not delay a heartbeat. An error tells whether the
-//! other side may have acted ([`CallError`]). A node is who its certificate says: the URI name
-//! `aquifer://node/ID` among its subject alternative names, signed by the cluster's CA; a certificate without
-//! it opens nothing. It does not know what requests, answers and streams mean.
+//! Connection classes never block each other, so a snapshot does not delay a heartbeat. A [`CallError`] indicates whether the
+//! other node may have processed the request. A node is identified by the URI `aquifer://node/ID` among the subject alternative
+//! names of a certificate that the cluster's CA signed; a certificate without this name is rejected. Requests, responses and
+//! streams are opaque to this crate.
 //!
 //! # A stream, as the WAL's mirrors use it
 //!

@@ -35,11 +35,11 @@ pub(crate) type Writer = FrameWriter<WriteHalf<Box<dyn Io>>>;
 /// A frame on its way to the socket, with what it holds of its channel's limits.
 pub(crate) struct Outgoing {
     pub(crate) frame: Frame,
-    pub(crate) room: Option<Arc<Room>>,
+    pub(crate) room: Option<Arc<ChannelPermit>>,
 }
 
 /// A request's share of its channel's limits on one connection.
-pub(crate) struct Room {
+pub(crate) struct ChannelPermit {
     _call: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
 }
@@ -67,17 +67,17 @@ impl Budget {
         u32::try_from(bytes.clamp(1, self.most)).expect("the budget was clamped to 32 bits")
     }
 
-    pub(crate) async fn room(&self, bytes: usize) -> Room {
+    pub(crate) async fn room(&self, bytes: usize) -> ChannelPermit {
         let open = "a budget is never closed";
         let call = self.calls.clone().acquire_owned().await.expect(open);
         let bytes = self.bytes.clone().acquire_many_owned(self.share(bytes)).await.expect(open);
-        Room { _call: call, _bytes: bytes }
+        ChannelPermit { _call: call, _bytes: bytes }
     }
 
-    pub(crate) fn try_room(&self, bytes: usize) -> Option<Room> {
+    pub(crate) fn try_room(&self, bytes: usize) -> Option<ChannelPermit> {
         let call = self.calls.clone().try_acquire_owned().ok()?;
         let bytes = self.bytes.clone().try_acquire_many_owned(self.share(bytes)).ok()?;
-        Some(Room { _call: call, _bytes: bytes })
+        Some(ChannelPermit { _call: call, _bytes: bytes })
     }
 }
 
@@ -155,9 +155,9 @@ impl Link {
 
     /// One call, until `deadline`.
     pub(crate) async fn call(&self, channel: &Channel, request: Bytes, deadline: Instant) -> Answer {
-        let full =
-            || CallError::NotDelivered(format!("the channel {channel} had no room until the time limit"));
-        let lost = || CallError::NotDelivered("the connection was lost before".to_owned());
+        let full = || CallError::NotDelivered(format!("timed out waiting for capacity on channel {channel}"));
+        let lost =
+            || CallError::NotDelivered("the connection was lost before the request was sent".to_owned());
         let budget = &self.budgets[&channel.id];
         let room = timeout_at(deadline, budget.room(request.len())).await.map_err(|_| full())?;
         let room = Arc::new(room);
@@ -176,7 +176,7 @@ impl Link {
         match timeout_at(deadline, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(CallError::NoAnswer("the connection was lost".to_owned())),
-            Err(_) => Err(CallError::NoAnswer("the time limit passed".to_owned())),
+            Err(_) => Err(CallError::NoAnswer("the request timed out".to_owned())),
         }
     }
 }
@@ -231,7 +231,9 @@ async fn answers(
             Kind::Declined => pending.answer(header.id, Err(CallError::NotDelivered(text(&payload)))),
             Kind::Ping => {}
             Kind::Goodbye => return Ok(Closed::There),
-            kind => return Err(invalid(format!("a frame of kind {kind:?} in answer to calls"))),
+            kind => {
+                return Err(invalid(format!("unexpected frame of type {kind:?} in response to a request")));
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_runtime::{Backoff, OnEnd, TaskGroup};
 use aquifer_types::NodeId;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -21,7 +21,7 @@ use crate::channel::{Channel, Class, MAX_PAYLOAD_BYTES};
 use crate::error::{CallError, DialError};
 use crate::frame::{Frame, FrameReader, FrameWriter, KNOWS_CHECKED, Kind, invalid};
 use crate::gone::{End, Gone, NEWS, Report};
-use crate::hello::{Form, HELLO_BYTES, Hello};
+use crate::hello::{ConnectionType, HELLO_BYTES, Hello};
 use crate::link::{Closed, Link, REASON_BYTES, Reader, Writer, text};
 use crate::serve::{Caller, Served};
 use crate::stream::{StreamReceiver, StreamSender};
@@ -142,7 +142,8 @@ impl Peers {
     /// # Errors
     /// If nobody was found within `limit`.
     pub async fn discover(&self, address: &str, limit: Duration) -> Result<NodeId, DialError> {
-        let dialled = timeout(limit, self.inner.dial(address, None, Class::Control, Form::Probe)).await;
+        let dialled =
+            timeout(limit, self.inner.dial(address, None, Class::Control, ConnectionType::Probe)).await;
         let opened = dialled.unwrap_or_else(|_| Err(silent(address, limit)))?;
         self.learn(opened.node, |addresses| addresses.found(address));
         Ok(opened.node)
@@ -153,20 +154,20 @@ impl Peers {
     /// A process that is about to end may still let somebody connect, and say nothing: that is asked again within `limit`.
     pub async fn probe(&self, node: NodeId, address: &str, limit: Duration) -> Probe {
         let deadline = Instant::now() + limit;
-        let mut pause = PROBE_AGAIN;
+        let mut backoff = Backoff::new(PROBE_AGAIN, limit);
         loop {
-            let dial = self.inner.dial(address, Some(node), Class::Control, Form::Probe);
+            let dial = self.inner.dial(address, Some(node), Class::Control, ConnectionType::Probe);
             match timeout_at(deadline, dial).await {
                 Ok(Ok(opened)) => return Probe::Alive { instance: opened.instance },
                 Ok(Err(DialError::Refused { .. })) => return Probe::Refused,
                 Ok(Err(DialError::Stranger { .. })) | Err(_) => return Probe::Silent,
                 Ok(Err(DialError::Unreachable { .. })) => {}
             }
+            let pause = backoff.next_delay();
             if Instant::now() + pause >= deadline {
                 return Probe::Silent;
             }
             sleep(pause).await;
-            pause *= 2;
         }
     }
 
@@ -187,7 +188,8 @@ impl Peers {
         let deadline = Instant::now() + limit;
         if request.len() > channel.max_bytes {
             let (bytes, most) = (request.len(), channel.max_bytes);
-            let reason = format!("a request of {bytes} bytes, the channel {channel} allows {most}");
+            let reason =
+                format!("a request of {bytes} bytes exceeds the limit of {most} bytes for channel {channel}");
             return Err(CallError::NotDelivered(reason));
         }
         if node == self.inner.node {
@@ -211,7 +213,7 @@ impl Peers {
     ) -> Result<(StreamSender, StreamReceiver), CallError> {
         let deadline = Instant::now() + limit;
         let address = self.known(node)?;
-        let dial = self.inner.dial(&address, Some(node), channel.class, Form::Stream);
+        let dial = self.inner.dial(&address, Some(node), channel.class, ConnectionType::Stream);
         let opened = timeout_at(deadline, dial).await.unwrap_or_else(|_| Err(silent(&address, limit)));
         let opened = opened.inspect_err(|_| self.inner.missed(node, &address))?;
         let Opened { node, instance, mut reader, mut writer } = opened;
@@ -222,7 +224,7 @@ impl Peers {
         let answer = match timeout_at(deadline, exchange).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => return Err(CallError::NoAnswer(error.to_string())),
-            Err(_) => return Err(CallError::NoAnswer("the time limit passed".to_owned())),
+            Err(_) => return Err(CallError::NoAnswer("the request timed out".to_owned())),
         };
         match answer {
             (header, answer) if header.kind == Kind::Opened => {
@@ -237,7 +239,7 @@ impl Peers {
                 Ok((sender, StreamReceiver { node, channel: *channel, reader, report, ended: false }))
             }
             (header, reason) if header.kind == Kind::Declined => Err(CallError::NotDelivered(text(&reason))),
-            (header, _) => Err(CallError::NoAnswer(format!("a frame of kind {:?}", header.kind))),
+            (header, _) => Err(CallError::NoAnswer(format!("unexpected frame of type {:?}", header.kind))),
         }
     }
 
@@ -249,7 +251,7 @@ impl Peers {
     fn known(&self, node: NodeId) -> Result<String, DialError> {
         self.address(node).ok_or_else(|| DialError::Unreachable {
             address: format!("node {node}"),
-            reason: "its address is not known".to_owned(),
+            reason: "the node's address is unknown".to_owned(),
         })
     }
 
@@ -265,7 +267,7 @@ impl Peers {
         };
         match timeout_at(deadline, handler.handle(caller, request)).await {
             Ok(answer) => answer.map_err(|declined| CallError::NotDelivered(declined.0)),
-            Err(_) => Err(CallError::NoAnswer("the time limit passed".to_owned())),
+            Err(_) => Err(CallError::NoAnswer("the request timed out".to_owned())),
         }
     }
 
@@ -334,7 +336,7 @@ impl Inner {
 
     /// Makes a connection for calls, with a task that drives it.
     async fn connect(&self, address: &str, node: NodeId, class: Class) -> Result<Link, DialError> {
-        let dial = self.dial(address, Some(node), class, Form::Calls);
+        let dial = self.dial(address, Some(node), class, ConnectionType::Calls);
         let opened = timeout(DIAL_LIMIT, dial).await.unwrap_or_else(|_| Err(silent(address, DIAL_LIMIT)));
         let opened = opened.inspect_err(|_| self.missed(node, address))?;
         let (link, task) = Link::new(self.channels.clone());
@@ -358,7 +360,7 @@ impl Inner {
         address: &str,
         wanted: Option<NodeId>,
         class: Class,
-        form: Form,
+        form: ConnectionType,
     ) -> Result<Opened, DialError> {
         let Wire { io, proven, sealed } = self.transport.dial(address).await?;
         let stranger = |reason: String| DialError::Stranger { address: address.to_owned(), reason };
@@ -373,7 +375,7 @@ impl Inner {
             match header.kind {
                 Kind::Hello => Hello::decode(payload).map(Ok),
                 Kind::Declined => Ok(Err(text(&payload))),
-                kind => Err(invalid(format!("a frame of kind {kind:?} instead of a hello"))),
+                kind => Err(invalid(format!("expected a handshake, but received a frame of type {kind:?}"))),
             }
         };
         let theirs = match exchange.await {
@@ -391,15 +393,20 @@ impl Inner {
         };
         if let Some(proven) = proven.filter(|proven| *proven != theirs.node) {
             let node = theirs.node;
-            return Err(stranger(format!("it says that it is node {node} with node {proven}'s certificate")));
+            return Err(stranger(format!(
+                "the peer claims to be node {node} but presented the certificate of node {proven}"
+            )));
         }
         if let Some(wanted) = wanted.filter(|wanted| *wanted != theirs.node) {
-            return Err(stranger(format!("it is node {}, not node {wanted}", theirs.node)));
+            return Err(stranger(format!("the peer is node {}, not node {wanted}", theirs.node)));
         }
         Ok(Opened { node: theirs.node, instance: theirs.instance, reader, writer })
     }
 }
 
 fn silent(address: &str, limit: Duration) -> DialError {
-    DialError::Unreachable { address: address.to_owned(), reason: format!("no connection within {limit:?}") }
+    DialError::Unreachable {
+        address: address.to_owned(),
+        reason: format!("could not connect within {limit:?}"),
+    }
 }

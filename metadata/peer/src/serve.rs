@@ -19,9 +19,10 @@ use crate::channel::Channel;
 use crate::error::Declined;
 use crate::frame::{Frame, FrameReader, FrameWriter, Header, KNOWS_CHECKED, Kind, invalid};
 use crate::gone::{End, Report};
-use crate::hello::{Form, HELLO_BYTES, Hello};
+use crate::hello::{ConnectionType, HELLO_BYTES, Hello};
 use crate::link::{
-    Budget, Closed, Outgoing, QUEUE_FRAMES, Reader, Room, SILENCE_LIMIT, Writer, next, reason, write_queue,
+    Budget, ChannelPermit, Closed, Outgoing, QUEUE_FRAMES, Reader, SILENCE_LIMIT, Writer, next, reason,
+    write_queue,
 };
 use crate::peers::{DIAL_LIMIT, Inner, Peers};
 use crate::stream::{StreamReceiver, StreamSender};
@@ -136,7 +137,7 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
             accepted = inner.transport.accept() => match accepted {
                 Ok(arrival) => arrival,
                 Err(error) => {
-                    tracing::warn!(%error, "a connection to the internal port could not be accepted");
+                    tracing::warn!(%error, "could not accept a connection on the internal port");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
@@ -150,7 +151,7 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
                 biased;
                 welcomed = timeout(DIAL_LIMIT, inner.welcome(arrival)) => welcomed,
                 () = slot.evicted() => {
-                    tracing::info!(peer, "closed a connection to the internal port: too many are in their handshake");
+                    tracing::info!(peer, "closed a connection to the internal port: too many handshakes are in progress");
                     return Ok(());
                 }
                 // Nobody is known to be there who would be told.
@@ -160,8 +161,8 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
             match welcomed {
                 Ok(Ok(welcomed)) => inner.converse(welcomed).await,
                 // Strangers and port scans are no failure of ours.
-                Ok(Err(error)) => tracing::info!(peer, %error, "a connection to the internal port was turned away"),
-                Err(_) => tracing::info!(peer, "a connection to the internal port did not say who it is"),
+                Ok(Err(error)) => tracing::info!(peer, %error, "rejected a connection to the internal port"),
+                Err(_) => tracing::info!(peer, "closed a connection to the internal port: the handshake timed out"),
             }
             Ok::<_, io::Error>(())
         });
@@ -169,14 +170,14 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
 }
 
 /// A caller that has proven who it is.
-struct Welcomed {
+struct AcceptedConnection {
     hello: Hello,
     reader: Reader,
     writer: Writer,
 }
 
 impl Inner {
-    async fn welcome(&self, arrival: Arrival) -> io::Result<Welcomed> {
+    async fn welcome(&self, arrival: Arrival) -> io::Result<AcceptedConnection> {
         let wire = arrival.await?;
         let (read, write) = tokio::io::split(wire.io);
         let (mut reader, mut writer) =
@@ -184,19 +185,23 @@ impl Inner {
         let first = reader.read(|_| HELLO_BYTES).await?;
         let (header, payload) = first.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
         if header.kind != Kind::Hello {
-            return Err(invalid(format!("a frame of kind {:?} instead of a hello", header.kind)));
+            return Err(invalid(format!(
+                "expected a handshake, but received a frame of type {:?}",
+                header.kind
+            )));
         }
         let hello = Hello::decode(payload)?;
         let refusal = match (hello.wanted, wire.proven) {
             (Some(wanted), _) if wanted != self.node => {
                 Some(format!("this is node {}, not node {wanted}", self.node))
             }
-            (_, Some(proven)) if proven != hello.node => {
-                Some(format!("you say you are node {} with node {proven}'s certificate", hello.node))
-            }
+            (_, Some(proven)) if proven != hello.node => Some(format!(
+                "the connecting node claims to be node {} but presented the certificate of node {proven}",
+                hello.node
+            )),
             // A node that looks for the others may find itself.
             _ if hello.node == self.node && hello.instance != self.instance => {
-                Some(format!("this is node {} too; node.id must be different on each node", self.node))
+                Some(format!("both nodes have node.id {}; node.id must be different on each node", self.node))
             }
             _ => None,
         };
@@ -206,22 +211,22 @@ impl Inner {
         }
         let mine = Hello { node: self.node, wanted: Some(hello.node), instance: self.instance, ..hello };
         writer.write([Frame::new(Kind::Hello, 0, 0, mine.encode())]).await?;
-        Ok(Welcomed { hello, reader, writer })
+        Ok(AcceptedConnection { hello, reader, writer })
     }
 
-    async fn converse(self: Arc<Self>, welcomed: Welcomed) {
-        let Welcomed { hello, reader, writer } = welcomed;
+    async fn converse(self: Arc<Self>, welcomed: AcceptedConnection) {
+        let AcceptedConnection { hello, reader, writer } = welcomed;
         let caller = Caller { node: hello.node, instance: hello.instance };
         let report = Report { news: self.news.clone(), node: caller.node, instance: caller.instance };
         match hello.form {
             // It has its answer.
-            Form::Probe => {}
-            Form::Calls => match self.answer_calls(caller, reader, writer).await {
+            ConnectionType::Probe => {}
+            ConnectionType::Calls => match self.answer_calls(caller, reader, writer).await {
                 Ok(Closed::Here) => {}
                 Ok(Closed::There) => report.ended(End::Goodbye),
                 Err(error) => report.ended(End::of(&error)),
             },
-            Form::Stream => tokio::select! {
+            ConnectionType::Stream => tokio::select! {
                 () = self.tasks.stopping().cancelled() => {}
                 served = self.answer_stream(caller, reader, writer, report.clone()) => {
                     if let Err(error) = served {
@@ -268,7 +273,7 @@ impl Inner {
                                 true => continue,
                                 false => "this channel is not served here",
                             },
-                            Some(None) => "too much of this channel is under way",
+                            Some(None) => "too many requests are in flight on this channel",
                             None => "this channel is not known here",
                         };
                     let frame = Frame::new(Kind::Declined, header.channel, header.id, reason(refusal));
@@ -276,7 +281,11 @@ impl Inner {
                 }
                 Kind::Ping => {}
                 Kind::Goodbye => return Ok(Closed::There),
-                kind => return Err(invalid(format!("a frame of kind {kind:?} among requests"))),
+                kind => {
+                    return Err(invalid(format!(
+                        "expected a request, but received a frame of type {kind:?}"
+                    )));
+                }
             }
         }
     }
@@ -287,7 +296,7 @@ impl Inner {
         caller: Caller,
         header: Header,
         request: Bytes,
-        room: Room,
+        room: ChannelPermit,
         replies: &mpsc::Sender<Outgoing>,
     ) -> bool {
         let Some(Served::Calls(handler)) = self.served.lock().get(&header.channel).cloned() else {
@@ -327,7 +336,10 @@ impl Inner {
         };
         let (header, opening) = next(&mut reader, limit).await?;
         if header.kind != Kind::Open {
-            return Err(invalid(format!("a frame of kind {:?} instead of an opening", header.kind)));
+            return Err(invalid(format!(
+                "expected a request to open a stream, but received a frame of type {:?}",
+                header.kind
+            )));
         }
         let served = self.served.lock().get(&header.channel).cloned();
         let opened = match served {
@@ -349,7 +361,11 @@ impl Inner {
     }
 }
 
-async fn put(queue: &mpsc::Sender<Outgoing>, frame: Frame, room: Option<Arc<Room>>) -> io::Result<()> {
+async fn put(
+    queue: &mpsc::Sender<Outgoing>,
+    frame: Frame,
+    room: Option<Arc<ChannelPermit>>,
+) -> io::Result<()> {
     let closed = |_| io::Error::from(io::ErrorKind::ConnectionAborted);
     queue.send(Outgoing { frame, room }).await.map_err(closed)
 }

@@ -72,7 +72,7 @@ impl StreamSender {
     async fn write(&mut self, frame: Frame) -> Result<(), StreamError> {
         let broken = |source| StreamError::Broken { node: self.node, source };
         if self.torn {
-            return Err(broken(io::Error::other("an earlier frame was not sent whole")));
+            return Err(broken(io::Error::other("an earlier frame was not sent completely")));
         }
         self.torn = true;
         self.writer.write([frame]).await.map_err(broken)?;
@@ -113,7 +113,7 @@ impl StreamReceiver {
             Ok(Some((header, payload))) => match header.kind {
                 Kind::Data | Kind::Checked => return Ok(Some(payload)),
                 Kind::End => Ok(()),
-                kind => Err(invalid(format!("a frame of kind {kind:?} in a stream"))),
+                kind => Err(invalid(format!("unexpected frame of type {kind:?} in a stream"))),
             },
             Ok(None) => Err(io::ErrorKind::UnexpectedEof.into()),
             Err(error) => Err(error),

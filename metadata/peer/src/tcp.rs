@@ -50,7 +50,8 @@ pub struct Reserved(TcpSocket);
 pub async fn reserve(address: impl ToSocketAddrs) -> io::Result<Reserved> {
     let deadline = Instant::now() + FREE_WITHIN;
     loop {
-        let mut refused = io::Error::new(io::ErrorKind::InvalidInput, "the host has no address");
+        let mut refused =
+            io::Error::new(io::ErrorKind::InvalidInput, "the host name does not resolve to any address");
         for address in lookup_host(&address).await? {
             match Reserved::bind(address) {
                 Ok(reserved) => return Ok(reserved),
@@ -156,7 +157,7 @@ impl Transport for TcpTransport {
             prepare(&socket).map_err(failed)?;
             let Some(tls) = &self.tls else {
                 if !socket.peer_addr().map_err(failed)?.ip().is_loopback() {
-                    return Err(stranger("between machines the internal port wants mutual TLS".to_owned()));
+                    return Err(stranger("the internal port requires mutual TLS between hosts".to_owned()));
                 }
                 return Ok(Wire { io: Box::new(socket), proven: None, sealed: false });
             };
@@ -192,8 +193,8 @@ impl Transport for TcpTransport {
 }
 
 fn proven(certificates: Option<&[CertificateDer<'_>]>) -> Result<NodeId, String> {
-    let certificate = certificates.and_then(<[_]>::first).ok_or("it shows no certificate")?;
-    tls::node_of(certificate).map_err(|reason| format!("its certificate {reason}"))
+    let certificate = certificates.and_then(<[_]>::first).ok_or("the peer presented no certificate")?;
+    tls::node_of(certificate).map_err(|reason| format!("the peer's certificate {reason}"))
 }
 
 /// Small frames go out at once, and a host that is gone is noticed.

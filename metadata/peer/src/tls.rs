@@ -126,7 +126,7 @@ fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
     let chain = certificates(&files.certificate)?;
     match node_of(&chain[0]) {
         Ok(found) if found == node => {}
-        Ok(found) => return Err(not_this_node(files, format!("is node {found}'s"), node)),
+        Ok(found) => return Err(not_this_node(files, format!("belongs to node {found}"), node)),
         Err(reason) => return Err(not_this_node(files, reason, node)),
     }
     let validity = validity(&chain[0]).unwrap_or((i64::MIN, i64::MAX));
@@ -134,7 +134,7 @@ fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
     let trusted = Arc::new(trusted.map_err(|error| unfit_file(&files.ca, error.to_string()))?);
     let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| match error {
         pem::Error::Io(source) => SetupError::File { path: files.key.clone(), source },
-        error => unfit_file(&files.key, format!("no private key: {error}")),
+        error => unfit_file(&files.key, format!("could not read a private key: {error}")),
     })?;
     let own_rejection = trusted.verify_for_both_roles(&chain[0], &chain[1..], UnixTime::now()).err();
     let own =
@@ -165,8 +165,8 @@ pub(crate) fn node_of(certificate: &CertificateDer<'_>) -> Result<NodeId, String
     let mut nodes = certificate.valid_uri_names().filter_map(|name| name.strip_prefix(SCHEME)?.parse().ok());
     match (nodes.next(), nodes.next()) {
         (Some(node), None) => Ok(NodeId(node)),
-        (None, _) => Err("names no node".to_owned()),
-        (Some(_), Some(_)) => Err("names several nodes".to_owned()),
+        (None, _) => Err("contains no node id".to_owned()),
+        (Some(_), Some(_)) => Err("contains more than one node id".to_owned()),
     }
 }
 
@@ -175,7 +175,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SetupError>
     match found {
         Ok(found) if found.is_empty() => Err(unfit_file(
             path,
-            "it holds no certificate in PEM, the only format of the internal port".to_owned(),
+            "the file contains no PEM certificate, and the internal port supports only PEM".to_owned(),
         )),
         Ok(found) => Ok(found),
         Err(pem::Error::Io(source)) => Err(SetupError::File { path: path.to_owned(), source }),

@@ -30,20 +30,25 @@ impl Quorum {
             match timeout(JOIN_LIMIT, current).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return Err(CallError::NotDelivered(error.to_string())),
-                Err(_) => return Err(CallError::NotDelivered("the leader hears no majority".to_owned())),
+                Err(_) => {
+                    return Err(CallError::NotDelivered(
+                        "the quorum leader cannot reach a majority of the voters".to_owned(),
+                    ));
+                }
             }
             if self.image().is_decommissioned(node) {
                 return Ok(Err(NotJoined::Refused(Rejection::Decommissioned { node })));
             }
         }
         if self.image().broker(node).and_then(|broker| broker.leaving) == Some(Leaving::Decommission) {
-            let reason =
-                format!("node {node} is being decommissioned; `aquifer node resume {node}` takes that back");
+            let reason = format!(
+                "node {node} is being decommissioned; to cancel the decommissioning, run `aquifer node resume {node}`"
+            );
             return Err(CallError::NotDelivered(reason));
         }
         if self.votes_elsewhere(&peer) {
             return Err(CallError::NotDelivered(format!(
-                "node {node} votes with another metadata.dir and answers: two processes run with its node.id"
+                "node {node} is already an active voter with a different metadata.dir: two processes are running with the same node.id"
             )));
         }
         self.add_voter(peer, JOIN_LIMIT).await.map(Ok).map_err(|error| CallError::NoAnswer(error.to_string()))

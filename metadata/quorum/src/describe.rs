@@ -68,14 +68,16 @@ impl Quorum {
 
     async fn describe_members(&self) -> Result<Described, ReadIndexError> {
         let Some(leader) = self.leader() else {
-            return Err(ReadIndexError("no leader is known".to_owned()));
+            return Err(ReadIndexError("the quorum leader is unknown".to_owned()));
         };
         if leader.node == self.node() {
             return self.describe_here().await;
         }
         match self.inner().network.call(&leader, Request::Describe, ANSWER_LIMIT).await {
             Ok(Response::Describe(answer)) => answer,
-            Ok(_) => Err(ReadIndexError(format!("node {} gave an answer of another kind", leader.node))),
+            Ok(_) => {
+                Err(ReadIndexError(format!("node {} returned an unexpected response type", leader.node)))
+            }
             Err(error) => Err(ReadIndexError(format!("node {}: {error}", leader.node))),
         }
     }
@@ -104,7 +106,7 @@ impl Quorum {
         let receiver = self.inner().raft.metrics();
         let metrics = receiver.borrow_watched();
         let (Some(heard), Some(matched)) = (&metrics.heartbeat, &metrics.replication) else {
-            return Err(ReadIndexError(format!("node {} does not lead", self.node())));
+            return Err(ReadIndexError(format!("node {} is not the quorum leader", self.node())));
         };
         let membership = metrics.membership_config.membership();
         let members = membership.nodes().map(|(id, node)| {

@@ -82,7 +82,7 @@ impl Directory {
         }
         // What a crash left of a snapshot is no reason to be without room.
         let _ = fs::remove_file(dir.join(UNFINISHED));
-        let free = free_bytes(dir).map_err(io_error("ask for free space of", dir))?;
+        let free = free_bytes(dir).map_err(io_error("determine the free space of", dir))?;
         if free < DISK_RESERVE_BYTES {
             return Err(StartError::DiskFull { dir: dir.to_owned(), free, needed: DISK_RESERVE_BYTES });
         }

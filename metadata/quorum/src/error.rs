@@ -25,7 +25,7 @@ pub enum StartError {
     },
     /// Another process holds the directory.
     #[error(
-        "metadata.dir {} is in use by another process; stop it, or give this node a metadata.dir of its own",
+        "metadata.dir {} is in use by another process; stop that process, or give this node its own metadata.dir",
         dir.display()
     )]
     Locked {
@@ -60,7 +60,7 @@ pub enum StartError {
     },
     /// The directory belongs to another node.
     #[error(
-        "metadata.dir {} belongs to node.id {found}, but this node has node.id {expected}; a voter that starts with another's log breaks the quorum, so give each node its own directory",
+        "metadata.dir {} belongs to node.id {found}, but this node has node.id {expected}; starting a voter with another node's log would corrupt the quorum, so give each node its own directory",
         dir.display()
     )]
     WrongNode {
@@ -73,7 +73,7 @@ pub enum StartError {
     },
     /// A later release wrote this file.
     #[error(
-        "{} has format {found}, this release reads up to {supported}; start the release that wrote it, or a later one",
+        "{} has format version {found}, but this release supports versions up to {supported}; run the release that wrote it, or a later one",
         path.display()
     )]
     LaterFormat {
@@ -86,7 +86,7 @@ pub enum StartError {
     },
     /// A file is damaged.
     #[error(
-        "{} is damaged: {reason}; with other voters alive, replace this member by a new one with an empty metadata.dir, otherwise restore metadata.dir from a backup",
+        "{} is damaged: {reason}; if other voters are running, replace this member with a new one that has an empty metadata.dir; otherwise restore metadata.dir from a backup",
         path.display()
     )]
     Damaged {
@@ -99,7 +99,7 @@ pub enum StartError {
     #[error("the metadata quorum cannot be formed: {0}")]
     Formation(String),
     /// Raft refused to start.
-    #[error("the raft core did not start on metadata.dir {}: {reason}", dir.display())]
+    #[error("could not start Raft with metadata.dir {}: {reason}", dir.display())]
     Raft {
         /// `metadata.dir`.
         dir: PathBuf,
@@ -108,7 +108,7 @@ pub enum StartError {
     },
     /// The only voter was not elected, which takes two syncs.
     #[error(
-        "the only voter was not elected within {waited:?}: {reason}; the disk under metadata.dir may be stalled"
+        "the only voter was not elected leader within {waited:?}: {reason}; the disk of metadata.dir may be stalled"
     )]
     NotReady {
         /// How long the start waited.
@@ -139,7 +139,7 @@ pub enum ProposeError {
     },
     /// The file system under `metadata.dir` is nearly full, and the last bytes are kept for elections and restarts.
     #[error(
-        "metadata.dir {} on node {node} has only {free} bytes free, {needed} are kept in reserve: changes are refused until space is freed",
+        "metadata.dir {} on node {node} has only {free} bytes free, but {needed} bytes must remain free; metadata changes are rejected until space is freed",
         dir.display()
     )]
     DiskFull {
@@ -153,7 +153,9 @@ pub enum ProposeError {
         needed: u64,
     },
     /// The command is larger than an entry may be.
-    #[error("the command has {bytes} bytes encoded, more than the limit of {limit}; split it")]
+    #[error(
+        "the encoded metadata command has {bytes} bytes, which exceeds the limit of {limit}; split it into smaller requests"
+    )]
     TooLarge {
         /// Its encoded size.
         bytes: usize,
@@ -161,7 +163,7 @@ pub enum ProposeError {
         limit: usize,
     },
     /// Too many proposals are under way.
-    #[error("{limit} proposals are already waiting on node {node}; try again")]
+    #[error("{limit} metadata changes are already pending on node {node}; try again")]
     Busy {
         /// The node.
         node: NodeId,
@@ -205,7 +207,7 @@ pub struct ReadIndexError(pub String);
 
 /// The member stopped, so the feed has ended.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the metadata feed of node {node} has ended: {reason}")]
+#[error("metadata replication to node {node} has stopped: {reason}")]
 pub struct FeedEnded {
     /// The node.
     pub node: NodeId,
@@ -215,7 +217,7 @@ pub struct FeedEnded {
 
 /// Why the voters could not be changed.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the voters of the metadata quorum were not changed: {0}")]
+#[error("could not change the voters of the metadata quorum: {0}")]
 pub struct MembershipError(pub String);
 
 fn leader_text(leader: Option<NodeId>) -> String {

@@ -47,7 +47,7 @@ impl Quorum {
             while metrics.borrow_and_update().current_leader == Some(me) && metrics.changed().await.is_ok() {}
         };
         if tokio::time::timeout(limit, handed_over).await.is_err() {
-            tracing::warn!(node = %self.inner().node, %heir, "the lead was not taken over in time");
+            tracing::warn!(node = %self.inner().node, %heir, "the transfer of the metadata quorum leadership timed out");
         }
     }
 
@@ -78,7 +78,7 @@ impl Quorum {
                         break;
                     }
                     if heir != self.node() {
-                        tracing::warn!(%heir, reason = %full, "giving the lead of the metadata quorum away");
+                        tracing::warn!(%heir, reason = %full, "transferring the leadership of the metadata quorum to another voter");
                         self.transfer_lead(heir).await;
                         sleep(HEIR_SILENCE).await;
                     }
@@ -123,7 +123,7 @@ impl Quorum {
         if known != term || Role::of(state) != Role::Follower || self.check_space().is_err() {
             return;
         }
-        tracing::info!(node = %self.node(), after = term, "running for the lead of the metadata quorum");
+        tracing::info!(node = %self.node(), after = term, "starting an election for the leadership of the metadata quorum");
         let request = TransferLeaderRequest::new(vote, self.inner().member, None);
         let refused = match self.inner().raft.handle_transfer_leader(request).await {
             Ok(Ok(())) => return,
@@ -132,7 +132,7 @@ impl Quorum {
             // A member that has stopped runs for nothing.
             Err(error) => error.to_string(),
         };
-        tracing::debug!(refused, "this member does not run for the lead");
+        tracing::debug!(refused, "could not start an election");
     }
 
     /// This member's part, as [`Self::status`] tells it with everything else.

@@ -1,8 +1,8 @@
-//! The metadata quorum: one replicated log of commands, by openraft on sled.
+//! The metadata quorum: a replicated log of commands, built on openraft and sled.
 //!
-//! [`Quorum::start`] opens `metadata.dir` and runs one member; [`Quorum::propose`] puts a command into the log and
-//! gives the image's verdict; [`Quorum::pull`] is the feed that brokers follow. A member is one of 1, 3 or 5 voters;
-//! brokers are not members, they pull.
+//! [`Quorum::start`] opens `metadata.dir` and runs one member. [`Quorum::propose`] appends a command to the log and returns the
+//! result of applying it. [`Quorum::pull`] serves the feed that brokers replicate. A quorum has 1, 3 or 5 voters; brokers are
+//! observers, not members.
 //!
 //! ```text
 //!   propose ──> raft ──> log (sled, flush + fdatasync) ──┐ a majority has it
@@ -13,13 +13,13 @@
 //!                                          └──> feed ──> pull (entries, or the image for who is far behind)
 //! ```
 //!
-//! Between processes the network is the internal port: [`PeerNetwork`] calls, [`serve`] answers,
-//! [`agree_on_formation`] tells a blank controller whether to found the cluster or to join it, [`stay_joined`] makes
-//! it a voter, and [`RemoteQuorum`] is the quorum as a broker sees it that is no member.
+//! Members in different processes communicate through the internal port: [`PeerNetwork`] sends requests and [`serve`] handles
+//! them. [`agree_on_formation`] decides whether a controller with an empty directory bootstraps the cluster or joins it, and
+//! [`stay_joined`] makes the controller a voter. [`RemoteQuorum`] gives a broker that is not a member access to the quorum.
 //!
-//! Durable means: in sled's file and through the device's cache, on a majority, before a proposer hears of it.
-//! Restart = snapshot + the log after it. It does not know what commands mean, Kafka, or how peers are reached
-//! (the [`Network`] seam, with [`Router`] for one process).
+//! A proposal is acknowledged only after a majority has written it to sled's file and flushed the device's cache. A restart loads
+//! the snapshot and replays the log after it. Out of scope: the meaning of commands, Kafka, and the transport (the [`Network`]
+//! trait, with [`Router`] for members in one process).
 
 mod admission;
 mod config;

@@ -33,10 +33,10 @@ pub struct Observer {
 
 /// The observers that ask this controller.
 #[derive(Debug, Default)]
-pub(crate) struct Observers(Mutex<BTreeMap<NodeId, Asked>>);
+pub(crate) struct Observers(Mutex<BTreeMap<NodeId, LastFetch>>);
 
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct LastFetch {
     end: LogIndex,
     at: Instant,
 }
@@ -45,9 +45,9 @@ impl Observers {
     /// `node` asks for what follows entry `end`.
     pub(crate) fn asks(&self, node: NodeId, end: LogIndex) {
         let mut observers = self.lock();
-        observers.insert(node, Asked { end, at: Instant::now() });
+        observers.insert(node, LastFetch { end, at: Instant::now() });
         if observers.len() > MOST {
-            let silent = observers.iter().min_by_key(|(_, asked)| asked.at).map(|(node, _)| *node);
+            let silent = observers.iter().min_by_key(|(_, fetch)| fetch.at).map(|(node, _)| *node);
             silent.and_then(|node| observers.remove(&node));
         }
     }
@@ -55,14 +55,14 @@ impl Observers {
     /// Who follows.
     pub(crate) fn list(&self) -> Vec<Observer> {
         let mut observers = self.lock();
-        observers.retain(|_, asked| asked.at.elapsed() < FORGET_AFTER);
+        observers.retain(|_, fetch| fetch.at.elapsed() < FORGET_AFTER);
         let known = observers.iter();
         known
-            .map(|(node, asked)| Observer { node: *node, end: asked.end, silent: asked.at.elapsed() })
+            .map(|(node, fetch)| Observer { node: *node, end: fetch.end, silent: fetch.at.elapsed() })
             .collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Asked>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, LastFetch>> {
         // Only a map that is whole between two statements.
         self.0.lock()
     }

@@ -444,11 +444,11 @@ impl Quorum {
     /// Stops the member and releases its storage: afterwards it can be started again from there.
     pub async fn shutdown(&self) {
         if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::error!(node = %self.inner.node, %error, "the raft core ended badly");
+            tracing::error!(node = %self.inner.node, %error, "Raft did not shut down cleanly");
         }
         self.inner.stopped.cancel();
         if let Err(left) = self.inner.tasks.shutdown(STOP_LIMIT).await {
-            tracing::error!(node = %self.inner.node, left, "tasks of the metadata quorum did not end");
+            tracing::error!(node = %self.inner.node, left, "some tasks of the metadata quorum did not stop in time");
         }
         let (backend, snapshots) = (self.inner.backend.clone(), self.inner.machine.snapshots().clone());
         let closed = aquifer_runtime::blocking(move || {
@@ -456,7 +456,7 @@ impl Quorum {
             backend.close();
         });
         if let Err(error) = closed.await {
-            tracing::error!(node = %self.inner.node, %error, "the metadata directory was not closed");
+            tracing::error!(node = %self.inner.node, %error, "could not close the metadata directory");
         }
         if let Some(directory) = &self.inner.directory {
             directory.release();
@@ -488,7 +488,7 @@ impl Quorum {
         let unknown = |reason: String| ProposeError::Unknown { reason };
         let written = tokio::time::timeout(inner.propose_limit, inner.raft.client_write(proposal)).await;
         let Ok(written) = written else {
-            return Err(unknown(format!("it was not committed within {:?}", inner.propose_limit)));
+            return Err(unknown(format!("the change was not committed within {:?}", inner.propose_limit)));
         };
         match written {
             Ok(response) => {
@@ -510,15 +510,15 @@ impl Quorum {
             answer = asked => answer,
             // A host that is gone says nothing for seconds, and its successor is there.
             other = self.other_leader(leader) => {
-                let reason = format!("node {leader} was succeeded by node {other} before it answered");
+                let reason = format!("the quorum leader changed from node {leader} to node {other} before a response arrived");
                 return Err(ProposeError::Unknown { reason });
             }
         };
         match answer {
             Ok(Response::Propose(result)) => result,
-            Ok(_) => {
-                Err(ProposeError::Unknown { reason: format!("node {leader} gave an answer of another kind") })
-            }
+            Ok(_) => Err(ProposeError::Unknown {
+                reason: format!("node {leader} returned an unexpected response type"),
+            }),
             Err(CallError::NotDelivered(_)) => Err(no_leader),
             Err(CallError::NoAnswer(reason)) => Err(ProposeError::Unknown { reason }),
         }
@@ -541,7 +541,9 @@ impl Quorum {
         match tokio::time::timeout(limit, change).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(MembershipError(error.to_string())),
-            Err(_) => Err(MembershipError(format!("not committed within {limit:?}; it may still be"))),
+            Err(_) => Err(MembershipError(format!(
+                "the change was not committed within {limit:?}, but may still take effect"
+            ))),
         }
     }
 }

@@ -21,14 +21,16 @@ impl Quorum {
     /// No leader that a majority follows was reached. Ends within a second.
     pub async fn read_index(&self) -> Result<LogIndex, ReadIndexError> {
         let Some(leader) = self.leader() else {
-            return Err(ReadIndexError("no leader is known".to_owned()));
+            return Err(ReadIndexError("the quorum leader is unknown".to_owned()));
         };
         if leader.node == self.node() {
             return self.read_index_here().await;
         }
         match self.inner().network.call(&leader, Request::ReadIndex, MAJORITY_LIMIT * 2).await {
             Ok(Response::ReadIndex(answer)) => answer,
-            Ok(_) => Err(ReadIndexError(format!("node {} gave an answer of another kind", leader.node))),
+            Ok(_) => {
+                Err(ReadIndexError(format!("node {} returned an unexpected response type", leader.node)))
+            }
             Err(error) => Err(ReadIndexError(format!("node {}: {error}", leader.node))),
         }
     }
@@ -38,7 +40,9 @@ impl Quorum {
         match timeout(MAJORITY_LIMIT, asked).await {
             Ok(Ok((read, _))) => Ok(LogIndex(read.log_id().index)),
             Ok(Err(error)) => Err(ReadIndexError(error.to_string())),
-            Err(_) => Err(ReadIndexError(format!("node {} hears no majority", self.node()))),
+            Err(_) => {
+                Err(ReadIndexError(format!("node {} cannot reach a majority of the voters", self.node())))
+            }
         }
     }
 }

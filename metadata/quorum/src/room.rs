@@ -34,7 +34,7 @@ impl Quorum {
         let mut told = self.inner().full_told.lock();
         if told.is_none_or(|told| told.elapsed() >= TELL_INTERVAL) {
             *told = Some(Instant::now());
-            tracing::warn!(node = %self.inner().node, reason = %full, "this member of the quorum cannot follow its leader");
+            tracing::warn!(node = %self.inner().node, reason = %full, "this quorum member cannot replicate the metadata log from the leader");
         }
     }
 }

@@ -132,7 +132,7 @@ impl Network for Endpoint {
         let exchange = async move {
             match self.router.deliver(self.node, peer.node) {
                 Delivery::Refused => {
-                    return Err(CallError::NotDelivered(format!("node {} is not there", peer.node)));
+                    return Err(CallError::NotDelivered(format!("node {} is not running", peer.node)));
                 }
                 Delivery::Lost => {}
                 Delivery::To(member) => {
@@ -147,7 +147,7 @@ impl Network for Endpoint {
         async move {
             let answer = tokio::time::timeout(limit, exchange).await;
             answer.unwrap_or_else(|_| {
-                Err(CallError::NoAnswer(format!("node {} is silent for {limit:?}", peer.node)))
+                Err(CallError::NoAnswer(format!("node {} did not respond within {limit:?}", peer.node)))
             })
         }
         .boxed()

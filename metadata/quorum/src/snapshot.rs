@@ -170,7 +170,7 @@ impl Snapshots {
             return Ok(());
         }
         if current.closed {
-            return Err(io::Error::other("the member has stopped"));
+            return Err(io::Error::other("the quorum member has stopped"));
         }
         let index = meta.last_log_id.map_or(0, |last| last.index);
         self.place.store(index, &encode(meta, image))?;
@@ -207,7 +207,7 @@ fn decode(path: &Path, bytes: &Bytes) -> Result<(SnapshotMeta, Bytes), StartErro
     let word =
         |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes within the length"));
     if bytes.len() < HEADER + TRAILER || &bytes[..8] != MAGIC {
-        return Err(damaged(format!("{} bytes that do not begin as a snapshot does", bytes.len())));
+        return Err(damaged(format!("the file of {} bytes has no valid snapshot header", bytes.len())));
     }
     if word(8) > FORMAT {
         return Err(StartError::LaterFormat { path: path.to_owned(), found: word(8), supported: FORMAT });
@@ -215,13 +215,15 @@ fn decode(path: &Path, bytes: &Bytes) -> Result<(SnapshotMeta, Bytes), StartErro
     let end = bytes.len() - TRAILER;
     let (expected, found) = (word(end), crc32c::crc32c(&bytes[..end]));
     if expected != found {
-        return Err(damaged(format!("CRC32C is {found:08x}, it says {expected:08x}")));
+        return Err(damaged(format!(
+            "checksum mismatch: computed CRC32C {found:08x}, expected {expected:08x}"
+        )));
     }
     let meta_end = HEADER + word(12) as usize;
     if meta_end > end {
-        return Err(damaged("its parts are longer than the file".to_owned()));
+        return Err(damaged("the snapshot's sections exceed the length of the file".to_owned()));
     }
     let meta = rmp_serde::from_slice(&bytes[HEADER..meta_end])
-        .map_err(|error| damaged(format!("what it covers cannot be read: {error}")))?;
+        .map_err(|error| damaged(format!("could not decode the snapshot's metadata: {error}")))?;
     Ok((meta, bytes.slice(meta_end..end)))
 }

@@ -318,7 +318,7 @@ async fn bootstrap(quorum: Quorum, mine: Bootstrap) -> Result<(), String> {
         if metrics.borrow_and_update().state == ServerState::Leader {
             // A refusal means that another leader was first, and shows in the image.
             if let Err(error) = quorum.propose(aquifer_image::Command::from(mine.clone())).await {
-                tracing::debug!(%error, "the cluster id is not set yet");
+                tracing::debug!(%error, "could not set the cluster id yet");
             }
         }
         tokio::select! {
@@ -361,7 +361,7 @@ async fn watch_member(quorum: Quorum, stopping: CancellationToken) -> Result<(),
                 if silent < LOOKS {
                     continue;
                 }
-                break format!("its disk has not done a write for {SILENT_DISK:?}: look at the device below metadata.dir");
+                break format!("a disk write has not completed for {SILENT_DISK:?}; check the disk of metadata.dir");
             },
             () = inner.machine.snapshot_due() => {
                 quorum.begin_snapshot().await;
@@ -371,7 +371,7 @@ async fn watch_member(quorum: Quorum, stopping: CancellationToken) -> Result<(),
                     let _ = inner.raft.trigger().purge_log(covered).await;
                 }
             }
-            changed = metrics.changed() => if changed.is_err() { break "the raft core is gone".to_owned() },
+            changed = metrics.changed() => if changed.is_err() { break "Raft has stopped".to_owned() },
         }
     };
     inner.stopped.cancel();

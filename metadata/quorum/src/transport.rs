@@ -105,12 +105,12 @@ impl Transport {
         match &answer {
             Ok(_) => {
                 if let Some(after) = self.silences.ends(self.id) {
-                    info!(controller = %node, %address, ?after, "a controller answers the quorum's leader again");
+                    info!(controller = %node, %address, ?after, "the quorum leader can reach a controller again");
                 }
             }
             Err(error) => {
                 if let Some(lasted) = self.silences.goes_on(self.id) {
-                    warn!(controller = %node, %address, ?lasted, %error, "a controller does not answer the quorum's leader");
+                    warn!(controller = %node, %address, ?lasted, %error, "the quorum leader cannot reach a controller");
                 }
             }
         }
@@ -120,7 +120,7 @@ impl Transport {
 
 /// The network layer pairs requests and answers; another kind is a bug there, told as a lost answer.
 fn mismatch(asked: &str) -> RPCError<TypeConfig> {
-    NetworkError::from_string(format!("the answer to {asked} is of another kind")).into()
+    NetworkError::from_string(format!("unexpected response type for {asked}")).into()
 }
 
 /// Encoded bytes of the command in an entry.
@@ -142,7 +142,7 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         // Raft reads how far the log is committed after it has seen that it leads still. A lead that ended in between, with another one
         // of this member's after it, must not pass on what only that other one committed.
         if rpc.vote.leader_id.term < self.term.load(Ordering::SeqCst) {
-            return Err(Unreachable::from_string("the lead of this term has ended").into());
+            return Err(Unreachable::from_string("this node is no longer the leader for this term").into());
         }
         // Raft gives a heartbeat's time to whatever it sends. Large entries would never get through a slow or busy link: a second
         // more for each megabyte.
@@ -201,7 +201,7 @@ impl RaftNetworkV2<TypeConfig> for Transport {
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         match self.call(Request::TransferLeader(request), option.soft_ttl()).await? {
             Response::TransferLeader(response) => Ok(response),
-            _ => Err(mismatch("a transfer of the lead")),
+            _ => Err(mismatch("a leadership transfer")),
         }
     }
 }
@@ -227,9 +227,9 @@ mod tests {
         };
         let option = RPCOption::new(Duration::from_millis(10));
         let sent = transport.append_entries(heartbeat.clone(), option.clone()).await;
-        assert!(sent.expect_err("nobody is there").to_string().contains("is not there"));
+        assert!(sent.expect_err("nobody is there").to_string().contains("is not running"));
         term.store(4, Ordering::SeqCst);
         let kept = transport.append_entries(heartbeat, option).await;
-        assert!(kept.expect_err("it has ended").to_string().contains("has ended"));
+        assert!(kept.expect_err("it has ended").to_string().contains("no longer the leader"));
     }
 }

@@ -80,7 +80,7 @@ impl Rebalancer {
             let active = self.active.get_or_insert_with(|| Rebalance::new(quiet_ms));
             let moves = active.due(&image, millis(began.elapsed()));
             if !moves.is_empty() {
-                info!(partitions = moves.len(), "partitions shall move");
+                info!(partitions = moves.len(), "reassigning partitions");
                 self.propose(MovePartitions { moves }).await;
             }
             let settled = leads_since.elapsed() > SETTLING;
@@ -103,13 +103,15 @@ impl Rebalancer {
                 }
             } else if image.broker(node).is_some() {
                 if image.left_of(node).is_empty() && self.has_handed_over(image, node).await {
-                    info!(%node, "nothing of the node is left: it is forgotten");
+                    info!(%node, "unregistering a decommissioned node that no longer holds any partitions or data");
                     self.propose(UnregisterBroker { node }).await;
                 }
             } else if settled && self.quorum.silent_learners(SILENCE).contains(&node) {
                 match self.quorum.remove_learner(node, REMOVE_LIMIT).await {
-                    Ok(()) => info!(%node, "no member of the metadata quorum any more"),
-                    Err(error) => warn!(%node, %error, "still a member of the metadata quorum"),
+                    Ok(()) => info!(%node, "removed the node from the metadata quorum"),
+                    Err(error) => {
+                        warn!(%node, %error, "could not remove the node from the metadata quorum yet");
+                    }
                 }
             }
         }
@@ -117,27 +119,31 @@ impl Rebalancer {
 
     async fn has_handed_over(&self, image: &Image, node: NodeId) -> bool {
         let checked = (self.handover)(image.clone(), node).await;
-        checked.inspect_err(|reason| debug!(%node, reason, "the node is not forgotten yet")).is_ok()
+        checked
+            .inspect_err(|reason| debug!(%node, reason, "cannot unregister the decommissioned node yet"))
+            .is_ok()
     }
 
     async fn take_vote(&self, node: NodeId) {
         if node == self.quorum.node() {
-            info!(%node, "this node leaves for good: another one leads the quorum from now on");
+            info!(%node, "this node is being decommissioned; resigning as the leader of the metadata quorum");
             self.quorum.resign(RESIGN_LIMIT).await;
             return;
         }
         match self.quorum.take_vote(node, REMOVE_LIMIT).await {
-            Ok(()) => info!(%node, "no voter any more"),
-            Err(error) => warn!(%node, %error, "its vote could not be taken yet"),
+            Ok(()) => info!(%node, "removed the node from the voters"),
+            Err(error) => warn!(%node, %error, "could not remove the node from the voters yet"),
         }
     }
 
     async fn propose(&self, command: impl Into<Command>) {
         match self.quorum.propose(command.into()).await {
             Ok((_, Ok(_))) => {}
-            Ok((_, Err(rejection))) => info!(%rejection, "the brokers changed meanwhile: looking again"),
+            Ok((_, Err(rejection))) => {
+                info!(%rejection, "a rebalancing change was rejected because the brokers have changed; planning again");
+            }
             // Whoever leads next looks again.
-            Err(error) => warn!(%error, "not proposed yet"),
+            Err(error) => warn!(%error, "could not propose a rebalancing change; retrying"),
         }
     }
 }

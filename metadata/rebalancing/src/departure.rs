@@ -45,13 +45,13 @@ pub async fn depart(
         Ok(Ok(_)) => {}
         Ok(Err(ProposeError::Rejected(Rejection::UnknownBroker { .. }))) => return true,
         Ok(Err(error)) => {
-            warn!(%error, partitions = began_with, "the controllers refuse the stop: partitions stay");
+            warn!(%error, partitions = began_with, "the controlled shutdown request failed; partitions remain assigned to this broker");
             return true;
         }
         Err(_) => {
             warn!(
                 partitions = began_with,
-                "no answer from the controllers within {ASK_LIMIT:?}: partitions stay"
+                "the controllers did not respond to the controlled shutdown request within {ASK_LIMIT:?}; partitions remain assigned to this broker"
             );
             return false;
         }
@@ -59,7 +59,11 @@ pub async fn depart(
     let image = metadata.image();
     if image.led_count(node) > 0 && has_takers(&image, node) {
         let (partitions, limit) = (image.led_count(node), DRAIN_LIMIT);
-        info!(partitions, ?limit, "waiting until others lead what this broker leads");
+        info!(
+            partitions,
+            ?limit,
+            "waiting for other brokers to become the leaders of this broker's partitions"
+        );
     }
     let mut changes = metadata.changes();
     let rid = changes.wait_for(|image| image.led_count(node) == 0 || !has_takers(image, node));
@@ -71,14 +75,14 @@ pub async fn depart(
     match image.led_count(node) {
         0 if began_with == 0 => {}
         0 => {
-            info!(partitions = began_with, "others lead what this broker led");
+            info!(partitions = began_with, "handed over all partitions to other brokers");
             sleep(FAREWELL).await;
         }
         stayed if !has_takers(&image, node) => {
-            warn!(stayed, "no other broker is in service that could lead: partitions stay with this one");
+            warn!(stayed, "no other broker is in service; partitions remain assigned to this broker");
         }
         stayed => {
-            warn!(stayed, limit = ?DRAIN_LIMIT, "partitions were not taken over in time: they stay with this broker");
+            warn!(stayed, limit = ?DRAIN_LIMIT, "some partitions were not handed over in time and remain assigned to this broker");
         }
     }
     true
@@ -96,11 +100,11 @@ pub async fn until_others_have_stopped(metadata: &MetadataClient, node: NodeId) 
     if others.is_empty() {
         return;
     }
-    info!(?others, limit = ?TOGETHER_LIMIT, "waiting for others that are stopping too (SIGQUIT stops a node at once)");
+    info!(?others, limit = ?TOGETHER_LIMIT, "waiting for other brokers that are also shutting down (SIGQUIT stops a node immediately)");
     let mut changes = metadata.changes();
     let stopped = changes.wait_for(|image| stopping(image).is_empty());
     if timeout(TOGETHER_LIMIT, stopped).await.is_err() {
-        warn!(limit = ?TOGETHER_LIMIT, "others that are stopping too have not finished; what they have not offloaded stays in their WAL");
+        warn!(limit = ?TOGETHER_LIMIT, "other brokers that are also shutting down did not finish in time; records that they have not uploaded remain in their WALs");
     }
 }
 

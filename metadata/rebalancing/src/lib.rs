@@ -1,4 +1,4 @@
-//! Who leads what when brokers come and go: moves that nobody asked for one by one, and nodes that leave.
+//! Automatic partition reassignment when brokers join, shut down, or are drained or decommissioned.
 //!
 //! ```text
 //!   a broker that stops: depart ──> StopBroker ──┐
@@ -8,7 +8,7 @@
 //!                               └──> decommissioned: its vote is taken, UnregisterBroker, no learner any more
 //! ```
 //!
-//! What shall move is decided by `aquifer-controller`; how a partition moves is the brokers' business.
+//! `aquifer-controller` decides which partitions move, and the brokers perform the handover.
 
 mod active;
 mod departure;

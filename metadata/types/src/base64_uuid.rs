@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 /// A text that is not an id in Kafka's form.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not a {kind}: expected 22 characters of URL-safe base64 without padding")]
+#[error("`{text}` is not a valid {kind}: expected 22 characters of URL-safe base64 without padding")]
 pub struct InvalidId {
     /// What the text was meant to be.
     pub kind: &'static str,
@@ -111,7 +111,10 @@ mod tests {
     #[test]
     fn a_wrong_text_says_what_was_expected() {
         let error = "not-an-id".parse::<ClusterId>().unwrap_err();
-        assert!(error.to_string().starts_with("`not-an-id` is not a cluster id: expected 22"), "{error}");
+        assert!(
+            error.to_string().starts_with("`not-an-id` is not a valid cluster id: expected 22"),
+            "{error}"
+        );
         assert!("AAAAAAAAAAAAAAAAAAAA!!".parse::<ClusterId>().is_err());
         assert!("ééééééééééé".parse::<ClusterId>().is_err());
     }

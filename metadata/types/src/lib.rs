@@ -1,8 +1,7 @@
-//! The ids and epochs of an Aquifer cluster, each a type of its own so that none is taken for another.
+//! The ids and epochs of an Aquifer cluster. Each is a distinct type, so that they cannot be confused.
 //!
-//! Knows nothing: no I/O, no async, no rules about what the ids name. The way in is the id that you need;
-//! all of them are small, `Copy`, ordered, hashable, serializable as the bare number, and shown as users
-//! and Kafka's tools expect them.
+//! This crate has no I/O, no async code and no rules about the entities that the ids identify. All ids are small, `Copy`, ordered
+//! and hashable. They are serialized as plain numbers, and displayed in the format that users and Kafka's tools expect.
 //!
 //! ```text
 //!   raft log index ──> LogIndex ──┬─> BrokerEpoch   the entry that registered the broker

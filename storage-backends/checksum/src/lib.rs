@@ -1,7 +1,7 @@
-//! CRC32C that is computed once for each byte.
+//! CRC32C checksums that can be combined, so that each byte is read only once.
 //!
-//! The checksum of a concatenation follows from the checksums and lengths of its parts. So a record batch that was verified when it came
-//! in is not read again for the checksums of the frames and blocks that it becomes a part of.
+//! The checksum of a concatenation can be derived from the checksums and lengths of its parts. A record batch that was verified
+//! on arrival therefore does not have to be read again for the checksums of the frames and blocks that contain it.
 
 mod checksum;
 mod field;

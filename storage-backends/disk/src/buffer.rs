@@ -218,10 +218,10 @@ unsafe impl Send for Memory {}
 unsafe impl Sync for Memory {}
 
 #[derive(Default)]
-struct Shelves(Mutex<Kept>);
+struct Shelves(Mutex<PooledBuffers>);
 
 #[derive(Default)]
-struct Kept {
+struct PooledBuffers {
     bytes: usize,
     /// Shelf `n` holds buffers of `BLOCK << n` bytes.
     shelves: Vec<Vec<Memory>>,

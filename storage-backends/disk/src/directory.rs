@@ -64,7 +64,7 @@ impl Directory {
             lock.seek(SeekFrom::Start(0))?;
             writeln!(lock, "{}", std::process::id())
         };
-        sign(&mut lock).map_err(|e| DiskError::io(&lock_path, "writing our process id", &e))?;
+        sign(&mut lock).map_err(|e| DiskError::io(&lock_path, "writing the process id", &e))?;
         Ok(Self { path: path.to_owned(), direct, _lock: lock })
     }
 
@@ -86,7 +86,7 @@ impl Directory {
     }
 
     pub(crate) fn available(&self) -> Result<u64, DiskError> {
-        sys::available(&self.path).map_err(|e| DiskError::io(&self.path, "asking for free space", &e))
+        sys::available(&self.path).map_err(|e| DiskError::io(&self.path, "querying the free space", &e))
     }
 
     pub(crate) fn create(&self, name: &str, length: u64) -> Result<RawFile, DiskError> {
@@ -142,7 +142,7 @@ impl Directory {
         }
         // A killed process had not synced its last writes. They can be read, and a power cut would still take them.
         file.sync_data().map_err(|e| DiskError::io(&path, "syncing", &e))?;
-        let length = file.metadata().map_err(|e| DiskError::io(&path, "asking for its length", &e))?.len();
+        let length = file.metadata().map_err(|e| DiskError::io(&path, "querying the file length", &e))?.len();
         Ok(Some(RawFile { file, path, length }))
     }
 

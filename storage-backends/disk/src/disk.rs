@@ -120,7 +120,7 @@ impl<T> Future for Pending<T> {
             Inner::Reply(receiver) => Pin::new(receiver).poll(context).map(|reply| {
                 // An engine answers every operation before its thread ends; only a panic in it does not.
                 reply.unwrap_or_else(|_| {
-                    Err(DeviceFailure::new("the I/O thread", "waiting for an answer", "the thread is gone")
+                    Err(DeviceFailure::new("the I/O thread", "waiting for a result", "the thread has exited")
                         .into())
                 })
             }),

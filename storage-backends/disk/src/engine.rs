@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::directory::{Directory, RawFile};
 use crate::disk::assert_aligned;
 use crate::mailbox::{Mailbox, Operation};
-use crate::probe::{self, Measured};
+use crate::probe::{self, ProbeResult};
 use crate::uring::Ring;
 use crate::{
     AlignedBuf, BLOCK, BlockFile, BufferPool, DeviceFailure, DeviceInfo, Disk, DiskError, Engine, FileEntry,
@@ -58,9 +58,9 @@ impl IoThread {
         let body = move || {
             // The last thing that is dropped here.
             let _running = running;
-            let attended = Attended(mailbox);
+            let attended = MailboxGuard(mailbox);
             let real_time = sys::ask_for_real_time();
-            tracing::debug!(real_time, "the I/O thread runs");
+            tracing::debug!(real_time, "started the I/O thread");
             serve(&attended.0);
         };
         let spawned = std::thread::Builder::new().name(THREAD.to_owned()).spawn(body);
@@ -74,10 +74,10 @@ impl IoThread {
     }
 }
 
-/// Lets nobody wait for a thread that is gone, however it went.
-struct Attended(Arc<Mailbox>);
+/// Fails all waiting operations when the I/O thread exits, even by a panic.
+struct MailboxGuard(Arc<Mailbox>);
 
-impl Drop for Attended {
+impl Drop for MailboxGuard {
     fn drop(&mut self) {
         self.0.abandon();
     }
@@ -88,7 +88,7 @@ impl Drop for Running {
         self.mailbox.close();
         if !self.thread.ends_within(ENDING) {
             let path = self.directory.path.display();
-            tracing::warn!(%path, "the disk does not answer: what it was told last may still be written");
+            tracing::warn!(%path, "the disk is not responding; pending writes may still complete later");
         }
     }
 }
@@ -146,14 +146,14 @@ impl RealDisk {
             Err(DeviceFailure::new(
                 &self.info.path,
                 "a file operation",
-                "it panicked or the runtime is stopping",
+                "the operation panicked, or the process is shutting down",
             )
             .into())
         })
     }
 }
 
-type Started = (Arc<Mailbox>, Arc<Directory>, Measured, IoThread);
+type Started = (Arc<Mailbox>, Arc<Directory>, ProbeResult, IoThread);
 
 fn start_ring(
     directory: Directory,
@@ -165,7 +165,7 @@ fn start_ring(
     let (bell, event) = bells.map_err(|error| DiskError::io(&path, "creating an eventfd", &error))?;
     let mailbox = Arc::new(Mailbox::with_event(bell.into()));
     let directory = Arc::new(directory);
-    let (tell, told) = sync_channel::<Result<Measured, DiskError>>(1);
+    let (tell, told) = sync_channel::<Result<ProbeResult, DiskError>>(1);
     let thread = {
         let (directory, pool) = (directory.clone(), pool.clone());
         // The ring belongs to the thread that makes it, so that the kernel need not guard it against others.
@@ -187,16 +187,16 @@ fn start_ring(
             }
         })?
     };
-    let measured = told
-        .recv()
-        .unwrap_or_else(|_| Err(DeviceFailure::new(&path, "starting the I/O thread", "it panicked").into()));
+    let measured = told.recv().unwrap_or_else(|_| {
+        Err(DeviceFailure::new(&path, "starting the I/O thread", "the thread panicked").into())
+    });
     Ok((mailbox, directory, measured?, thread))
 }
 
 fn start_threads(mut directory: Directory, pool: &BufferPool) -> Result<Started, DiskError> {
     let measured = match probe::threads(&directory, pool) {
         Err(DiskError::DirectIoRefused { path, filesystem }) => {
-            tracing::warn!(path = %path.display(), filesystem, "no O_DIRECT here: writing through the page cache");
+            tracing::warn!(path = %path.display(), filesystem, "the filesystem does not support O_DIRECT; writing through the page cache");
             directory.direct = false;
             probe::threads(&directory, pool)
         }

@@ -12,15 +12,15 @@ pub enum DiskError {
         path: PathBuf,
     },
     /// A file of that name exists already.
-    #[error("{path}: exists already")]
+    #[error("{path}: already exists")]
     AlreadyExists {
         /// The file.
         path: PathBuf,
     },
     /// The filesystem cannot hold a new file.
     #[error(
-        "{path}: no room for a file of {needed} bytes, the filesystem has {available} bytes left; \
-         free some space, or ask for less"
+        "{path}: not enough free space for a file of {needed} bytes: the filesystem has {available} bytes \
+         available; free some space, or configure a smaller size"
     )]
     NoSpace {
         /// The file that could not be reserved.
@@ -32,8 +32,8 @@ pub enum DiskError {
     },
     /// Another process works in the directory.
     #[error(
-        "{path}: locked by another process{}; two nodes must not share a WAL directory: stop the other one, or \
-         give this one a directory of its own", holder.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
+        "{path}: locked by another process{}; two nodes must not share a WAL directory: stop the other \
+         process, or give this node its own directory", holder.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
     )]
     Locked {
         /// The lock file.
@@ -43,8 +43,9 @@ pub enum DiskError {
     },
     /// The filesystem cannot do direct I/O.
     #[error(
-        "{path}: the filesystem ({filesystem}) refuses O_DIRECT, which the io_uring engine needs; use a directory on \
-         ext4 or xfs, or ask for the plain-thread engine, which goes through the page cache there (wal.io.engine=threads)"
+        "{path}: the filesystem ({filesystem}) does not support O_DIRECT, which the io_uring engine \
+         requires; use a directory on ext4 or xfs, or set wal.io.engine=threads, which uses the page cache \
+         on such filesystems"
     )]
     DirectIoRefused {
         /// The file that was tried.
@@ -54,9 +55,9 @@ pub enum DiskError {
     },
     /// The kernel or the container does not let us use io_uring.
     #[error(
-        "io_uring is not available here ({cause}): the kernel is too old (5.6 or later is needed), or io_uring is turned off by \
-         a seccomp profile of the container or by the sysctl kernel.io_uring_disabled; allow it, or ask for the \
-         slower plain-thread engine with wal.io.engine=threads"
+        "io_uring is not available ({cause}): the kernel is older than 5.6, or io_uring is disabled by the \
+         container's seccomp profile or by the sysctl kernel.io_uring_disabled; enable io_uring, or select \
+         the slower engine with wal.io.engine=threads"
     )]
     RingUnavailable {
         /// What the kernel answered.
@@ -93,8 +94,9 @@ pub enum DiskError {
 /// clean, so that a second sync succeeds over data that was lost.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "the device under {path} failed ({operation}: {cause}) and is not used again by this process; nothing was \
-     acknowledged after it. Check the kernel's log (dmesg) and the device (smartctl), then restart the node"
+    "the device of {path} failed ({operation}: {cause}) and will not be used again by this process; no \
+     write was acknowledged after the failure. Check the kernel log (dmesg) and the device (smartctl), \
+     then restart the node"
 )]
 pub struct DeviceFailure {
     /// The file that was written.

@@ -85,7 +85,7 @@ impl fmt::Display for DeviceInfo {
                 if device.fua { ", FUA" } else { "" },
                 if device.rotational { ", rotational" } else { "" },
             )?,
-            None => write!(f, " on a device that sysfs does not show")?,
+            None => write!(f, " on a device that is not listed in sysfs")?,
         }
         if let Some(commit_us) = self.commit_us {
             write!(f, ", a durable 4 KiB write takes {commit_us} us")?;

@@ -1,7 +1,7 @@
-//! Block I/O on one directory of one device: aligned reads and durable writes, several at a time.
+//! Block I/O in one directory of one device: concurrent aligned reads and durable writes.
 //!
-//! This crate knows nothing of what is written. It is the only one with `unsafe`. Its way in is [`open`] for a real
-//! directory, and [`SimulatedDisk`] for a test.
+//! The data is opaque to this crate, which contains the `unsafe` code for disk I/O. Entry points: [`open`] for a real directory,
+//! and [`SimulatedDisk`] for tests.
 //!
 //! ```text
 //!            Disk (directory) ── BlockFile::read / write ──> Pending (a future)

@@ -59,13 +59,13 @@ impl Operation {
 /// Between the callers and an engine's thread. Its length is bounded by the callers: each waits for what it asked.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
-    posted: Mutex<Posted>,
+    posted: Mutex<MailboxState>,
     wake: Wake,
     failure: OnceLock<DeviceFailure>,
 }
 
 #[derive(Debug, Default)]
-struct Posted {
+struct MailboxState {
     operations: VecDeque<Operation>,
     closed: bool,
     /// Nobody serves it any more.
@@ -115,7 +115,7 @@ impl Mailbox {
     /// The thread ends: whoever still waits, or posts later, is told.
     pub(crate) fn abandon(&self) {
         if std::thread::panicking() {
-            self.fail(DeviceFailure::new("the I/O thread", "serving", "it panicked"));
+            self.fail(DeviceFailure::new("the I/O thread", "serving", "the thread panicked"));
         }
         let mut posted = self.posted();
         posted.abandoned = true;
@@ -125,7 +125,8 @@ impl Mailbox {
     }
 
     fn gone(&self) -> DiskError {
-        let ended = || DeviceFailure::new("the I/O thread", "posting to it", "it has ended");
+        let ended =
+            || DeviceFailure::new("the I/O thread", "submitting an operation", "the thread has exited");
         self.failure().cloned().unwrap_or_else(ended).into()
     }
 
@@ -158,7 +159,7 @@ impl Mailbox {
     /// Ends the use of the device; the first failure is the one that is told.
     pub(crate) fn fail(&self, failure: DeviceFailure) -> &DeviceFailure {
         self.failure.get_or_init(|| {
-            tracing::error!(%failure, "the device is dead");
+            tracing::error!(%failure, "the storage device has failed");
             failure
         })
     }
@@ -173,7 +174,7 @@ impl Mailbox {
         }
     }
 
-    fn posted(&self) -> MutexGuard<'_, Posted> {
+    fn posted(&self) -> MutexGuard<'_, MailboxState> {
         // Pushes and appends leave it whole even if they panic.
         self.posted.lock()
     }

@@ -22,7 +22,7 @@ impl std::str::FromStr for Engine {
         match text {
             "io_uring" => Ok(Self::Uring),
             "threads" => Ok(Self::Threads),
-            other => Err(format!("'{other}' is no I/O engine; io_uring (the default) and threads are")),
+            other => Err(format!("'{other}' is not an I/O engine; use io_uring (the default) or threads")),
         }
     }
 }
@@ -41,7 +41,12 @@ pub async fn open(path: &Path, options: &DiskOptions) -> Result<Arc<dyn Disk>, D
     let (path, engine) = (path.to_owned(), options.engine);
     let started = tokio::task::spawn_blocking(move || RealDisk::start(&path, engine)).await;
     let disk = started.unwrap_or_else(|_| {
-        Err(DeviceFailure::new("the disk", "starting", "it panicked or the runtime is stopping").into())
+        Err(DeviceFailure::new(
+            "the disk",
+            "starting",
+            "the operation panicked, or the process is shutting down",
+        )
+        .into())
     })?;
     tracing::info!("WAL disk: {}", disk.info());
     Ok(Arc::new(disk))

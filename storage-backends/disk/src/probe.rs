@@ -23,7 +23,7 @@ const CONVINCING_PERCENT: u64 = 10;
 
 /// What a probe found.
 #[derive(Debug)]
-pub(crate) struct Measured {
+pub(crate) struct ProbeResult {
     pub(crate) strategy: SyncStrategy,
     /// A small write that is alone is better done with plain system calls.
     pub(crate) plain: bool,
@@ -59,7 +59,7 @@ pub(crate) fn ring(
     directory: &Directory,
     pool: &BufferPool,
     device: Option<&BlockDevice>,
-) -> Result<Measured, DiskError> {
+) -> Result<ProbeResult, DiskError> {
     let file = create(directory, pool)?;
     let mut times = [Vec::new(), Vec::new(), Vec::new()];
     let ways = [Some(SyncStrategy::Dsync), Some(SyncStrategy::LinkedSync), None];
@@ -91,11 +91,11 @@ pub(crate) fn ring(
     let ring_us = if strategy == SyncStrategy::Dsync { dsync_us } else { linked_us };
     let plain = plain_us <= ring_us.min(PLAIN_US);
     tracing::debug!(dsync_us, linked_us, plain_us, %strategy, plain, "probed the disk");
-    Ok(Measured { strategy, plain, commit_us: if plain { plain_us } else { ring_us } })
+    Ok(ProbeResult { strategy, plain, commit_us: if plain { plain_us } else { ring_us } })
 }
 
 /// Measures plain writes, each with its own `fdatasync`.
-pub(crate) fn threads(directory: &Directory, pool: &BufferPool) -> Result<Measured, DiskError> {
+pub(crate) fn threads(directory: &Directory, pool: &BufferPool) -> Result<ProbeResult, DiskError> {
     let file = create(directory, pool)?;
     let block = pool.zeros(BLOCK);
     let mut times = Vec::new();
@@ -112,7 +112,7 @@ pub(crate) fn threads(directory: &Directory, pool: &BufferPool) -> Result<Measur
         times.push(now() - before);
     }
     remove(directory);
-    Ok(Measured { strategy: SyncStrategy::BatchedSync, plain: true, commit_us: median_us(times) })
+    Ok(ProbeResult { strategy: SyncStrategy::BatchedSync, plain: true, commit_us: median_us(times) })
 }
 
 /// The faster one; with little between them the one that stays fast when the processors are busy: a flush must follow

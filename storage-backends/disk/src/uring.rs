@@ -103,7 +103,11 @@ impl Ring {
             }
             if let Err(error) = self.turn(mailbox) {
                 // The ring itself is broken: whatever is in flight is unknown, so nothing may be acknowledged.
-                mailbox.fail(DeviceFailure::new("the ring", "io_uring_enter", error.to_string()));
+                mailbox.fail(DeviceFailure::new(
+                    "the io_uring instance",
+                    "io_uring_enter",
+                    error.to_string(),
+                ));
                 return;
             }
         }
@@ -250,7 +254,7 @@ fn answer(mailbox: &Mailbox, operation: Operation, result: i32, sync_result: i32
         if result < 0 {
             Err(io::Error::from_raw_os_error(-result))
         } else if result as usize != expected {
-            Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("only {result} bytes were done")))
+            Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("only {result} bytes were transferred")))
         } else {
             Ok(())
         }

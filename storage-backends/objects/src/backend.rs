@@ -1,9 +1,9 @@
 //! The seam to the real stores: single attempts, no retries, no time limits, no metrics. Those are
 //! `attempt`'s, once for all.
 
-mod apart;
 mod file;
 mod hdfs;
+mod isolated;
 mod memory;
 mod object;
 mod s3;
@@ -17,14 +17,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-pub(crate) use apart::Apart;
 pub(crate) use file::FileBackend;
 pub(crate) use hdfs::HdfsBackend;
+pub(crate) use isolated::IsolatedBackend;
 pub(crate) use memory::MemoryBackend;
 pub(crate) use s3::S3Backend;
 pub(crate) use simulated::SimulatedBackend;
 
-use crate::error::Failure;
+use crate::error::AttemptError;
 use crate::store::ObjectInfo;
 
 /// A store. Keys and ranges are checked by the caller.
@@ -34,43 +34,48 @@ use crate::store::ObjectInfo;
 #[async_trait]
 pub(crate) trait Backend: Debug + Send + Sync {
     /// Creates an object of all `parts`. `attempt` counts the earlier attempts that failed in their transfer: HDFS lowers the replication.
-    async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), Failure>;
+    async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError>;
 
     /// Starts a streaming upload of about `expected_bytes`.
-    async fn begin(&self, key: &str, expected_bytes: u64, attempt: u32) -> Result<Arc<dyn Session>, Failure>;
+    async fn begin(
+        &self,
+        key: &str,
+        expected_bytes: u64,
+        attempt: u32,
+    ) -> Result<Arc<dyn Session>, AttemptError>;
 
     /// Reads `range`, or everything. The bytes may be fewer than asked for: the caller compares.
-    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, Failure>;
+    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError>;
 
-    async fn head(&self, key: &str) -> Result<ObjectInfo, Failure>;
+    async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError>;
 
     /// Removes an object; that it was absent is success.
-    async fn delete(&self, key: &str) -> Result<(), Failure>;
+    async fn delete(&self, key: &str) -> Result<(), AttemptError>;
 
     /// Objects below `prefix` (whole segments, "" is all) with keys after `after`, in any order if the
     /// page is the last one, else in key order.
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, Failure>;
+    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, AttemptError>;
 
     /// Left-overs of uploads that were started before `before_ms`; with `key` only of that key. A store
     /// need not be able to list them without a key.
-    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, Failure>;
+    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, AttemptError>;
 
     /// Removes a left-over; that it was absent is success.
-    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), Failure>;
+    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), AttemptError>;
 
     /// Removes the place of keys below `folder`, if this kind of store has such places and nothing is in it.
-    async fn remove_empty_folder(&self, _folder: &str) -> Result<(), Failure> {
+    async fn remove_empty_folder(&self, _folder: &str) -> Result<(), AttemptError> {
         Ok(())
     }
 
     /// For the probe: whether a delete under a condition that does not hold leaves the object alone; None
     /// if this kind of store has no such thing.
-    async fn deletes_conditionally(&self, _key: &str) -> Result<Option<bool>, Failure> {
+    async fn deletes_conditionally(&self, _key: &str) -> Result<Option<bool>, AttemptError> {
         Ok(None)
     }
 
     /// Whether deleted objects stay as old versions; None if this kind of store has no versioning.
-    fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, Failure>>> {
+    fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, AttemptError>>> {
         None
     }
 
@@ -88,13 +93,13 @@ pub(crate) trait Session: Debug + Send + Sync {
     fn parallel(&self) -> usize;
 
     /// Takes the part as the pieces that it consists of.
-    async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), Failure>;
+    async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), AttemptError>;
 
     /// Makes the object appear. May be repeated if the effect of a failed one is unknown.
-    async fn complete(&self) -> Result<(), Failure>;
+    async fn complete(&self) -> Result<(), AttemptError>;
 
     /// Removes what was uploaded.
-    async fn abort(&self) -> Result<(), Failure>;
+    async fn abort(&self) -> Result<(), AttemptError>;
 }
 
 /// What a read returned.

@@ -66,11 +66,11 @@ impl ErrorKind {
 
     fn describe(self) -> &'static str {
         match self {
-            ErrorKind::NotFound => "there is no such object",
-            ErrorKind::AlreadyExists => "another object has this key",
-            ErrorKind::Throttled => "the store keeps asking to slow down",
-            ErrorKind::Timeout => "no answer within the time limit",
-            ErrorKind::Unavailable => "the store is not available",
+            ErrorKind::NotFound => "the object does not exist",
+            ErrorKind::AlreadyExists => "an object with this key already exists",
+            ErrorKind::Throttled => "the store is throttling requests",
+            ErrorKind::Timeout => "the request timed out",
+            ErrorKind::Unavailable => "the store is unavailable",
             ErrorKind::Denied => "access denied",
             ErrorKind::Untrusted => "the store's certificate is not trusted",
             ErrorKind::Full => "the store is full",
@@ -81,18 +81,18 @@ impl ErrorKind {
 
     fn remedy(self) -> Option<&'static str> {
         Some(match self {
-            ErrorKind::Throttled => "reduce the load, or give the store more capacity",
+            ErrorKind::Throttled => "reduce the load, or increase the capacity of the store",
             ErrorKind::Timeout | ErrorKind::Unavailable => {
-                "check that the store runs and can be reached from this host (`aquifer store probe URL`)"
+                "check that the store is running and reachable from this host (`aquifer store probe URL`)"
             }
             ErrorKind::Denied => {
-                "check the credentials, this host's clock and the rights on bucket or directory"
+                "check the credentials, this host's clock and the permissions on the bucket or directory"
             }
             ErrorKind::Untrusted => {
-                "name the PEM file of the CA that signed it in store.s3.ca.file, and reach the store by a name that the certificate has"
+                "set store.s3.ca.file to the PEM file of the CA that signed the certificate, and use a host name that the certificate lists"
             }
             ErrorKind::Full => "free or add space in the store, or raise the quota",
-            ErrorKind::Truncated => "the object is damaged: restore it from a copy",
+            ErrorKind::Truncated => "the object is damaged; restore it from a backup",
             ErrorKind::NotFound | ErrorKind::AlreadyExists | ErrorKind::Invalid => return None,
         })
     }
@@ -138,7 +138,7 @@ impl fmt::Display for StoreError {
             write!(f, " ({detail})")?;
         }
         if self.effect == Effect::Unknown {
-            write!(f, "; it may have taken effect all the same")?;
+            write!(f, "; the request may still have taken effect")?;
         }
         match self.kind.remedy() {
             Some(remedy) => write!(f, "; {remedy}"),
@@ -180,9 +180,9 @@ pub enum OpenError {
     },
 }
 
-/// What one attempt of a backend reports; `attempt` makes a [`StoreError`] of the last one.
+/// What one attempt of a backend reports; `retry` makes a [`StoreError`] of the last one.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
+pub(crate) struct AttemptError {
     pub(crate) kind: ErrorKind,
     pub(crate) effect: Effect,
     pub(crate) detail: String,
@@ -190,7 +190,7 @@ pub(crate) struct Failure {
     pub(crate) in_transfer: bool,
 }
 
-impl Failure {
+impl AttemptError {
     /// A failure that certainly changed nothing.
     pub(crate) fn none(kind: ErrorKind, detail: impl Into<String>) -> Self {
         Self { kind, effect: Effect::None, detail: first_line(detail.into()), in_transfer: false }
@@ -225,7 +225,10 @@ mod tests {
     #[test]
     fn of_a_java_stack_only_the_first_line_is_kept() {
         let stack = "org.apache.hadoop.FileNotFound: gone\n\tat org.apache.Namenode(Namenode.java:1)\n";
-        assert_eq!(Failure::none(ErrorKind::NotFound, stack).detail, "org.apache.hadoop.FileNotFound: gone");
+        assert_eq!(
+            AttemptError::none(ErrorKind::NotFound, stack).detail,
+            "org.apache.hadoop.FileNotFound: gone"
+        );
         assert_eq!(first_line("ä".repeat(400)).chars().count(), 301);
     }
 
@@ -242,9 +245,8 @@ mod tests {
         };
         assert_eq!(
             error.to_string(),
-            "put of 'k' in s3://b failed after 3 attempts: no answer within the time limit (30 s); it may \
-             have taken effect all the same; check that the store runs and can be reached from this host \
-             (`aquifer store probe URL`)"
+            "put of 'k' in s3://b failed after 3 attempts: the request timed out (30 s); the request may still have \
+             taken effect; check that the store is running and reachable from this host (`aquifer store probe URL`)"
         );
     }
 }

@@ -1,4 +1,4 @@
-use crate::error::{ErrorKind, Failure};
+use crate::error::{AttemptError, ErrorKind};
 
 /// Longest key: S3 allows 1024 bytes with the prefix, which may take the other half.
 const MAX_KEY_BYTES: usize = 512;
@@ -10,10 +10,10 @@ pub(crate) const STAGING: &str = ".uploads";
 
 /// Keys are segments of `[A-Za-z0-9._=+-]` joined by `/`, none empty or starting with a dot. So a
 /// key is spelled the same in a URL, in a file system and in HDFS.
-pub(crate) fn check(key: &str) -> Result<(), Failure> {
-    let bad = |reason: &str| Err(Failure::none(ErrorKind::Invalid, format!("the key '{key}' {reason}")));
+pub(crate) fn check(key: &str) -> Result<(), AttemptError> {
+    let bad = |reason: &str| Err(AttemptError::none(ErrorKind::Invalid, format!("the key '{key}' {reason}")));
     if key.is_empty() || key.len() > MAX_KEY_BYTES {
-        return bad(&format!("must have 1 to {MAX_KEY_BYTES} bytes"));
+        return bad(&format!("must be 1 to {MAX_KEY_BYTES} bytes long"));
     }
     for segment in key.split('/') {
         if segment.is_empty() || segment.len() > MAX_SEGMENT_BYTES {
@@ -23,14 +23,14 @@ pub(crate) fn check(key: &str) -> Result<(), Failure> {
             return bad("has a segment that starts with a dot, which is reserved");
         }
         if !segment.bytes().all(|b| b.is_ascii_alphanumeric() || b"._=+-".contains(&b)) {
-            return bad("may only have letters, digits and . _ = + - between slashes");
+            return bad("may only contain letters, digits and . _ = + - between slashes");
         }
     }
     Ok(())
 }
 
 /// A prefix is empty (everything) or a key, with or without a slash at its end; without it is returned.
-pub(crate) fn check_prefix(prefix: &str) -> Result<&str, Failure> {
+pub(crate) fn check_prefix(prefix: &str) -> Result<&str, AttemptError> {
     let bare = prefix.strip_suffix('/').unwrap_or(prefix);
     if !bare.is_empty() {
         check(bare)?;

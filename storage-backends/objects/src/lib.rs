@@ -1,12 +1,12 @@
 //! Object stores, opened from a URL: `file:///path`, `s3://bucket/prefix`, `hdfs://service/path`,
 //! `memory://`.
 //!
-//! Every store behaves alike here, whatever it really does: an object is created once or not at all,
-//! a range is all there or an error, a listing is in order, each attempt has a time limit, what can be
-//! retried is retried with back-off and jitter, a busy store slows its callers down, and an error says
-//! whether the call may have had an effect. One conformance suite holds all of them to that.
+//! All backends provide the same guarantees: an object is created atomically and at most once, a range read is complete or fails,
+//! listings are sorted, each attempt has a timeout, transient failures are retried with back-off and jitter, throttling by the
+//! store slows callers down, and an error indicates whether the request may have taken effect. One conformance suite tests every
+//! backend.
 //!
-//! The crate does not know what the objects mean, who wrote them or what a Kafka is.
+//! Objects are opaque to this crate, and it is independent of Kafka.
 //!
 //! ```text
 //!   open(url, options) ──> Store ── put_new, upload, get_range, head, delete, list, sweep
@@ -17,9 +17,8 @@
 //!                          object_store       hdfs-native   from a seed, with faults
 //! ```
 //!
-//! The way in is [`open()`]; [`probe()`] measures what a store can and cannot do.
+//! The entry point is [`open()`]. [`probe()`] tests the capabilities of a store and measures its speed.
 
-mod attempt;
 mod backend;
 mod error;
 mod key;
@@ -28,6 +27,7 @@ mod open;
 mod options;
 mod pressure;
 mod probe;
+mod retry;
 mod simulated;
 mod store;
 mod upload;

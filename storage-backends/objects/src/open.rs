@@ -5,7 +5,7 @@ use aquifer_options::redact_url;
 use aquifer_runtime::{Clock, Pool, Random};
 use url::Url;
 
-use crate::backend::{Apart, Backend, FileBackend, HdfsBackend, MemoryBackend, S3Backend};
+use crate::backend::{Backend, FileBackend, HdfsBackend, IsolatedBackend, MemoryBackend, S3Backend};
 use crate::error::OpenError;
 use crate::metrics::Metrics;
 use crate::options::StoreOptions;
@@ -43,13 +43,13 @@ pub async fn open(
         "hdfs" => {
             let threads = Pool::start("aquifer-hdfs").map_err(|error| OpenError::Unusable {
                 url: shown(&parsed).to_string(),
-                reason: format!("threads for it cannot be started: {error}"),
+                reason: format!("could not start the client threads: {error}"),
             })?;
             let (url, time_limit, options) = (parsed.clone(), options.time_limit, options.hdfs.clone());
             let (random, metrics) = (random.clone(), Arc::clone(&metrics));
             // It reads files.
             let opening = async move { HdfsBackend::open(&url, &options, time_limit, random, metrics) };
-            Box::new(Apart::new(threads.run(opening, || true).await.map_err(option)?, threads))
+            Box::new(IsolatedBackend::new(threads.run(opening, || true).await.map_err(option)?, threads))
         }
         scheme => unreachable!("{scheme} is no scheme that parse() lets pass"),
     };
@@ -69,18 +69,18 @@ fn parse(url: &str) -> Result<Url, OpenError> {
     match parsed.scheme() {
         "memory" | "file" => {}
         "s3" | "hdfs" if parsed.host_str().unwrap_or_default().is_empty() => {
-            return Err(url_error(url, "it names no bucket or name service".to_owned()));
+            return Err(url_error(url, "the bucket or name service is missing".to_owned()));
         }
         "s3" | "hdfs" => {}
         scheme => return Err(url_error(url, format!("the scheme '{scheme}' is unknown"))),
     }
     if parsed.query().is_some() || parsed.fragment().is_some() {
-        return Err(url_error(url, "it has a '?' or '#'; options are given as store.*".to_owned()));
+        return Err(url_error(url, "it contains '?' or '#'; use the store.* options instead".to_owned()));
     }
     if parsed.password().is_some() {
         return Err(url_error(
             &shown(&parsed),
-            "it has a password; give credentials as store.* options".to_owned(),
+            "it contains a password; set credentials with the store.* options".to_owned(),
         ));
     }
     Ok(parsed)
@@ -101,13 +101,13 @@ fn url_error(url: &str, reason: String) -> OpenError {
 
 async fn open_file(url: &Url, random: Random) -> Result<FileBackend, OpenError> {
     let path: PathBuf = url.to_file_path().map_err(|()| {
-        url_error(url.as_str(), "a file URL has three slashes and an absolute path".to_owned())
+        url_error(url.as_str(), "a file URL must have three slashes and an absolute path".to_owned())
     })?;
     let opened = tokio::task::spawn_blocking(move || FileBackend::open(&path, random)).await;
     let opened = opened.unwrap_or_else(|error| Err(std::io::Error::other(error)));
     opened.map_err(|error| OpenError::Unusable {
         url: url.to_string(),
-        reason: format!("{error}; the directory must be one that this user can create and write to"),
+        reason: format!("{error}; this user must be able to create the directory and write to it"),
     })
 }
 

@@ -9,12 +9,13 @@ options! {
     /// How a store is reached and used. What the URL already says is not repeated here.
     #[derive(Clone, Debug)]
     pub struct StoreOptions {
-        /// Time limit of one request to the store; a request that carries data gets more, by its size.
+        /// The timeout of one request to the object store. Requests that transfer data get additional time in proportion to their
+        /// size.
         pub time_limit: Duration = ours("store.time.limit.ms", MILLIS).default("15000"),
-        /// Bytes of uploads on their way at once; more wait.
+        /// The maximum total size of concurrent uploads. Further uploads wait.
         pub upload_bytes_in_flight: usize =
             ours("store.upload.bytes.in.flight", Kind::Bytes { min: MIB, max: 1 << 40 }).default("128MiB"),
-        /// Bytes of reads on their way at once; more wait.
+        /// The maximum total size of concurrent reads from the object store. Further reads wait.
         pub download_bytes_in_flight: usize =
             ours("store.download.bytes.in.flight", Kind::Bytes { min: MIB, max: 1 << 40 }).default("128MiB"),
     } and {
@@ -62,24 +63,27 @@ options! {
     /// An S3 service: MinIO, or whatever speaks S3.
     #[derive(Clone, Debug)]
     pub struct S3Options {
-        /// `http://host:port` or `https://host:port` of the S3 service. Default: the environment variable
-        /// `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, else Amazon's own, by region.
+        /// The URL of the S3 service: `http://host:port` or `https://host:port`. Default: the environment variable
+        /// `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, otherwise the Amazon S3 endpoint of the region.
         pub endpoint: Option<String> = ours("store.s3.endpoint", Kind::Text),
-        /// The region. Most private stores do not care. Default: the environment variable `AWS_REGION` or
-        /// `AWS_DEFAULT_REGION`, else `us-east-1`.
+        /// The S3 region. Most self-hosted stores ignore it. Default: the environment variable `AWS_REGION` or
+        /// `AWS_DEFAULT_REGION`, otherwise `us-east-1`.
         pub region: Option<String> = ours("store.s3.region", Kind::Text),
-        /// The access key. Default: the environment variable `AWS_ACCESS_KEY_ID`. Without any key: those that
-        /// `AWS_WEB_IDENTITY_TOKEN_FILE` with `AWS_ROLE_ARN`, or `AWS_CONTAINER_CREDENTIALS_FULL_URI` with
-        /// `AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE`, lead to.
+        /// The S3 access key. Default: the environment variable `AWS_ACCESS_KEY_ID`. If no key is set, the broker obtains
+        /// temporary credentials through `AWS_WEB_IDENTITY_TOKEN_FILE` with `AWS_ROLE_ARN`, or through
+        /// `AWS_CONTAINER_CREDENTIALS_FULL_URI` with `AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE`.
         pub access_key: Option<String> = ours("store.s3.access.key", Kind::Text),
-        /// The secret key. Default: the environment variable `AWS_SECRET_ACCESS_KEY`, with `AWS_SESSION_TOKEN`.
+        /// The S3 secret key. Default: the environment variable `AWS_SECRET_ACCESS_KEY`, together with `AWS_SESSION_TOKEN` if
+        /// that is set.
         pub secret_key: Option<Secret> = ours("store.s3.secret.key", Kind::Secret),
-        /// `endpoint/bucket/key` (true, what private stores want) or `bucket.endpoint/key`.
+        /// Whether requests use path-style URLs (`endpoint/bucket/key`), as self-hosted stores usually require, instead of
+        /// virtual-hosted-style URLs (`bucket.endpoint/key`).
         pub path_style: bool = ours("store.s3.path.style", Kind::Bool).default("true"),
-        /// PEM file of the private CA that signed the endpoint's certificate; trusted besides the system's. Default:
-        /// the environment variable `AWS_CA_BUNDLE`.
+        /// A PEM file with the private CA that signed the endpoint's certificate. It is trusted in addition to the system's CAs.
+        /// Default: the environment variable `AWS_CA_BUNDLE`.
         pub ca_file: Option<PathBuf> = ours("store.s3.ca.file", Kind::Text),
-        /// Leave the payload's SHA-256 unsigned. It is three quarters of an upload's CPU; objects carry their own checksums.
+        /// Whether request signatures omit the SHA-256 hash of the payload. Computing the hash accounts for three quarters of an
+        /// upload's CPU time. Objects contain their own checksums in either case.
         pub unsigned_payload: bool = ours("store.s3.unsigned.payload", Kind::Bool).default("false"),
     }
 }
@@ -88,23 +92,26 @@ options! {
     /// An HDFS cluster.
     #[derive(Clone, Debug)]
     pub struct HdfsOptions {
-        /// Directory with `core-site.xml` and `hdfs-site.xml`. Default: the environment variable `HADOOP_CONF_DIR`, else
-        /// `etc/hadoop` below `HADOOP_HOME`.
+        /// The directory that contains `core-site.xml` and `hdfs-site.xml`. Default: the environment variable `HADOOP_CONF_DIR`,
+        /// otherwise `etc/hadoop` under `HADOOP_HOME`.
         pub config_dir: Option<PathBuf> = ours("store.hdfs.config.dir", Kind::Text),
-        /// `host:port` of each NameNode of an HA name service that no configuration file describes.
+        /// The `host:port` of each NameNode, for an HA name service that is not defined in a Hadoop configuration file.
         pub namenodes: Vec<String> = ours("store.hdfs.namenodes", Kind::List),
-        /// Copies of each block. Default: the cluster's.
+        /// The HDFS replication factor of new files. Default: the HDFS cluster's setting.
         pub replication: Option<u32> = ours("store.hdfs.replication", Kind::Int { min: 1, max: 512 }),
-        /// Block size of new files. Default: one block for each object, so that each asks the NameNode once.
+        /// The HDFS block size of new files. Default: one block per object, so that each object needs only one block allocation
+        /// from the NameNode.
         pub block_size: Option<u64> =
             ours("store.hdfs.block.size", Kind::Bytes { min: MIB, max: 1 << 40 }),
-        /// The user's name without Kerberos. Default: the environment variable `HADOOP_USER_NAME`, or the process's user.
+        /// The HDFS user name when Kerberos is not used. Default: the environment variable `HADOOP_USER_NAME`, otherwise the user
+        /// that runs the process.
         pub user: Option<String> = ours("store.hdfs.user", Kind::Text),
-        /// Kerberos principal, with a keytab or a ticket cache.
+        /// The Kerberos principal for HDFS. Requires a keytab or a ticket cache.
         pub principal: Option<String> = ours("store.hdfs.principal", Kind::Text),
-        /// Kerberos keytab. Prefer it to a ticket cache: it logs in again by itself.
+        /// The Kerberos keytab for HDFS. Prefer a keytab to a ticket cache, because the broker can then log in again
+        /// automatically.
         pub keytab: Option<PathBuf> = ours("store.hdfs.keytab", Kind::Text),
-        /// Kerberos ticket cache; every call fails once its ticket has expired.
+        /// The Kerberos ticket cache for HDFS. All requests fail once its ticket has expired.
         pub ticket_cache: Option<String> = ours("store.hdfs.ticket.cache", Kind::Text),
     } and {
         /// Hadoop client settings that win over the files, such as `dfs.client.use.datanode.hostname`.

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_runtime::Random;
+use aquifer_runtime::{Backoff, Random};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -63,7 +63,7 @@ impl Pressure {
         if state.not_before.is_some_and(|until| until > now) {
             return;
         }
-        state.not_before = Some(now + FIRST_PAUSE * 2u32.pow(state.level));
+        state.not_before = Some(now + Backoff::new(FIRST_PAUSE, Duration::MAX).nth_delay(state.level));
         state.level = (state.level + 1).min(MAX_LEVEL);
     }
 

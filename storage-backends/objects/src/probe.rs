@@ -18,18 +18,18 @@ const RACERS: usize = 8;
 /// Objects of the listing.
 const LISTED: usize = 12;
 /// Checks that are made in any case.
-const ONCE: &str = "create once: a second writer is refused";
-const DELETE: &str = "delete: at once, and of what is absent";
+const ONCE: &str = "conditional create: a second writer is rejected";
+const DELETE: &str = "delete: immediate and idempotent";
 /// Why a store without a conditional PUT is usable.
 const NAMES_ARE_UNIQUE: &str =
-    "Aquifer does not rely on it, because it never writes different objects under one name";
+    "Aquifer does not rely on it, because it never writes different objects with the same key";
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 /// What is measured: name, size of an object, how many, how many at once.
 const LOADS: [(&str, usize, usize, usize); 3] = [
     ("4 KiB, one at a time", 4 * KIB, 20, 1),
     ("1 MiB, one at a time", MIB, 10, 1),
-    ("8 MiB, four at once", 8 * MIB, 8, 4),
+    ("8 MiB, four at a time", 8 * MIB, 8, 4),
 ];
 
 /// What a store can and cannot do, and how fast it is from here.
@@ -112,7 +112,7 @@ impl fmt::Display for ProbeReport {
         }
         match self.usable() {
             true => write!(f, "\nAquifer can use this store."),
-            false => write!(f, "\nAquifer cannot use this store: see what FAILS above."),
+            false => write!(f, "\nAquifer cannot use this store: see the checks marked FAILS above."),
         }
     }
 }
@@ -128,13 +128,13 @@ pub async fn probe(store: &Store) -> ProbeReport {
     if report.usable() {
         let checks = &mut report.checks;
         check(checks, ONCE, probe.create_once()).await;
-        check(checks, "create once: of racing writers one wins", probe.race()).await;
-        check(checks, "ranges: exact, and an error past the end", probe.ranges()).await;
-        check(checks, "listing: whole and in order", probe.listing()).await;
+        check(checks, "conditional create: one concurrent writer wins", probe.race()).await;
+        check(checks, "range reads: exact, and fail past the end", probe.ranges()).await;
+        check(checks, "listing: complete and sorted", probe.listing()).await;
         check(checks, DELETE, probe.delete()).await;
         probe.versioning(checks).await;
-        check(checks, "streaming upload: appears at the end, replaces nothing", probe.upload()).await;
-        check(checks, "left-overs of crashed uploads: can be found", probe.orphans()).await;
+        check(checks, "streaming upload: atomic, and does not overwrite", probe.upload()).await;
+        check(checks, "incomplete uploads: can be listed", probe.orphans()).await;
         check(checks, "conditional delete (not used)", probe.conditional_delete()).await;
         for load in LOADS {
             match probe.measure(load).await {
@@ -146,8 +146,8 @@ pub async fn probe(store: &Store) -> ProbeReport {
                 }
             }
         }
-        let steady = Troubles::of(&store.metrics()).outcome();
-        report.checks.push(Check { name: "steady: no request had to be repeated", outcome: steady });
+        let steady = RetrySummary::of(&store.metrics()).outcome();
+        report.checks.push(Check { name: "stability: no request was retried", outcome: steady });
     }
     probe.tidy_up(&mut report).await;
     report
@@ -172,15 +172,15 @@ pub(crate) fn wrote(key: &str) -> bool {
     key.starts_with(PREFIX)
 }
 
-/// What the probe's requests went through.
-struct Troubles {
+/// The retries and degraded writes among the probe's requests.
+struct RetrySummary {
     retries: u64,
     reduced_writes: u64,
     /// How often each kind of failure was met.
     kinds: Vec<(ErrorKind, u64)>,
 }
 
-impl Troubles {
+impl RetrySummary {
     fn of(metrics: &StoreSnapshot) -> Self {
         // That a second writer is refused, and what is absent not found, is what was tried.
         let expected = [ErrorKind::AlreadyExists, ErrorKind::NotFound, ErrorKind::Truncated];
@@ -198,11 +198,11 @@ impl Troubles {
         }
         let kinds: Vec<String> =
             self.kinds.iter().map(|(kind, count)| format!("{} {count} times", kind.label())).collect();
-        let mut told = format!("{} requests were repeated: {}", self.retries, kinds.join(", "));
+        let mut told = format!("{} requests were retried: {}", self.retries, kinds.join(", "));
         if self.reduced_writes > 0 {
             told.push_str(&format!(
-                "; {} objects were written with fewer copies because a DataNode fails: see hdfs dfsadmin -report, and set \
-                 dfs.namenode.avoid.write.stale.datanode",
+                "; {} objects were written with reduced replication because a DataNode is failing: check \
+                 hdfs dfsadmin -report, and set dfs.namenode.avoid.write.stale.datanode",
                 self.reduced_writes
             ));
         }
@@ -210,13 +210,13 @@ impl Troubles {
     }
 }
 
-/// How long a login lasts that nobody here renews.
-struct Left {
+/// The remaining lifetime of a Kerberos ticket that Aquifer cannot renew.
+struct TicketLifetime {
     end_ms: i64,
     now_ms: i64,
 }
 
-impl Left {
+impl TicketLifetime {
     fn outcome(&self) -> Outcome {
         let at = UNIX_EPOCH + Duration::from_millis(self.end_ms.max(0).unsigned_abs());
         let at = humantime::format_rfc3339_seconds(at);
@@ -224,12 +224,12 @@ impl Left {
             Ok(left_ms @ 1..) => {
                 let left = humantime::format_duration(Duration::from_secs(left_ms / 1000));
                 Outcome::Limited(format!(
-                    "it ends at {at}, in {left}, and every call fails from then on: renew it before, or give a keytab \
-                     (store.hdfs.keytab)"
+                    "the ticket expires at {at}, in {left}, and all requests fail after that; renew it in \
+                     time, or configure a keytab (store.hdfs.keytab)"
                 ))
             }
             _ => Outcome::Fails(format!(
-                "it has expired at {at}: log in again (kinit), or give a keytab (store.hdfs.keytab)"
+                "the ticket expired at {at}; log in again (kinit), or configure a keytab (store.hdfs.keytab)"
             )),
         }
     }
@@ -262,7 +262,7 @@ impl<'a> Probe<'a> {
         let store = self.store;
         let mut checks = Vec::new();
         if let Some(end_ms) = store.inner.backend.credentials_end_ms() {
-            let left = Left { end_ms, now_ms: store.inner.clock.wall_ms() };
+            let left = TicketLifetime { end_ms, now_ms: store.inner.clock.wall_ms() };
             checks.push(Check { name: "Kerberos ticket", outcome: left.outcome() });
         }
         check(&mut checks, "write and read back", self.write_and_read()).await;
@@ -274,8 +274,9 @@ impl<'a> Probe<'a> {
         if report.checks.iter().any(|check| check.outcome == Outcome::Works)
             && let Err(error) = self.clean().await
         {
-            let outcome = Outcome::Limited(format!("objects below {} are left: {error}", self.prefix));
-            report.checks.push(Check { name: "tidy up", outcome });
+            let outcome =
+                Outcome::Limited(format!("could not delete the test objects under {}: {error}", self.prefix));
+            report.checks.push(Check { name: "clean up", outcome });
         }
     }
 
@@ -296,7 +297,7 @@ impl<'a> Probe<'a> {
         }
         self.put("first", b"aquifer").await.map_err(text)?;
         let read = self.store.get(&self.key("first")).await.map_err(text)?;
-        ensure(&read[..] == b"aquifer", "it reads other bytes than were written")
+        ensure(&read[..] == b"aquifer", "the data that was read differs from the data that was written")
     }
 
     async fn create_once(&self) -> Finding {
@@ -307,7 +308,7 @@ impl<'a> Probe<'a> {
             Ok(()) => return Ok(Some(format!("the store ignores If-None-Match. {NAMES_ARE_UNIQUE}"))),
         }
         let read = self.store.get(&self.key("once")).await.map_err(text)?;
-        ensure(&read[..] == b"first", "the object was replaced")
+        ensure(&read[..] == b"first", "the object was overwritten")
     }
 
     async fn race(&self) -> Finding {
@@ -315,7 +316,7 @@ impl<'a> Probe<'a> {
         let writers = (0..RACERS).map(|i| self.store.put_new(&key, vec![Bytes::from(vec![i as u8; 1000])]));
         let outcomes = join_all(writers).await;
         let winners = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
-        let found = format!("{winners} of {RACERS} writers were told they created the object");
+        let found = format!("{winners} of {RACERS} concurrent writers succeeded in creating the object");
         match winners {
             0 => Err(found),
             1 => Ok(None),
@@ -330,7 +331,7 @@ impl<'a> Probe<'a> {
             Some(Ok(false)) => Outcome::Works,
             Some(Ok(true)) => Outcome::Limited(VERSIONING_ADVICE.to_owned()),
             Some(Err(error)) => Outcome::Limited(format!(
-                "could not find out whether the bucket has versioning, which needs s3:GetBucketVersioning ({} {})",
+                "could not determine whether the bucket has versioning enabled, which requires the s3:GetBucketVersioning permission ({} {})",
                 error.kind.label(),
                 error.detail
             )),
@@ -343,13 +344,13 @@ impl<'a> Probe<'a> {
         self.store.put_new(&key, vec![Bytes::from_iter(0..=255)]).await.map_err(text)?;
         let read = self.store.get_range(&key, 10..20).await.map_err(text)?;
         if !read.iter().copied().eq(10..20) {
-            return Err("a range has other bytes than the object".to_owned());
+            return Err("a range read returned incorrect data".to_owned());
         }
         for range in [250..300, 300..310] {
             match self.store.get_range(&key, range.clone()).await {
                 Err(error) if error.kind == ErrorKind::Truncated => {}
                 Err(error) => return Err(text(error)),
-                Ok(_) => return Err(format!("{range:?} of 256 bytes was answered")),
+                Ok(_) => return Err(format!("reading {range:?} of a 256-byte object did not fail")),
             }
         }
         Ok(None)
@@ -360,7 +361,10 @@ impl<'a> Probe<'a> {
         let written = join_all(keys.iter().rev().map(|key| self.store.put_new(key, Vec::new()))).await;
         written.into_iter().collect::<Result<Vec<()>, _>>().map_err(text)?;
         let listed = self.store.list(&self.key("list")).await.map_err(text)?;
-        ensure(listed.iter().map(|object| &object.key).eq(&keys), "the listing is not what was written")
+        ensure(
+            listed.iter().map(|object| &object.key).eq(&keys),
+            "the listing does not match the objects that were written",
+        )
     }
 
     async fn delete(&self) -> Finding {
@@ -369,7 +373,7 @@ impl<'a> Probe<'a> {
         match self.store.head(&self.key("first")).await {
             Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(text(error)),
-            Ok(_) => Err("a deleted object is still there".to_owned()),
+            Ok(_) => Err("a deleted object still exists".to_owned()),
         }
     }
 
@@ -389,8 +393,8 @@ impl<'a> Probe<'a> {
             Err(error) if error.kind == ErrorKind::AlreadyExists => Ok(None),
             Err(error) => Err(text(error)),
             Ok(()) => Ok(Some(
-                "the second of two streams replaced the first; Aquifer never uses a name twice, so this is \
-                 bearable"
+                "the second of two streaming uploads overwrote the first; this is acceptable because \
+                 Aquifer never reuses a key"
                     .to_owned(),
             )),
         }
@@ -407,10 +411,10 @@ impl<'a> Probe<'a> {
         match (all.iter().any(|orphan| orphan.key == key), own.is_empty()) {
             (true, _) => Ok(None),
             (false, false) => Ok(Some(
-                "found by key only, no sweep finds all; let the store expire unfinished uploads, after a day say"
+                "incomplete uploads can be listed only by key, so Aquifer cannot find them all; configure the store to expire incomplete uploads, for example after one day"
                     .to_owned(),
             )),
-            (false, true) => Ok(Some("none are left behind, or they cannot be listed".to_owned())),
+            (false, true) => Ok(Some("the store keeps no incomplete uploads, or cannot list them".to_owned())),
         }
     }
 
@@ -418,9 +422,9 @@ impl<'a> Probe<'a> {
         match self.store.inner.backend.deletes_conditionally(&self.key("once")).await {
             Ok(Some(true)) => Ok(None),
             Ok(Some(false)) => {
-                Ok(Some("If-Match is ignored: the object is gone. Aquifer does not rely on it".to_owned()))
+                Ok(Some("the store ignored If-Match and deleted the object. Aquifer does not rely on conditional deletes".to_owned()))
             }
-            Ok(None) => Ok(Some("this kind of store has none".to_owned())),
+            Ok(None) => Ok(Some("not supported by this type of store".to_owned())),
             Err(failure) => Ok(Some(failure.detail)),
         }
     }
@@ -498,25 +502,28 @@ mod tests {
 
     #[test]
     fn what_had_to_be_repeated_is_told_with_its_kinds() {
-        assert_eq!(Troubles { retries: 0, reduced_writes: 0, kinds: Vec::new() }.outcome(), Outcome::Works);
+        assert_eq!(
+            RetrySummary { retries: 0, reduced_writes: 0, kinds: Vec::new() }.outcome(),
+            Outcome::Works
+        );
         let kinds = vec![(ErrorKind::Timeout, 2), (ErrorKind::Unavailable, 1)];
-        let Outcome::Limited(told) = Troubles { retries: 3, reduced_writes: 1, kinds }.outcome() else {
+        let Outcome::Limited(told) = RetrySummary { retries: 3, reduced_writes: 1, kinds }.outcome() else {
             panic!("it is limited")
         };
         assert!(
-            told.starts_with("3 requests were repeated: timeout 2 times, unavailable 1 times; 1 objects"),
+            told.starts_with("3 requests were retried: timeout 2 times, unavailable 1 times; 1 objects"),
             "{told}"
         );
     }
 
     #[test]
     fn a_ticket_is_told_with_its_end_and_what_to_do() {
-        let at = |now_ms| Left { end_ms: 1_700_000_000_000, now_ms }.outcome();
+        let at = |now_ms| TicketLifetime { end_ms: 1_700_000_000_000, now_ms }.outcome();
         let Outcome::Limited(told) = at(1_699_999_000_000) else { panic!("it lasts") };
-        assert!(told.starts_with("it ends at 2023-11-14T22:13:20Z, in 16m 40s,"), "{told}");
+        assert!(told.starts_with("the ticket expires at 2023-11-14T22:13:20Z, in 16m 40s,"), "{told}");
         for now_ms in [1_700_000_000_000, 1_800_000_000_000] {
             let Outcome::Fails(told) = at(now_ms) else { panic!("it has expired") };
-            assert!(told.starts_with("it has expired at 2023-11-14T22:13:20Z: log in again"), "{told}");
+            assert!(told.starts_with("the ticket expired at 2023-11-14T22:13:20Z; log in again"), "{told}");
         }
     }
 }

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::backend::SimulatedBackend;
-use crate::error::{ErrorKind, Failure};
+use crate::error::{AttemptError, ErrorKind};
 use crate::options::StoreOptions;
 use crate::store::{ObjectInfo, Store};
 
@@ -57,8 +57,8 @@ struct State {
     dead: BTreeSet<u64>,
 }
 
-/// What becomes of a request.
-pub(crate) enum Fate {
+/// The fault, if any, that is injected into a request.
+pub(crate) enum SimulatedOutcome {
     Refused(ErrorKind),
     /// It never arrives, and is not answered.
     Silent,
@@ -75,7 +75,7 @@ pub(crate) enum Write {
 }
 
 /// Where the result of a write will be.
-pub(crate) type Slot = Arc<Mutex<Option<Result<(), Failure>>>>;
+pub(crate) type Slot = Arc<Mutex<Option<Result<(), AttemptError>>>>;
 
 impl SimulatedStore {
     /// An empty store. `clock` is its own.
@@ -153,21 +153,21 @@ impl SimulatedStore {
         self.state().objects.remove(key);
     }
 
-    pub(crate) fn request(&self, process: u64) -> Fate {
+    pub(crate) fn request(&self, process: u64) -> SimulatedOutcome {
         let state = self.settled();
         if state.dead.contains(&process) || state.faults.down {
-            return Fate::Silent;
+            return SimulatedOutcome::Silent;
         }
         let faults = &state.faults;
         if faults.denied {
-            return Fate::Refused(ErrorKind::Denied);
+            return SimulatedOutcome::Refused(ErrorKind::Denied);
         }
         if state.random.below(1000) < faults.refused_per_mille {
-            return Fate::Refused(ErrorKind::Unavailable);
+            return SimulatedOutcome::Refused(ErrorKind::Unavailable);
         }
         let answered = state.random.below(1000) >= faults.unanswered_per_mille;
         let latency = Duration::from_millis(state.random.below(faults.latency_ms + 1));
-        Fate::Arrives { at: Instant::now() + latency, answered }
+        SimulatedOutcome::Arrives { at: Instant::now() + latency, answered }
     }
 
     pub(crate) fn issue(&self, at: Instant, write: Write) -> Slot {
@@ -227,12 +227,14 @@ impl SimulatedStore {
 }
 
 impl State {
-    fn carry_out(&mut self, write: Write) -> Result<(), Failure> {
+    fn carry_out(&mut self, write: Write) -> Result<(), AttemptError> {
         match write {
             Write::Put { key, .. } if self.objects.contains_key(&key) => {
-                Err(Failure::none(ErrorKind::AlreadyExists, ""))
+                Err(AttemptError::none(ErrorKind::AlreadyExists, ""))
             }
-            Write::Put { .. } if self.faults.full => Err(Failure::none(ErrorKind::Full, "simulated quota")),
+            Write::Put { .. } if self.faults.full => {
+                Err(AttemptError::none(ErrorKind::Full, "simulated quota"))
+            }
             Write::Put { .. } if self.random.below(1000) < self.faults.lost_per_mille => Ok(()),
             Write::Put { key, mut bytes } => {
                 if !bytes.is_empty() && self.random.below(1000) < self.faults.damaged_per_mille {

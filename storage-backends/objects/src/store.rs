@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::attempt::{Attempts, Before, Call, Repeat};
 use crate::backend::{Backend, Orphan};
-use crate::error::{Effect, ErrorKind, Failure, StoreError};
+use crate::error::{AttemptError, Effect, ErrorKind, StoreError};
 use crate::metrics::{Metrics, Operation, StoreSnapshot};
 use crate::options::StoreOptions;
 use crate::pressure::ByteLimit;
+use crate::retry::{Call, PriorAttempts, Retrier, RetryPolicy};
 use crate::upload::Upload;
 use crate::{key, metrics, probe};
 
@@ -38,7 +38,7 @@ pub struct Store {
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) backend: Box<dyn Backend>,
-    pub(crate) attempts: Attempts,
+    pub(crate) attempts: Retrier,
     pub(crate) part_bytes: usize,
     pub(crate) uploads: ByteLimit,
     downloads: ByteLimit,
@@ -79,7 +79,7 @@ impl Store {
         Self {
             inner: Arc::new(Inner {
                 backend,
-                attempts: Attempts::new(url, options, random, metrics),
+                attempts: Retrier::new(url, options, random, metrics),
                 part_bytes: options.part_bytes,
                 uploads: ByteLimit::new(options.upload_bytes_in_flight),
                 downloads: ByteLimit::new(options.download_bytes_in_flight),
@@ -121,17 +121,17 @@ impl Store {
     /// With [`Effect::Unknown`] only if looking failed too: the object may exist, or appear later.
     pub async fn put_new(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        let call = Call { operation: Operation::PutNew, key, bytes, repeat: Repeat::Idempotent };
+        let call = Call { operation: Operation::PutNew, key, bytes, repeat: RetryPolicy::Idempotent };
         self.checked(call, key::check(key))?;
         let _claim = self.inner.uploads.claim(bytes).await;
         let (inner, parts) = (&self.inner, &parts);
         let written = inner
             .attempts
-            .run(call, |before: Before| async move {
+            .run(call, |before: PriorAttempts| async move {
                 match inner.backend.put_new(key, parts, before.failed_transfers).await {
                     // Perhaps it was ourselves, in an attempt whose answer got lost.
                     Err(failure) if failure.kind == ErrorKind::AlreadyExists && before.unknown => {
-                        Err(Failure { effect: Effect::Unknown, ..failure })
+                        Err(AttemptError { effect: Effect::Unknown, ..failure })
                     }
                     result => result,
                 }
@@ -172,10 +172,10 @@ impl Store {
     /// [`ErrorKind::Truncated`] if the object ends before the range does; never fewer bytes.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         let bytes = range.end.saturating_sub(range.start);
-        let call = Call { operation: Operation::Get, key, bytes, repeat: Repeat::Read };
+        let call = Call { operation: Operation::Get, key, bytes, repeat: RetryPolicy::Read };
         self.checked(call, key::check(key))?;
         if bytes == 0 {
-            let failure = Failure::none(ErrorKind::Invalid, format!("the range {range:?} is empty"));
+            let failure = AttemptError::none(ErrorKind::Invalid, format!("the range {range:?} is empty"));
             return self.checked(call, Err(failure)).map(|()| Bytes::new());
         }
         let _claim = self.inner.downloads.claim(bytes).await;
@@ -187,8 +187,12 @@ impl Store {
                 whole(
                     read.bytes,
                     bytes,
-                    (range.end > read.object_size)
-                        .then(|| format!("it has {} bytes, asked for {range:?}", read.object_size)),
+                    (range.end > read.object_size).then(|| {
+                        format!(
+                            "the object has {} bytes, but the range {range:?} was requested",
+                            read.object_size
+                        )
+                    }),
                 )
             })
             .await
@@ -212,7 +216,7 @@ impl Store {
     /// # Errors
     /// As [`get`](Self::get).
     pub async fn get_once(&self, key: &str) -> Result<Bytes, StoreError> {
-        let call = Call { operation: Operation::Get, key, bytes: 0, repeat: Repeat::Never };
+        let call = Call { operation: Operation::Get, key, bytes: 0, repeat: RetryPolicy::Never };
         self.checked(call, key::check(key))?;
         let read = |_| async move {
             let read = self.inner.backend.read(key, None).await?;
@@ -231,7 +235,7 @@ impl Store {
     /// # Errors
     /// The object may exist all the same; the call can be repeated.
     pub async fn create_empty(&self, key: &str) -> Result<(), StoreError> {
-        let call = Call { operation: Operation::PutNew, key, bytes: 0, repeat: Repeat::Never };
+        let call = Call { operation: Operation::PutNew, key, bytes: 0, repeat: RetryPolicy::Never };
         self.checked(call, key::check(key))?;
         let create = |_| async move {
             match self.inner.backend.put_new(key, &[], 0).await {
@@ -247,7 +251,7 @@ impl Store {
     /// # Errors
     /// [`ErrorKind::NotFound`] and whatever the store comes up with.
     pub async fn head(&self, key: &str) -> Result<ObjectInfo, StoreError> {
-        self.look(key, Repeat::Read).await
+        self.look(key, RetryPolicy::Read).await
     }
 
     /// As [`head`](Self::head), in one attempt: for who wants to know soon whether the store answers.
@@ -255,10 +259,10 @@ impl Store {
     /// # Errors
     /// As [`head`](Self::head).
     pub async fn head_once(&self, key: &str) -> Result<ObjectInfo, StoreError> {
-        self.look(key, Repeat::Never).await
+        self.look(key, RetryPolicy::Never).await
     }
 
-    async fn look(&self, key: &str, repeat: Repeat) -> Result<ObjectInfo, StoreError> {
+    async fn look(&self, key: &str, repeat: RetryPolicy) -> Result<ObjectInfo, StoreError> {
         let call = Call { operation: Operation::Head, key, bytes: 0, repeat };
         self.checked(call, key::check(key))?;
         let info = self.inner.attempts.run(call, |_| self.inner.backend.head(key)).await;
@@ -271,7 +275,7 @@ impl Store {
     /// # Errors
     /// The object may be there or gone; ask again.
     pub async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        let call = Call { operation: Operation::Delete, key, bytes: 0, repeat: Repeat::Idempotent };
+        let call = Call { operation: Operation::Delete, key, bytes: 0, repeat: RetryPolicy::Idempotent };
         self.checked(call, key::check(key))?;
         self.inner.attempts.run(call, |_| self.inner.backend.delete(key)).await
     }
@@ -282,7 +286,7 @@ impl Store {
     /// # Errors
     /// The whole listing fails if one of its pages does.
     pub async fn list(&self, prefix: &str) -> Result<Vec<ObjectInfo>, StoreError> {
-        let call = Call { operation: Operation::List, key: prefix, bytes: 0, repeat: Repeat::Read };
+        let call = Call { operation: Operation::List, key: prefix, bytes: 0, repeat: RetryPolicy::Read };
         let bare = key::check_prefix(prefix);
         let bare = bare.map_err(|failure| self.inner.attempts.error(call, 0, failure))?;
         let mut objects = Vec::<ObjectInfo>::new();
@@ -306,7 +310,7 @@ impl Store {
     /// Something may be left; ask again.
     pub async fn discard(&self, key: &str) -> Result<(), StoreError> {
         self.delete(key).await?;
-        let call = Call { operation: Operation::Sweep, key, bytes: 0, repeat: Repeat::Idempotent };
+        let call = Call { operation: Operation::Sweep, key, bytes: 0, repeat: RetryPolicy::Idempotent };
         let orphans =
             self.inner.attempts.run(call, |_| self.inner.backend.orphans(Some(key), i64::MAX)).await?;
         for orphan in &orphans {
@@ -321,7 +325,8 @@ impl Store {
     /// # Errors
     /// It may be there still; ask again.
     pub async fn remove_empty_folder(&self, folder: &str) -> Result<(), StoreError> {
-        let call = Call { operation: Operation::Delete, key: folder, bytes: 0, repeat: Repeat::Idempotent };
+        let call =
+            Call { operation: Operation::Delete, key: folder, bytes: 0, repeat: RetryPolicy::Idempotent };
         self.checked(call, key::check(folder))?;
         self.inner.attempts.run(call, |_| self.inner.backend.remove_empty_folder(folder)).await
     }
@@ -339,14 +344,14 @@ impl Store {
     ) -> Result<Swept, StoreError> {
         let age_ms = i64::try_from(older_than.as_millis()).unwrap_or(i64::MAX);
         let before_ms = self.inner.clock.wall_ms().saturating_sub(age_ms);
-        let call = Call { operation: Operation::Sweep, key: "", bytes: 0, repeat: Repeat::Idempotent };
+        let call = Call { operation: Operation::Sweep, key: "", bytes: 0, repeat: RetryPolicy::Idempotent };
         let orphans = self.inner.attempts.run(call, |_| self.inner.backend.orphans(None, before_ms)).await?;
         let mut swept = Swept::default();
         for orphan in orphans.iter().filter(|orphan| is_ours(&orphan.key) || probe::wrote(&orphan.key)) {
             match self.remove_orphan(orphan).await {
                 Ok(()) => swept.removed += 1,
                 Err(error) => {
-                    warn!(%error, "a left-over upload stays for now");
+                    warn!(%error, "could not remove an incomplete upload; retrying later");
                     swept.failed += 1;
                 }
             }
@@ -356,7 +361,7 @@ impl Store {
                 store = self.url(),
                 removed = swept.removed,
                 failed = swept.failed,
-                "swept left-over uploads"
+                "cleaned up incomplete uploads"
             );
         }
         Ok(swept)
@@ -366,8 +371,9 @@ impl Store {
     /// an error if the store does not say. A denial is common, so the request is neither retried nor counted in the metrics.
     pub async fn keeps_versions(&self) -> Option<Result<bool, StoreError>> {
         let answer = tokio::time::timeout(VERSIONING_LIMIT, self.inner.backend.keeps_versions()?).await;
-        let answer = answer.unwrap_or_else(|_| Err(Failure::none(ErrorKind::Timeout, "")));
-        let call = Call { operation: Operation::Get, key: "?versioning", bytes: 0, repeat: Repeat::Never };
+        let answer = answer.unwrap_or_else(|_| Err(AttemptError::none(ErrorKind::Timeout, "")));
+        let call =
+            Call { operation: Operation::Get, key: "?versioning", bytes: 0, repeat: RetryPolicy::Never };
         Some(answer.map_err(|failure| self.inner.attempts.error(call, 1, failure.of_read())))
     }
 
@@ -383,7 +389,7 @@ impl Store {
 
     async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), StoreError> {
         let call =
-            Call { operation: Operation::Sweep, key: &orphan.key, bytes: 0, repeat: Repeat::Idempotent };
+            Call { operation: Operation::Sweep, key: &orphan.key, bytes: 0, repeat: RetryPolicy::Idempotent };
         self.inner.attempts.run(call, |_| self.inner.backend.remove_orphan(orphan)).await?;
         self.inner.attempts.metrics.swept(1);
         Ok(())
@@ -393,7 +399,7 @@ impl Store {
     pub(crate) async fn resolve(&self, error: StoreError, checksum: Checksum) -> Result<(), StoreError> {
         match self.is_ours(&error.key, checksum).await {
             Ok(true) => {
-                info!(key = error.key, store = self.url(), "the lost answer was a success");
+                info!(key = error.key, store = self.url(), "an upload whose response was lost had succeeded");
                 Ok(())
             }
             Ok(false) => Err(StoreError { kind: ErrorKind::AlreadyExists, effect: Effect::None, ..error }),
@@ -415,7 +421,7 @@ impl Store {
         Ok(found == checksum)
     }
 
-    pub(crate) fn checked(&self, call: Call<'_>, check: Result<(), Failure>) -> Result<(), StoreError> {
+    pub(crate) fn checked(&self, call: Call<'_>, check: Result<(), AttemptError>) -> Result<(), StoreError> {
         check.map_err(|failure| self.inner.attempts.error(call, 0, failure))
     }
 }
@@ -425,15 +431,15 @@ fn checksum_of(parts: &[Bytes]) -> Checksum {
 }
 
 /// A read that came back short: the object is too short, or the connection was cut and it can be repeated.
-fn whole(bytes: Bytes, expected: u64, too_short: Option<String>) -> Result<Bytes, Failure> {
+fn whole(bytes: Bytes, expected: u64, too_short: Option<String>) -> Result<Bytes, AttemptError> {
     if let Some(detail) = too_short {
-        return Err(Failure::none(ErrorKind::Truncated, detail));
+        return Err(AttemptError::none(ErrorKind::Truncated, detail));
     }
     if bytes.len() as u64 == expected {
         return Ok(bytes);
     }
-    let detail = format!("{} of {expected} bytes arrived", bytes.len());
-    Err(Failure::none(ErrorKind::Unavailable, detail))
+    let detail = format!("received {} of {expected} bytes", bytes.len());
+    Err(AttemptError::none(ErrorKind::Unavailable, detail))
 }
 
 #[cfg(test)]
@@ -447,8 +453,8 @@ mod tests {
             .await
             .expect("opened");
         let refused = |kind| {
-            let call = Call { operation: Operation::PutNew, key: "a", bytes: 0, repeat: Repeat::Never };
-            let _ = store.noted(Err(store.inner.attempts.error(call, 1, Failure::none(kind, "no"))));
+            let call = Call { operation: Operation::PutNew, key: "a", bytes: 0, repeat: RetryPolicy::Never };
+            let _ = store.noted(Err(store.inner.attempts.error(call, 1, AttemptError::none(kind, "no"))));
             store.refusal().map(|refusal| refusal.kind)
         };
         assert_eq!(refused(ErrorKind::AlreadyExists), None);

@@ -7,11 +7,11 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
-use crate::attempt::{Before, Call, Repeat};
 use crate::backend::Session;
-use crate::error::{Effect, ErrorKind, Failure, StoreError};
+use crate::error::{AttemptError, Effect, ErrorKind, StoreError};
 use crate::key;
 use crate::metrics::Operation;
+use crate::retry::{Call, PriorAttempts, RetryPolicy};
 use crate::store::Store;
 
 /// A streaming upload: [`write`](Self::write) as much as you like, then [`finish`](Self::finish) or
@@ -36,10 +36,10 @@ pub struct Upload {
 
 impl Upload {
     pub(crate) async fn begin(store: Store, key: &str, expected_bytes: u64) -> Result<Self, StoreError> {
-        let call = Call { operation: Operation::Upload, key, bytes: 0, repeat: Repeat::Idempotent };
+        let call = Call { operation: Operation::Upload, key, bytes: 0, repeat: RetryPolicy::Idempotent };
         store.checked(call, key::check(key))?;
         let inner = &store.inner;
-        let begin = |before: Before| inner.backend.begin(key, expected_bytes, before.failed_transfers);
+        let begin = |before: PriorAttempts| inner.backend.begin(key, expected_bytes, before.failed_transfers);
         let session = inner.attempts.run(call, begin).await?;
         Ok(Self {
             session,
@@ -93,7 +93,7 @@ impl Upload {
             self.send_part().await?;
         }
         self.settle(0).await?;
-        let call = self.call(Operation::Upload, Repeat::Idempotent);
+        let call = self.call(Operation::Upload, RetryPolicy::Idempotent);
         let finished = self
             .store
             .inner
@@ -105,7 +105,7 @@ impl Upload {
                         // Gone or taken: perhaps by ourselves, in an attempt whose answer got lost.
                         let ours = matches!(failure.kind, ErrorKind::AlreadyExists | ErrorKind::NotFound);
                         if ours && before.unknown {
-                            Failure { effect: Effect::Unknown, ..failure }
+                            AttemptError { effect: Effect::Unknown, ..failure }
                         } else {
                             failure
                         }
@@ -142,7 +142,7 @@ impl Upload {
     /// Parts may be left for [`Store::discard`].
     pub async fn abort(mut self) -> Result<(), StoreError> {
         self.in_flight = FuturesUnordered::new();
-        let call = self.call(Operation::Upload, Repeat::Idempotent);
+        let call = self.call(Operation::Upload, RetryPolicy::Idempotent);
         self.store.inner.attempts.run(call, |_| self.session.abort()).await
     }
 
@@ -155,7 +155,7 @@ impl Upload {
         self.next_part += 1;
         let (session, store, key) = (Arc::clone(&self.session), self.store.clone(), self.key.clone());
         let claim = store.inner.uploads.claim(bytes).await;
-        let repeat = if parallel > 1 { Repeat::Idempotent } else { Repeat::Never };
+        let repeat = if parallel > 1 { RetryPolicy::Idempotent } else { RetryPolicy::Never };
         self.in_flight.push(Box::pin(async move {
             let _claim = claim;
             let call = Call { operation: Operation::UploadPart, key: &key, bytes, repeat };
@@ -177,13 +177,15 @@ impl Upload {
     }
 
     fn alive(&self) -> Result<(), StoreError> {
-        let failure =
-            Failure::none(ErrorKind::Invalid, "this upload has failed before: abort it and start again");
-        let call = self.call(Operation::Upload, Repeat::Never);
+        let failure = AttemptError::none(
+            ErrorKind::Invalid,
+            "this upload has already failed; abort it and start a new one",
+        );
+        let call = self.call(Operation::Upload, RetryPolicy::Never);
         self.store.checked(call, if self.dead { Err(failure) } else { Ok(()) })
     }
 
-    fn call(&self, operation: Operation, repeat: Repeat) -> Call<'_> {
+    fn call(&self, operation: Operation, repeat: RetryPolicy) -> Call<'_> {
         Call { operation, key: &self.key, bytes: 0, repeat }
     }
 }

@@ -131,7 +131,7 @@ impl Kind {
             Kind::Bool => self.check(text).map_err(|_| "'true' or 'false'".to_owned()),
             Kind::Choice(words) => self.check(text).map_err(|_| format!("one of {}", words.join(", "))),
             Kind::ListOf(words) => {
-                self.check(text).map_err(|_| format!("a list of some of {}", words.join(", ")))
+                self.check(text).map_err(|_| format!("a list of values from {}", words.join(", ")))
             }
             Kind::Replicas => self.check(text).map_err(|_| "'*' or a list of partition:broker".to_owned()),
             Kind::List | Kind::Text | Kind::Class | Kind::Secret => self.check(text),
@@ -219,12 +219,12 @@ impl fmt::Display for Kind {
             Kind::Double { max: f64::MAX, .. } => f.write_str("number"),
             Kind::Double { min, max } => write!(f, "number from {min} to {max}"),
             Kind::Choice(words) => write!(f, "one of {}", words.join(", ")),
-            Kind::List => f.write_str("list, separated by commas"),
-            Kind::ListOf(words) => write!(f, "list of some of {}", words.join(", ")),
+            Kind::List => f.write_str("comma-separated list"),
+            Kind::ListOf(words) => write!(f, "list of values from {}", words.join(", ")),
             Kind::Replicas => f.write_str("`*` or a list of partition:broker"),
             Kind::Text => f.write_str("text"),
             Kind::Class => f.write_str("Java class"),
-            Kind::Secret => f.write_str("text, never shown"),
+            Kind::Secret => f.write_str("text, never displayed"),
         }
     }
 }
@@ -234,7 +234,7 @@ struct Bounds(i64, i64);
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.0, self.1) {
-            (i64::MIN, i64::MAX) => f.write_str("of 64 bits"),
+            (i64::MIN, i64::MAX) => f.write_str("within the 64-bit range"),
             (min, i64::MAX) => write!(f, "at least {min}"),
             (min, max) => write!(f, "from {min} to {max}"),
         }

@@ -1,4 +1,4 @@
-//! Options, each defined once: as a field of the settings that need it.
+//! Configuration options. Each is defined once, as a field of the settings struct that uses it.
 //!
 //! ```text
 //!   options! { pub struct GroupConfig { /// doc
@@ -9,7 +9,7 @@
 //!        └──> GroupConfig::OPTIONS: names, types, bounds, docs for the reference page, checks and DescribeConfigs
 //! ```
 //!
-//! The crate does not know which options exist, nor where texts come from.
+//! This crate defines no options itself, and does not read configuration files.
 
 mod kind;
 mod read;

@@ -159,9 +159,9 @@ impl Spec {
         words.splice(0..0, default.as_deref());
         let effect = match self.effect {
             Effect::Full => None,
-            Effect::Nothing(reason) => Some(format!("Has no effect here: {reason}.")),
-            Effect::Instead(name) => Some(format!("Has no effect here: `{name}` says it.")),
-            Effect::Refused(reason) => Some(format!("Refused here: {reason}.")),
+            Effect::Nothing(reason) => Some(format!("Has no effect in Aquifer: {reason}.")),
+            Effect::Instead(name) => Some(format!("Has no effect in Aquifer: use `{name}` instead.")),
+            Effect::Refused(reason) => Some(format!("Rejected by Aquifer: {reason}.")),
         };
         words.extend(effect.as_deref());
         words.join(" ")

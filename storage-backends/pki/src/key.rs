@@ -24,8 +24,8 @@ pub enum KeyError {
     Malformed,
     /// Key and certificate are not a pair.
     #[error(
-        "the private key does not belong to the first certificate: put the node's own certificate first, and the key that it \
-         was requested with"
+        "the private key does not match the first certificate: put the node's own certificate first, and \
+         use the key that it was issued for"
     )]
     Mismatch,
 }

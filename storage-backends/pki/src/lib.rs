@@ -1,4 +1,4 @@
-//! X.509 for every TLS port: which certificates are trusted, which keys can sign, and what a certificate says.
+//! X.509 support for all TLS ports: truststores, signing keys, and the names in certificates.
 //!
 //! ```text
 //!   truststore entries ──> Truststore ── CAs: trust anchors ────────┬──> verifiers for rustls
@@ -9,7 +9,7 @@
 //! `webpki` builds and validates every chain. This crate adds what Java accepts and `webpki` with `ring` does not: version 1
 //! certificates, the curve P-521, and ECDSA with SHA-512.
 //!
-//! It does not know: options, keystore formats, sockets.
+//! Out of scope: options, keystore formats and sockets.
 
 mod algorithms;
 mod common_name;

@@ -38,10 +38,14 @@ pub enum Reason {
     )]
     IssuerIsNoCa(String),
     /// It is past its end.
-    #[error("it, or an intermediate certificate, has expired; renew it in the peer's ssl.keystore.location")]
+    #[error(
+        "the certificate or an intermediate certificate has expired; renew it in the peer's ssl.keystore.location"
+    )]
     Expired,
     /// It is before its start.
-    #[error("it, or an intermediate certificate, is not valid yet; check the clocks")]
+    #[error(
+        "the certificate or an intermediate certificate is not valid yet; check the clocks of both hosts"
+    )]
     NotYetValid,
     /// Its extended key usage lacks this purpose.
     #[error("its extended key usage does not include {0}; reissue it with that usage")]

@@ -2,7 +2,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// The work panicked, or the runtime is shutting down.
 #[derive(Debug, thiserror::Error)]
-#[error("blocking work did not end: {0}")]
+#[error("a blocking task did not complete: {0}")]
 pub struct Unfinished(#[from] tokio::task::JoinError);
 
 /// Runs work that blocks where it keeps no other task from running.

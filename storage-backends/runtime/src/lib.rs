@@ -1,20 +1,22 @@
-//! The machine's edge that is not a disk, a network or a store: time, randomness and tasks.
+//! Time, randomness, tasks and retry delays.
 //!
-//! Everything above takes these as values, so that the simulator can own them: a run is then a
-//! function of its seed. This crate knows nothing of what runs on it.
+//! Other crates receive clocks and random sources as values, so that the simulator can replace them and a run depends only on its
+//! seed.
 //!
 //! ```text
 //!   Clock  ── wall_ms() ──>  records, retention, retries in the metadata
 //!   Random ── u64, uuid ──>  ids, jitter
 //!   TaskGroup ── spawn(name, rule, future) ──> joined at shutdown, first failure stops the node
-//!   blocking ── work ──> a thread of tokio's pool; in place where there is but one thread
-//!   Pool ── run(future, moves) ──> other threads, from the moment on at which it is bulky
+//!   blocking ── work ──> a thread of tokio's pool; in place on a single-threaded runtime
+//!   Pool ── run(future, moves) ──> other threads, once the work becomes expensive
 //!   PendingConnections ── admit(address) ──> a slot; an old connection is evicted when the port is full
+//!   Backoff ── next_delay() ──> exponential delays between retries
 //!   Times ── add(how long it took) ──> a histogram for the metrics page
 //! ```
 //!
-//! Monotonic time is tokio's own (`tokio::time`), which a test pauses and advances.
+//! Monotonic time comes from `tokio::time`, which tests can pause and advance.
 
+mod backoff;
 mod blocking;
 mod clock;
 mod pending;
@@ -23,6 +25,7 @@ mod random;
 mod tasks;
 mod times;
 
+pub use backoff::Backoff;
 pub use blocking::{Unfinished, blocking, in_place};
 pub use clock::{Clock, SimulatedClock};
 pub use pending::{BusyGuard, PendingConnections, PendingSlot};

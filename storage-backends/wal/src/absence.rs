@@ -59,10 +59,10 @@ impl Scanner<'_> {
         let at = LossPoint { segment: found.segment, sequence: 0 };
         if !self.accepted.covers(at) {
             let spot = FrameLocation { path: file.file.path(), position: 0, at };
-            let cause = "the segment's first frame is damaged, and later ones are there".to_owned();
+            let cause = "the first frame of the segment is damaged, but later frames exist".to_owned();
             return Err(OpenError::Corrupt(Box::new(spot.corruption(cause, Vec::new()))));
         }
-        tracing::warn!(path = %file.file.path().display(), %at, "giving up a segment of the WAL: wal.accept.loss asks for it, or nothing of it is needed (wal.mode=object)");
+        tracing::warn!(path = %file.file.path().display(), %at, "discarding a damaged WAL segment, because wal.accept.loss is set or its records are not needed (wal.mode=object)");
         self.give_up(file.clone(), found.end);
         Ok(())
     }

@@ -56,7 +56,7 @@ impl Assembler {
         records: &mut Vec<(Lsn, Record)>,
     ) -> Result<(), &'static str> {
         if header.lsn != self.lsn || header.continues == matches!(self.unfinished, Partial::None) {
-            return Err("its LSN does not continue the frame before it");
+            return Err("the frame's LSN does not follow the previous frame");
         }
         let known = records.len();
         for fragment in fragments {
@@ -73,7 +73,7 @@ impl Assembler {
         let last = fragment.last();
         let (about, payload) = match std::mem::replace(&mut self.unfinished, Partial::None) {
             Partial::None if fragment.position > 0 => {
-                return Err("the beginning of its first record is missing");
+                return Err("the beginning of the frame's first record is missing");
             }
             Partial::None if last => {
                 let payload = fragment.bytes.clone();
@@ -99,7 +99,7 @@ impl Assembler {
                     && fragment.payload_length == first.payload_length
                     && fragment.position as usize == payload.len();
                 if !follows {
-                    return Err("its first fragment does not continue the record before it");
+                    return Err("the frame's first fragment does not continue the previous record");
                 }
                 payload.extend_from_slice(&fragment.bytes);
                 if !last {

@@ -21,11 +21,12 @@ options! {
     /// The settings of a WAL.
     #[derive(Clone, Debug)]
     pub struct WalConfig {
-        /// Size of the write-ahead log. Its files are reserved at the first start, and written full of zeros shortly before
-        /// each is used for the first time, as far as the disk has time for that.
+        /// The size of the write-ahead log (WAL). Its files are preallocated at the first start. Each file is filled with zeros
+        /// shortly before its first use, if the disk has spare bandwidth.
         pub capacity_bytes: u64 =
             ours("wal.size", Kind::Bytes { min: 64 << 20, max: i64::MAX }).default("2GiB"),
-        /// For one start, with the value that a refused start printed: give up what follows a damaged place in the WAL.
+        /// Set for one start only. Discards all records after a damaged position in the WAL. Use the value from the error message
+        /// of the failed start.
         pub accept_loss: Option<LossPoint> = ours("wal.accept.loss", Kind::Text),
     } and {
         /// After this time without appends an empty frame is written. It shows a recovery that the frames before it were
@@ -85,7 +86,7 @@ impl FromStr for LossPoint {
             Some(Self { segment: segment.parse().ok()?, sequence: sequence.parse().ok()? })
         };
         parse().ok_or_else(|| {
-            format!("'{text}' is not SEGMENT:SEQUENCE, two numbers as the refused start printed them")
+            format!("'{text}' is not SEGMENT:SEQUENCE; use the two numbers from the error message of the failed start")
         })
     }
 }

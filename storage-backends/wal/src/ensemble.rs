@@ -125,7 +125,8 @@ impl Ensemble {
         for replica in self.replicas.iter_mut().filter(|replica| replica.lost.is_none()) {
             if replica.slow && frame.len() as u64 > replica.room() {
                 let waited = replica.owing_since.map_or(Duration::ZERO, |since| now.duration_since(since));
-                replica.lost = Some(format!("no acknowledgement for {waited:?}, and no room for more"));
+                replica.lost =
+                    Some(format!("no acknowledgement for {waited:?}, and the mirror's send window is full"));
                 continue;
             }
             replica.link.send(frame.clone());

@@ -8,7 +8,7 @@ use crate::{LossPoint, Record};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
     /// No room until something is offloaded and trimmed, or written. Retriable.
-    #[error("the WAL is full: {used} of {limit} bytes of {what} are taken; {remedy}", what = limit_kind.what(), remedy = limit_kind.remedy())]
+    #[error("the WAL is full: {used} of {limit} bytes of {what} are used; {remedy}", what = limit_kind.what(), remedy = limit_kind.remedy())]
     Full {
         /// Which limit.
         limit_kind: FullLimit,
@@ -18,7 +18,7 @@ pub enum AppendError {
         limit: u64,
     },
     /// The record is larger than [`Record::MAX_PAYLOAD`].
-    #[error("a record of {0} bytes is larger than the WAL takes ({max} bytes)", max = Record::MAX_PAYLOAD)]
+    #[error("a record of {0} bytes exceeds the maximum record size of the WAL ({max} bytes)", max = Record::MAX_PAYLOAD)]
     TooLarge(usize),
     /// The device failed.
     #[error(transparent)]
@@ -41,23 +41,23 @@ impl FullLimit {
     fn what(self) -> &'static str {
         match self {
             Self::Capacity => "wal.size",
-            Self::Queue => "the queue in memory",
+            Self::Queue => "the in-memory queue",
         }
     }
 
     fn remedy(self) -> &'static str {
         match self {
             Self::Capacity => {
-                "space comes back when records are offloaded: check that the object store (store.url) answers, or raise wal.size"
+                "space is freed when records are uploaded: check that the object store (store.url) is available, or increase wal.size"
             }
-            Self::Queue => "the WAL's disk is slower than its writers: retry",
+            Self::Queue => "the WAL disk cannot keep up with the write rate; retry",
         }
     }
 }
 
 /// The WAL's device failed, or its writer did: nothing is acknowledged any more by this process.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the WAL is dead: {reason}")]
+#[error("the WAL has stopped: {reason}")]
 pub struct WalDead {
     /// What happened first.
     pub reason: String,
@@ -71,8 +71,9 @@ pub enum OpenError {
     Disk(#[from] DiskError),
     /// The filesystem cannot hold the log.
     #[error(
-        "{path} (wal.dir): the WAL needs {needed} more bytes of its {capacity} (wal.size), the filesystem has {available} \
-         free; free {} bytes there, or lower wal.size, or set wal.dir to a larger filesystem", .needed.saturating_sub(*.available)
+        "{path} (wal.dir): the WAL needs {needed} more bytes to reach its size of {capacity} (wal.size), \
+         but the filesystem has {available} free; free {} bytes, reduce wal.size, or move wal.dir to \
+         a larger filesystem", .needed.saturating_sub(*.available)
     )]
     NoSpace {
         /// The directory.
@@ -100,8 +101,9 @@ pub enum OpenError {
     },
     /// Another format version.
     #[error(
-        "{path}: WAL format version {found}, this release reads version {supported}; start the release that wrote it and \
-         let it stop gracefully (that leaves an empty WAL), or upgrade this one"
+        "{path}: the WAL has format version {found}, but this release supports version {supported}; start \
+         the release that wrote it and shut it down gracefully, which empties the WAL, or upgrade this \
+         node"
     )]
     Version {
         /// The file.
@@ -113,7 +115,7 @@ pub enum OpenError {
     },
     /// The identity file is unreadable while log files exist.
     #[error(
-        "{path}: both copies of the WAL's identity are damaged, so it cannot be told whose log this is; restore the file, or move the directory away to give up what is in it"
+        "{path}: both copies of the WAL's identity are damaged, so the node that owns this WAL cannot be determined; restore the file, or move the directory elsewhere to accept the loss of its records"
     )]
     IdentityDamaged {
         /// The file.
@@ -124,13 +126,14 @@ pub enum OpenError {
     Corrupt(Box<Corruption>),
     /// The store of mirrored segments holds what no mirror writes.
     #[error(
-        "the store of mirrored segments cannot be read: {0}; move its directory away, the owners' other copies remain"
+        "could not read the mirrored WAL segments: {0}; move the mirror directory elsewhere (the other copies of these segments are unaffected)"
     )]
     Mirror(String),
     /// The segment's id does not grow.
     #[error(
-        "segment {segment} cannot be started: the WAL holds segment {newest} already; the metadata is older than the WAL: bring back the newest metadata.dir, or, to give up what is in this WAL, \
-         move wal.dir away and start once with wal.accept.blank=true"
+        "cannot start WAL segment {segment}: the WAL already contains segment {newest}, so the metadata is \
+         older than the WAL; restore the latest metadata.dir, or, to accept the loss of the records in \
+         this WAL, move wal.dir elsewhere and start once with wal.accept.blank=true"
     )]
     StaleSegment {
         /// The id that was to be started.
@@ -143,9 +146,9 @@ pub enum OpenError {
 /// Damage in the middle of the log, and what is known to be lost by it.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "{path}: the WAL is damaged at byte {position} (segment {}, frame {}): {cause}. The frame was durable once, so records that \
-     were acknowledged are gone: {}. If the disk can be repaired or restored, do that. To give up everything from this \
-     frame on, start once with wal.accept.loss={at}", at.segment, at.sequence, Lost(.lost)
+    "{path}: the WAL is damaged at byte {position} (segment {}, frame {}): {cause}. The frame had been \
+     written durably, so acknowledged records are lost: {}. Repair or restore the disk if possible. To \
+     accept the loss of all records from this frame onward, start once with wal.accept.loss={at}", at.segment, at.sequence, Lost(.lost)
 )]
 pub struct Corruption {
     /// The file.
@@ -176,7 +179,7 @@ struct Lost<'a>(&'a [LostRange]);
 impl std::fmt::Display for Lost<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.0.is_empty() {
-            return f.write_str("of which streams cannot be told from what is left");
+            return f.write_str("the affected streams cannot be determined");
         }
         for (index, LostRange { stream, first, end }) in self.0.iter().enumerate() {
             let separator = if index == 0 { "" } else { ", " };

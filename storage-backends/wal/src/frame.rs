@@ -71,13 +71,13 @@ pub(crate) enum Fault {
 impl std::fmt::Display for Fault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::NotAFrame => "there is no frame",
-            Self::HeaderChecksum => "the header's checksum does not match",
-            Self::Version(_) => "the frame has another format version",
-            Self::Length => "the frame's length is impossible",
-            Self::BodyChecksum => "the body's checksum does not match",
-            Self::Padding => "the padding is not zeros",
-            Self::Fragments => "the body's records do not fit its length",
+            Self::NotAFrame => "no frame was found",
+            Self::HeaderChecksum => "header checksum mismatch",
+            Self::Version(_) => "the frame has an unsupported format version",
+            Self::Length => "the frame has an invalid length",
+            Self::BodyChecksum => "body checksum mismatch",
+            Self::Padding => "the padding contains non-zero bytes",
+            Self::Fragments => "the records do not match the length of the frame body",
         })
     }
 }

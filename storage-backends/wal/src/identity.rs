@@ -85,8 +85,8 @@ pub(crate) fn compare(path: &std::path::Path, found: &Identity, ours: &Identity)
             "the cluster with the id hash",
             format!("{:016x}", found.cluster),
             format!("{:016x}", ours.cluster),
-            "set wal.dir to this cluster's directory, or restore the metadata.dir that belongs to this WAL; if the other \
-             cluster is gone for good, move this directory away",
+            "set wal.dir to this cluster's directory, or restore the metadata.dir that belongs to this \
+             WAL; if the other cluster no longer exists, move this directory elsewhere",
         );
     }
     if found.owner != ours.owner {
@@ -94,7 +94,7 @@ pub(crate) fn compare(path: &std::path::Path, found: &Identity, ours: &Identity)
             "node",
             found.owner.to_string(),
             ours.owner.to_string(),
-            "set node.id back to the id that wrote this WAL, or point wal.dir to this node's own directory",
+            "set node.id back to the id that wrote this WAL, or set wal.dir to this node's own directory",
         );
     }
     if found.disk != ours.disk {
@@ -102,8 +102,8 @@ pub(crate) fn compare(path: &std::path::Path, found: &Identity, ours: &Identity)
             "the disk with the uuid",
             format!("{:032x}", found.disk),
             format!("{:032x}", ours.disk),
-            "this is another copy of the node's WAL: mount the disk that the node used last, or move this directory away \
-             to give up what is in it",
+            "this is a different copy of the node's WAL: mount the disk that the node used last, or move \
+             this directory elsewhere to accept the loss of its records",
         );
     }
     Ok(())

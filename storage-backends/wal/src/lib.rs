@@ -1,7 +1,8 @@
-//! The write-ahead log: records of many streams, in one order, durable on a local disk when acknowledged.
+//! The write-ahead log: stores the records of many streams in one sequence, and acknowledges them once they are durable on a
+//! local disk.
 //!
-//! It treats payloads as opaque bytes, and does not know Kafka, objects, or which broker leads which partition. [`open`] recovers the
-//! records of earlier processes, then [`Opened::start`] begins to write.
+//! Payloads are opaque: this crate is independent of Kafka, objects and partition leadership. [`open`] recovers the records of
+//! previous runs, then [`Opened::start`] starts the writer.
 //!
 //! ```text
 //!   append(record, tag) ──> queue ──> writer task: frames of 4 KiB..1 MiB, several in flight ──> ring of files
@@ -9,8 +10,8 @@
 //!        └─> committed(lsn) <── waiters <┴─> sink(tags)                       trim(below) ──> recycled
 //! ```
 //!
-//! Each run of a process writes *segments* of its own. With mirrors a record is *synced* when the local disk has it, and *committed* when
-//! enough mirrors have it too.
+//! Each run of a process writes its own *segments*. With mirrors, a record is *synced* when it is on the local disk, and
+//! *committed* when enough mirrors have stored it too.
 //!
 //! The modules `frame` and `recovery` describe the format and the rules of recovery.
 
@@ -52,6 +53,6 @@ pub use opened::{Opened, open};
 pub use record::{Lsn, Record, Recovered, RecoveredSegment, Verdict};
 pub use roll::Frozen;
 pub use rolling::{RollEvent, RollStep, Rolling};
-pub use store::{CopyOf, MirrorCopy, MirrorStore, MirrorStoreConfig, Progress, Refusal};
+pub use store::{CopyOf, MirrorCopy, MirrorError, MirrorStore, MirrorStoreConfig, Progress};
 pub use tail::{SealedTail, Undecided, choose, records};
 pub use wal::{Usage, Wal};

@@ -71,7 +71,7 @@ pub async fn open(config: WalConfig, disk: Arc<dyn Disk>, identity: Identity) ->
     files.complete(&disk, &config).await?;
     for segment in &segments {
         let RecoveredSegment { id, records, end, verdict } = segment;
-        tracing::info!(segment = id, needed = records.len(), %end, ?verdict, "recovered a segment of the WAL");
+        tracing::info!(segment = id, needed = records.len(), %end, ?verdict, "recovered a WAL segment");
     }
     let absence = if blank || names.is_empty() { Absence::Unknown } else { absence };
     let recovered = Recovered { segments, absence };

@@ -49,7 +49,7 @@ impl FileRequests {
     /// Gives back a file that is no longer needed.
     pub(crate) fn remove(&self, file: RingFile) {
         if self.removals.try_send(file).is_err() {
-            tracing::debug!("a surplus WAL file stays until the next start");
+            tracing::debug!("a surplus WAL file will not be deleted until the next start");
         }
     }
 }
@@ -97,7 +97,7 @@ impl Preallocator {
             for file in zeroing {
                 paced.until_wanted().await;
                 let ready = Zeroer::new(disk.clone(), file).run(pace).await?;
-                tracing::debug!(file = ready.name, "a file of the WAL is ready");
+                tracing::debug!(file = ready.name, "preallocated a WAL file");
                 if zeroed.send(ready).await.is_err() {
                     break;
                 }
@@ -115,7 +115,7 @@ impl Preallocator {
                 let file = add(&disk, bytes, pace).await?;
                 tracing::info!(
                     file = file.name,
-                    "a file more for the WAL: its rolls came faster than uploads"
+                    "added a WAL file because segments are rolling faster than they are uploaded"
                 );
                 if zeroed.send(file).await.is_err() {
                     break;
@@ -143,7 +143,7 @@ async fn add<F: Future<Output = bool>>(
                 return Zeroer::new(disk.clone(), RingFile { name, file }).run(pace).await;
             }
             Err(error @ DiskError::NoSpace { .. }) => {
-                tracing::warn!(%error, "the WAL waits for a file to go on in; again in {RETRY_AFTER:?}");
+                tracing::warn!(%error, "could not allocate a new WAL file; retrying in {RETRY_AFTER:?}");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
             Err(error) => return Err(error),

@@ -24,7 +24,7 @@ use crate::error::Corruption;
 use crate::frame::{Fault, Fragment, Header, MAX_FRAME};
 use crate::reader::Reader;
 use crate::ring::{LiveFile, RingFile};
-use crate::survey::Later;
+use crate::survey::FrameAfterGap;
 use crate::verdict::{Decision, FrameLocation};
 use crate::{
     Identity, LossPoint, Lsn, Needed, OpenError, Record, RecoveredSegment, Verdict, WalConfig, identity,
@@ -164,19 +164,19 @@ pub(crate) struct Scanner<'a> {
     /// Where the previous segment ends.
     pub(crate) previous_end: Option<FrameLocation>,
     /// Missing parts that may have been trimmed, which is not known yet.
-    missing: Vec<Missing>,
+    missing: Vec<MissingPart>,
     /// The LSN after the part of the log whose loss was accepted.
     pub(crate) given_up_end: Option<u64>,
     pub(crate) absence: Absence,
 }
 
 /// A missing part. That is an error unless everything below the LSN `needed` was trimmed.
-struct Missing {
+struct MissingPart {
     needed: u64,
-    otherwise: Otherwise,
+    otherwise: GapConsequence,
 }
 
-enum Otherwise {
+enum GapConsequence {
     Corrupt(Corruption),
     /// The segment with this index began with a torn frame, so that nothing of it was acknowledged.
     TornStart(usize),
@@ -226,7 +226,7 @@ impl Scanner<'_> {
             self.assembler.drop_partial();
             match self.decide(files, later, &stop).await? {
                 Decision::End(verdict) => break verdict,
-                Decision::Resume(Later { file, position, header }) => {
+                Decision::Resume(FrameAfterGap { file, position, header }) => {
                     self.assembler.begin_at(header.lsn, header.continues);
                     runs = self::runs(files, header.sequence + 1);
                     runs.insert(0, Run { file, position, sequence: header.sequence });
@@ -265,15 +265,14 @@ impl Scanner<'_> {
             _ => None,
         };
         if let Some(spot) = missing {
-            let cause =
-                format!("the log goes on with LSN {base}, but what is left before ends with LSN {end}");
+            let cause = format!("the WAL continues at LSN {base}, but the preceding data ends at LSN {end}");
             let cause = if self.previous_end.is_none() {
-                "the files before it are missing".to_owned()
+                "the preceding WAL files are missing".to_owned()
             } else {
                 cause
             };
-            let otherwise = Otherwise::Corrupt(spot.corruption(cause, Vec::new()));
-            self.missing.push(Missing { needed: base, otherwise });
+            let otherwise = GapConsequence::Corrupt(spot.corruption(cause, Vec::new()));
+            self.missing.push(MissingPart { needed: base, otherwise });
         }
         // Records that an earlier recovery has dropped stay dropped, even if their writes have completed since.
         for segment in &mut self.segments {
@@ -291,14 +290,14 @@ impl Scanner<'_> {
     /// The oldest file begins within a segment. The frames before it must have been trimmed, or never have been durable.
     fn check_head(&mut self, first: &FileStart, oldest_in_flight: u64) {
         let otherwise = if oldest_in_flight == 0 {
-            Otherwise::TornStart(self.segments.len())
+            GapConsequence::TornStart(self.segments.len())
         } else {
             let at = LossPoint { segment: first.header.segment, sequence: first.header.sequence - 1 };
             let spot = FrameLocation { path: first.file.file.path(), position: 0, at };
-            let cause = "the frame, which lay in the file before this one, is missing".to_owned();
-            Otherwise::Corrupt(spot.corruption(cause, Vec::new()))
+            let cause = "the frame, which was stored in the preceding file, is missing".to_owned();
+            GapConsequence::Corrupt(spot.corruption(cause, Vec::new()))
         };
-        self.missing.push(Missing { needed: first.header.end_before(), otherwise });
+        self.missing.push(MissingPart { needed: first.header.end_before(), otherwise });
     }
 
     /// Reads whole frames in order, up to the first one that is missing.
@@ -380,14 +379,14 @@ impl Scanner<'_> {
         let (mut segments, mut absence) = (self.segments, self.absence);
         for doubt in self.missing.into_iter().filter(|doubt| self.trimmed < doubt.needed) {
             match doubt.otherwise {
-                Otherwise::TornStart(segment) => {
+                GapConsequence::TornStart(segment) => {
                     segments[segment].records.clear();
                     segments[segment].end = Lsn(0);
                 }
-                Otherwise::Corrupt(corruption) if self.accepted.covers(corruption.at) => {
+                GapConsequence::Corrupt(corruption) if self.accepted.covers(corruption.at) => {
                     absence = Absence::Unknown;
                 }
-                Otherwise::Corrupt(corruption) => return Err(OpenError::Corrupt(Box::new(corruption))),
+                GapConsequence::Corrupt(corruption) => return Err(OpenError::Corrupt(Box::new(corruption))),
             }
         }
         for segment in &segments {
@@ -458,7 +457,7 @@ async fn whole_frame(
         return Ok(Err(Fault::Length.to_string()));
     }
     if before.is_some_and(|before| before != header.previous_checksum) {
-        return Ok(Err("it does not follow the frame before it".to_owned()));
+        return Ok(Err("the frame does not follow the previous frame".to_owned()));
     }
     let frame = Bytes::from(reader.copy(position, header.frame_length()).await?);
     Ok(match header.check_body(frame) {

@@ -60,7 +60,7 @@ pub(crate) struct Ring {
 
 /// The position of a frame.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct FramePosition {
     pub(crate) file: Arc<dyn BlockFile>,
     pub(crate) position: u64,
 }
@@ -106,8 +106,8 @@ impl Ring {
     }
 
     /// Reserves the position of a frame, which must not exceed [`largest_frame`](Self::largest_frame).
-    pub(crate) fn place(&mut self, length: usize) -> Place {
-        let place = Place { file: self.current.file.clone(), position: self.position };
+    pub(crate) fn place(&mut self, length: usize) -> FramePosition {
+        let place = FramePosition { file: self.current.file.clone(), position: self.position };
         self.position += length as u64;
         assert!(self.position <= self.current.length(), "a frame lies within its file");
         place

@@ -82,7 +82,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             }
             if !std::mem::replace(&mut self.logged_waiting, true) {
                 tracing::info!(
-                    "the WAL waits for a file to go on in: those it has hold what is not offloaded yet, or are being zeroed"
+                    "the WAL is waiting for a free file: all files contain records that have not been uploaded yet, or are being zeroed"
                 );
             }
             return self.file_requests.need_now();
@@ -104,7 +104,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             segment,
             base = end,
             copies = self.ensemble.copies(),
-            "the WAL goes on in a new segment"
+            "the WAL continues in a new segment"
         );
         self.issue_empty();
     }
@@ -153,7 +153,9 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         let ailing = !self.shared.control.health.borrow().is_well();
         if self.closing && ailing && self.local_writes.is_empty() {
             // A log that closes does not roll any more. Its local copy has all records, and a recovery decides which ones count.
-            self.shared.end_with("it was closed while mirrors owed acknowledgements".to_owned());
+            self.shared.end_with(
+                "the WAL was closed while acknowledgements from mirrors were outstanding".to_owned(),
+            );
         }
     }
 
@@ -166,7 +168,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             self.recheck_at = Some(now + ack_timeout::SHORTEST);
             // The task that rolls may have ended before.
             if self.frozen && self.next_segment.is_none() && self.local_writes.is_empty() {
-                self.shared.end_with("it was closed while it rolled".to_owned());
+                self.shared.end_with("the WAL was closed during a segment roll".to_owned());
             }
         }
     }

@@ -294,7 +294,7 @@ impl<T> Shared<T> {
     pub(crate) fn death(&self) -> WalDead {
         self.dead()
             .cloned()
-            .unwrap_or_else(|| WalDead { reason: "it was closed before the record was appended".into() })
+            .unwrap_or_else(|| WalDead { reason: "the WAL was closed before the record was appended".into() })
     }
 
     pub(crate) fn close(&self) {
@@ -390,7 +390,7 @@ impl<T> Shared<T> {
     /// Ends the log with an error. Nothing is acknowledged any more. The first reason counts.
     pub(crate) fn die(&self, reason: String) {
         self.dead.get_or_init(|| {
-            tracing::error!(reason, "the WAL is dead");
+            tracing::error!(reason, "the WAL has failed");
             WalDead { reason }
         });
         self.end();
@@ -399,7 +399,7 @@ impl<T> Shared<T> {
     /// The same when the log closes, which is no error: the local copy has all records.
     pub(crate) fn end_with(&self, reason: String) {
         self.dead.get_or_init(|| {
-            tracing::info!(reason, "the WAL ends");
+            tracing::info!(reason, "the WAL is stopping");
             WalDead { reason }
         });
         self.end();

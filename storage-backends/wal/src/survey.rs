@@ -23,14 +23,14 @@ pub(crate) struct Survey {
     /// The LSN after their last record.
     pub(crate) end: u64,
     /// The first one in the same segment.
-    pub(crate) first: Option<Later>,
+    pub(crate) first: Option<FrameAfterGap>,
     /// The first offset of each stream in whole frames.
     goes_on: BTreeMap<u64, u64>,
 }
 
 /// A frame behind a missing one.
 #[derive(Clone, Debug)]
-pub(crate) struct Later {
+pub(crate) struct FrameAfterGap {
     pub(crate) file: RingFile,
     pub(crate) position: u64,
     pub(crate) header: Header,
@@ -49,7 +49,7 @@ impl Survey {
         if header.segment == self.missing.segment {
             self.oldest_in_flight = self.oldest_in_flight.max(header.oldest_in_flight);
             if self.first.as_ref().is_none_or(|first| header.sequence < first.header.sequence) {
-                self.first = Some(Later { file: file.clone(), position, header: header.clone() });
+                self.first = Some(FrameAfterGap { file: file.clone(), position, header: header.clone() });
             }
         }
         self.trimmed = self.trimmed.max(header.trim_lsn);

@@ -21,7 +21,7 @@ pub struct SealedTail {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Undecided {
     /// Too few copies have answered.
-    #[error("{have} trustworthy copies answer, {need} must")]
+    #[error("{have} intact copies responded, but recovery requires {need}")]
     TooFew {
         /// Number of answers.
         have: usize,
@@ -29,7 +29,7 @@ pub enum Undecided {
         need: usize,
     },
     /// No copy has all records that were committed.
-    #[error("the copies that answer end at LSN {end}, but records up to LSN {commit} were committed")]
+    #[error("the copies that responded end at LSN {end}, but records up to LSN {commit} were committed")]
     Short {
         /// The end of the longest copy.
         end: Lsn,
@@ -73,7 +73,7 @@ pub fn records(segment: u64, frames: Vec<Bytes>) -> Result<Vec<(Lsn, Record)>, S
         let frame = Frame::check(bytes.clone())?;
         let header = &frame.header;
         if header.segment != segment {
-            return Err(format!("a frame of segment {} is among those of {segment}", header.segment));
+            return Err(format!("found a frame of segment {} in segment {segment}", header.segment));
         }
         match before {
             None => assembler.begin_at(header.lsn, header.continues),

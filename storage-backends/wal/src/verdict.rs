@@ -10,7 +10,7 @@ use crate::frame::{Fragment, HEADER, Header};
 use crate::reader::Reader;
 use crate::recovery::{FileStart, Scanner, Stop};
 use crate::ring::RingFile;
-use crate::survey::{Later, Survey, WINDOW};
+use crate::survey::{FrameAfterGap, Survey, WINDOW};
 use crate::{LossPoint, LostRange, OpenError, Verdict};
 
 /// The result for a missing frame.
@@ -19,7 +19,7 @@ pub(crate) enum Decision {
     /// The segment ends here.
     End(Verdict),
     /// All damaged frames were trimmed: continue with this one.
-    Resume(Later),
+    Resume(FrameAfterGap),
 }
 
 /// The location of a frame.
@@ -81,11 +81,11 @@ impl Scanner<'_> {
         }
         self.trimmed = self.trimmed.max(survey.trimmed);
         if let Some(next) = survey.first.take_if(|next| next.header.end_before() <= self.trimmed) {
-            tracing::warn!(path = %spot.path.display(), position = spot.position, %at, stop.cause, "skipped damage in a part of the WAL that was offloaded already");
+            tracing::warn!(path = %spot.path.display(), position = spot.position, %at, stop.cause, "skipped damage in a part of the WAL that had already been uploaded");
             return Ok(Decision::Resume(next));
         }
         if self.accepted.covers(at) {
-            tracing::warn!(path = %spot.path.display(), position = spot.position, %at, "giving up the rest of the WAL: wal.accept.loss asks for it, or nothing of it is needed (wal.mode=object)");
+            tracing::warn!(path = %spot.path.display(), position = spot.position, %at, "discarding the rest of the damaged WAL, because wal.accept.loss is set or its records are not needed (wal.mode=object)");
             self.keep(beyond);
             self.given_up_end = Some(survey.end);
             return Ok(Decision::End(Verdict::LossAccepted));

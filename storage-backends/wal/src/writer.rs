@@ -130,7 +130,8 @@ impl<T> Drop for EndGuard<T> {
     fn drop(&mut self) {
         if !self.0.ended.is_cancelled() {
             self.0.die(
-                "its writer stopped unexpectedly; restart the node, nothing acknowledged is lost".to_owned(),
+                "the WAL writer stopped unexpectedly; restart the node (no acknowledged records are lost)"
+                    .to_owned(),
             );
         }
     }
@@ -171,7 +172,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             let disk_deadline = self.disk_deadline();
             if disk_deadline.is_some_and(|at| at <= Instant::now()) {
                 self.shared.die(format!(
-                    "its disk has not done a write for {DISK_TIMEOUT:?}: look at the device; brokers that have copies take over"
+                    "a disk write has not completed for {DISK_TIMEOUT:?}; check the disk of wal.dir. If the WAL is mirrored, other brokers take over its partitions"
                 ));
                 return Err(self.shared.death());
             }

@@ -120,7 +120,7 @@ async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
         until_safe(&cluster, node % 3 + 1, node).await;
         let command = cluster.terminate(node).await;
         let said = cluster.node_log(node);
-        assert!(said.contains("others lead what this broker led"), "{said}");
+        assert!(said.contains("handed over all partitions to other brokers"), "{said}");
         clients.more().await;
         cluster.start_again(node, &command).await;
         clients.more().await;
@@ -162,7 +162,10 @@ async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices(
     assert_eq!(code, 3, "{said}");
     let verdict: serde_json::Value = serde_json::from_str(&said).expect("a line of JSON");
     assert_eq!((verdict["node"].as_u64(), verdict["safe"].as_bool()), (Some(1), Some(false)));
-    assert!(verdict["reasons"][0].as_str().is_some_and(|reason| reason.contains("would be left")), "{said}");
+    assert!(
+        verdict["reasons"][0].as_str().is_some_and(|reason| reason.contains("would remain in service")),
+        "{said}"
+    );
     let (code, said) = cluster.node_command(2, &["safe-to-stop", "9"]).await;
     assert_eq!(code, 1, "{said}");
     assert!(said.contains("there is no node 9"), "{said}");
@@ -196,7 +199,7 @@ async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
     clients.more().await;
     let said = cluster.until_ended(3).await;
     assert!(said.contains("this node has been decommissioned"), "{said}");
-    assert!(!said.contains("stay in the WAL"), "{said}");
+    assert!(!said.contains("remain in the WAL until"), "{said}");
     let report = cluster.describe(4, 3).await;
     assert_eq!((report["state"].as_str(), report["voter"].as_bool()), (Some("decommissioned"), Some(false)));
 

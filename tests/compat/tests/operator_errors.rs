@@ -334,7 +334,8 @@ async fn a_full_disk_at_start_is_told_with_its_directory() {
     let dir = temporary();
     let wal = disk.path().join("wal").display().to_string();
     let settings = [("wal.dir", wal.as_str()), ("wal.size", "256MiB")];
-    let said = refuses(dir.path(), &settings, &[&wal, "wal.dir", "wal.size", "free", "lower wal.size"]).await;
+    let said =
+        refuses(dir.path(), &settings, &[&wal, "wal.dir", "wal.size", "free", "reduce wal.size"]).await;
     assert_says(&said, &[&(256 << 20).to_string()]);
     // 40 MiB less what ext4 takes for itself: more than 20 and less than 40 million bytes are free.
     let free = said.split("the filesystem has ").nth(1).and_then(|rest| rest.split(' ').next());

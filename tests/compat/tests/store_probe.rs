@@ -55,7 +55,7 @@ async fn a_directory_and_minio_are_probed_and_a_bad_store_is_an_exit_code() {
     ];
     let output = probe("s3://bucket/prefix", &sets, NOTHING).await;
     assert_usable(&output);
-    assert!(said(&output).contains("If-Match is ignored"), "{}", said(&output));
+    assert!(said(&output).contains("the store ignored If-Match"), "{}", said(&output));
 
     for (url, reason) in [("s3://no-such-bucket", "NoSuchBucket"), ("ftp://host/path", "file:///path")] {
         let output = probe(url, &sets, NOTHING).await;
@@ -184,11 +184,11 @@ async fn hdfs_with_kerberos_is_probed_by_keytab_and_by_ticket_and_serves_a_node(
     ];
     let output = probe(&url, &of_cache, &environment).await;
     assert_usable(&output);
-    assert!(said(&output).contains("it ends at 20"), "{}", said(&output));
+    assert!(said(&output).contains("the ticket expires at 20"), "{}", said(&output));
     tokio::time::sleep(Duration::from_secs(32)).await; // the life of the ticket, and the skew
     let output = probe(&url, &of_cache, &environment).await;
     assert_eq!(output.status.code(), Some(1), "{}", said(&output));
-    assert!(said(&output).contains("it has expired at 20"), "{}", said(&output));
+    assert!(said(&output).contains("the ticket expired at 20"), "{}", said(&output));
 
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = [&[("store.url", url.as_str())], of_keytab.as_slice()].concat();

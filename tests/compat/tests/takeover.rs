@@ -132,7 +132,7 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
         return;
     }
     let two = lose_two_disks(&mut cluster).await;
-    let said = until_told(&cluster, 1, 2, "0 trustworthy copies answer, 1 must").await;
+    let said = until_told(&cluster, 1, 2, "0 intact copies responded, but recovery requires 1").await;
     assert!(said.contains("aquifer recover 2 --accept-loss"), "{said}");
     for accept_loss in [false, true] {
         let output = recover(&cluster, 1, 9, accept_loss).await;
@@ -150,7 +150,7 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
     let _gone = lose_two_disks(&mut cluster).await;
     // The starting nodes end what they left themselves; either can be asked to give up what the third one left.
     for (asked, about) in [(1, 1), (3, 3), (1, 2)] {
-        until_told(&cluster, asked, about, "trustworthy copies answer").await;
+        until_told(&cluster, asked, about, "intact copies responded").await;
         let output = recover(&cluster, asked, about, true).await;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success() && said.contains("discarded data of node"), "{said}");

@@ -64,7 +64,7 @@ async fn a_failing_disk_ends_acknowledgements(failing: Failing, engine: &str) {
     let status = ended(&mut node).await;
     assert!(!status.success(), "a node whose disk fails ends with an error");
     let log = node.log();
-    assert!(log.contains("the WAL is dead") && log.contains(&wal), "the log names what failed:\n{log}");
+    assert!(log.contains("the WAL has failed") && log.contains(&wal), "the log names what failed:\n{log}");
     // What the node answered before may be on its way to the producer's counter.
     sleep(HEARD).await;
     let at_end = load.counts().await;
@@ -76,7 +76,7 @@ async fn a_failing_disk_ends_acknowledgements(failing: Failing, engine: &str) {
     load.stop().await;
     let history = load.check(dir.path(), Kept::All).await;
     node.stop().await;
-    let reason = log.lines().find(|line| line.contains("the WAL is dead")).unwrap_or_default();
+    let reason = log.lines().find(|line| line.contains("the WAL has failed")).unwrap_or_default();
     let reason = reason.split("reason=").nth(1).unwrap_or(reason);
     measured(&format!(
         "disk, {failing:?} fail, {engine}: {} records acknowledged before, {} in all and there; {reason}",
@@ -141,7 +141,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
         assert!(start.elapsed() < LIMIT, "a full store looks healthy: {answer}");
         sleep(Duration::from_millis(200)).await;
     };
-    assert!(said.contains("producers wait"), "{said}");
+    assert!(said.contains("producers are blocked"), "{said}");
     let said = node.node_command(&["safe-to-stop", "1"]).await;
     assert!(said.contains("the object store is full"), "{said}");
     sleep(Duration::from_secs(3)).await;

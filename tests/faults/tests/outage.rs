@@ -533,7 +533,7 @@ async fn one_node_that_lost_its_spool_starts_only_when_told_and_is_read_past_the
 
     node.configure(&[&settings[..], &[("wal.accept.blank", "true")]].concat());
     node.start_again().await;
-    assert!(node.log().contains("gave up records"), "{}", node.log());
+    assert!(node.log().contains("accepted data loss: discarded records"), "{}", node.log());
     let options = [format!("partitions={PARTITIONS}"), format!("size={SIZE}"), "create=0".to_owned()];
     let later = Load::start(dir.path(), &bootstrap, "gap", &options.each_ref().map(String::as_str)).await;
     let mut later = later.expect("the clients are there");

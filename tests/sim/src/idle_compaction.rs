@@ -130,7 +130,7 @@ async fn append(process: Arc<Process>, partition: Arc<Partition>, batch: BytesMu
         acks: Acks::All,
         zstd_allowed: true,
         buffer_bytes: 0,
-        admitted: Some(process.partitions.moment().into()),
+        admitted: Some(process.partitions.verification_guard().into()),
     };
     let appended = partition.append(batch, &request).map_err(|error| error.to_string())?;
     appended.ticket.wait().await.map_err(|error| error.to_string())?;

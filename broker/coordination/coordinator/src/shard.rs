@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aquifer_image::Image;
-use aquifer_partition::Moment;
+use aquifer_partition::VerificationGuard;
 use aquifer_record::EndMarker;
 use bytes::Bytes;
 use uuid::Uuid;
@@ -124,7 +124,7 @@ pub struct TransactionalProducer {
     /// Its epoch: an older one is refused.
     pub epoch: i16,
     /// When the coordinator of the transaction was asked, which said that it is open. If it has ended since, no other one begins.
-    pub admitted: Moment,
+    pub admitted: VerificationGuard,
 }
 
 /// A request with what the pure state may not make itself.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use aquifer_client::MetadataClient;
-use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_runtime::{Backoff, OnEnd, TaskGroup};
 use aquifer_types::NodeId;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::time::sleep;
@@ -101,7 +101,7 @@ impl MarkerSender {
     /// Sends markers to all partitions of a transaction, then reports the result to its owner.
     async fn send_markers(&self, index: i32, coordinator_epoch: i32, ending: Ending) {
         let mut left = ending.partitions.clone();
-        let mut pause = SHORTEST_PAUSE;
+        let mut backoff = Backoff::new(SHORTEST_PAUSE, LONGEST_PAUSE);
         let mut fenced = false;
         while !left.is_empty() && !fenced {
             let sent = join_all(self.by_leader(&mut left).await.into_iter().map(|(node, partitions)| {
@@ -114,8 +114,7 @@ impl MarkerSender {
                 remove(&mut left, &results.known);
             }
             if !left.is_empty() {
-                sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                sleep(backoff.next_delay()).await;
             }
         }
         let request = if fenced { Request::RetryMarkers(ending) } else { Request::MarkersWritten(ending) };
@@ -123,8 +122,7 @@ impl MarkerSender {
         while let Ok(Response::Noted(Err(_))) =
             self.calls.owners.0.ask_partition(index, request.clone()).await
         {
-            sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            sleep(backoff.next_delay()).await;
         }
     }
 

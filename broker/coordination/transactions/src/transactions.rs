@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use aquifer_client::MetadataClient;
 use aquifer_coordinator::{Coordinator, OFFSETS_TOPIC, OffsetsLog, Parts, partition_for};
 use aquifer_image::features::TRANSACTION_VERSION;
-use aquifer_partition::{Moment, ProducerView};
+use aquifer_partition::{ProducerView, VerificationGuard};
 use aquifer_peer::{Listener, Peers};
 use aquifer_record::Compression;
 use aquifer_runtime::TaskGroup;
@@ -133,7 +133,7 @@ impl Transactions {
         producer: Producer,
         partitions: Partitions,
         join: bool,
-    ) -> Result<Moment, TransactionError> {
+    ) -> Result<VerificationGuard, TransactionError> {
         check(id)?;
         let image = self.0.metadata.image();
         let topic = image.topic_by_name(TRANSACTIONS_TOPIC).ok_or(TransactionError::NotAvailable)?;
@@ -144,7 +144,7 @@ impl Transactions {
         let request = VerifyRequest { id: id.to_owned(), producer, partitions, join };
         let until = Instant::now() + self.0.config.join_backoff_max;
         loop {
-            let moment = || self.0.calls.writer.partitions.moment();
+            let moment = || self.0.calls.writer.partitions.verification_guard();
             let asked_at = moment();
             let answer = self.0.calls.member(node, request.clone()).await;
             // Who joins may have waited until the transaction before had its markers. Its own will have a newer epoch, which keeps out

@@ -20,12 +20,12 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 pub struct OwnCopies {
     member: Member,
     /// `None` after [`forget`](Self::forget).
-    left: Arc<Mutex<Option<Left>>>,
+    left: Arc<Mutex<Option<RecoveredLocally>>>,
 }
 
-/// What the WAL recovered.
+/// The segments that were recovered from the local WAL.
 #[derive(Debug)]
-struct Left {
+struct RecoveredLocally {
     segments: BTreeMap<u64, RecoveredSegment>,
     /// The answer for a segment that the WAL does not have. An intact WAL lacks only segments of which nothing became durable, or
     /// everything was offloaded. `None` if parts of the WAL are lost: then there is no answer.
@@ -42,7 +42,7 @@ impl OwnCopies {
         };
         let segments = recovered.segments.iter().map(|segment| (segment.id, segment.clone())).collect();
         let member = Member { node: node.get(), disk: disk.get().as_u128() };
-        Self { member, left: Arc::new(Mutex::new(Some(Left { segments, not_there }))) }
+        Self { member, left: Arc::new(Mutex::new(Some(RecoveredLocally { segments, not_there }))) }
     }
 
     /// Frees the memory, once all segments were taken over.
@@ -50,7 +50,7 @@ impl OwnCopies {
         *self.left() = None;
     }
 
-    fn left(&self) -> MutexGuard<'_, Option<Left>> {
+    fn left(&self) -> MutexGuard<'_, Option<RecoveredLocally>> {
         // Only ever read or cleared.
         self.left.lock()
     }
@@ -63,7 +63,7 @@ impl OwnCopies {
             }
             None => left.not_there,
         });
-        found.ok_or_else(|| CopyError::Abstains("this node's own WAL has nothing of it".to_owned()))
+        found.ok_or_else(|| CopyError::Abstains("the segment is not in this node's local WAL".to_owned()))
     }
 
     fn records(&self, segment: u64) -> Result<Vec<(Lsn, Record)>, CopyError> {
@@ -97,7 +97,7 @@ impl PeerCopies {
             let asked = encode(&Read { copy: of.into(), from: frames.len() });
             let answer = self.peers.call(NodeId(member.node), &WAL_READ, asked, ANSWER_LIMIT).await;
             let part = split_frames(answer.map_err(unreachable)?).ok_or_else(|| {
-                CopyError::Abstains("it answers with something else than frames".to_owned())
+                CopyError::Abstains("the mirror's response does not contain valid WAL frames".to_owned())
             })?;
             if part.is_empty() {
                 return aquifer_wal::records(of.segment, frames).map_err(CopyError::Abstains);

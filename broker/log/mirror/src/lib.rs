@@ -1,8 +1,9 @@
-//! Mirroring of the WAL between brokers, and the takeover of segments whose owner died.
+//! WAL mirroring between brokers, and the takeover of segments whose owner has failed.
 //!
-//! Each WAL segment has an *owner*, which writes it, and *mirrors*, which keep copies of it on their disks. This crate connects layers
-//! that do not know each other: `aquifer-wal` makes frames and keeps copies, `aquifer-peer` carries bytes between nodes,
-//! `aquifer-stream` decides what a takeover commits, and the metadata image says who may write which segment.
+//! Each WAL segment has an *owner*, which writes it, and *mirrors*, which store copies of it on their disks. This crate connects
+//! layers that are independent of each other: `aquifer-wal` builds frames and stores copies, `aquifer-peer` transfers bytes
+//! between nodes, `aquifer-stream` decides what a takeover commits, and the metadata image defines which broker may write each
+//! segment.
 //!
 //! ```text
 //!   owner                                   mirror
@@ -13,8 +14,8 @@
 //!   Takeovers ─> Recoverer ─> PeerCopies ── WAL_SEAL, WAL_READ ──> MirrorServer
 //! ```
 //!
-//! Every broker starts a [`MirrorServer`], then [`Takeovers`] for segments that were left, and mirrors its own segments through
-//! [`Links`].
+//! Every broker starts a [`MirrorServer`], then [`Takeovers`] for the segments of failed brokers, and mirrors its own segments
+//! through [`Links`].
 
 mod channels;
 mod copies;

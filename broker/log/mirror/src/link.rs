@@ -69,7 +69,8 @@ async fn run(
     acks: &MirrorAcks,
 ) -> Result<(), String> {
     let opened = peers.open(node, &WAL_MIRROR, encode(&copy), OPEN_LIMIT).await;
-    let (sender, receiver) = opened.map_err(|error| format!("no link: {error}"))?;
+    let (sender, receiver) =
+        opened.map_err(|error| format!("could not connect to the WAL mirror: {error}"))?;
     tokio::select! {
         sent = send(sender, queue) => sent,
         reason = receive_replies(receiver, acks) => Err(reason),
@@ -90,7 +91,7 @@ async fn receive_replies(mut receiver: StreamReceiver, acks: &MirrorAcks) -> Str
     loop {
         let reply = match receiver.receive().await {
             Ok(Some(reply)) => MirrorReply::decode(reply),
-            Ok(None) => return "it ended the link".to_owned(),
+            Ok(None) => return "the WAL mirror closed the connection".to_owned(),
             Err(error) => return error.to_string(),
         };
         match reply {
@@ -99,7 +100,7 @@ async fn receive_replies(mut receiver: StreamReceiver, acks: &MirrorAcks) -> Str
                 acks.durable(progress.frames);
             }
             Some(MirrorReply::Refused(reason)) => return reason,
-            None => return "it sent a message that is not known here".to_owned(),
+            None => return "the WAL mirror sent a message of an unknown type".to_owned(),
         }
     }
 }

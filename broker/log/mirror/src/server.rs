@@ -72,7 +72,7 @@ impl MirrorServer {
         let left = changes.wait_for(|image| !image.segments().any(mirrored_here));
         if timeout(limit, left).await.is_err() {
             info!(
-                "other brokers still mirror their WAL here; they roll to other mirrors when this process ends"
+                "other brokers still use this broker as a WAL mirror; they will switch to other mirrors when this process exits"
             );
         }
         // An error loses nothing: frames that were not written were not acknowledged.
@@ -82,7 +82,10 @@ impl MirrorServer {
     async fn begin(&self, caller: Caller, asked: &[u8]) -> Result<Serve, Declined> {
         let copy: Copy = decode(asked).map_err(Declined)?;
         if copy.owner != caller.node {
-            return Err(Declined(format!("node {} asks for a segment of node {}", caller.node, copy.owner)));
+            return Err(Declined(format!(
+                "node {} requested a WAL segment that belongs to node {}",
+                caller.node, copy.owner
+            )));
         }
         self.may_write(copy).await?;
         let kept = self.store.begin(copy.into()).map_err(|refusal| Declined(refusal.to_string()))?;
@@ -101,18 +104,21 @@ impl MirrorServer {
             known.ok().map(|image| Arc::clone(&image))
         };
         let Ok(Some(image)) = timeout(KNOWN_LIMIT, known).await else {
-            return Err(Declined(format!("segment {} is not known here yet", copy.segment)));
+            return Err(Declined(format!(
+                "WAL segment {} is not in this broker's metadata yet",
+                copy.segment
+            )));
         };
         let Some(segment) = image.segment(copy.segment).filter(|segment| segment.owner == copy.owner) else {
-            return Err(Declined(format!("segment {} is released", copy.segment)));
+            return Err(Declined(format!("WAL segment {} has been released", copy.segment)));
         };
         let listed = segment.members.iter().any(|member| member.disk == copy.disk);
         match segment.state {
             SegmentState::Open if listed => Ok(()),
             SegmentState::Open => {
-                Err(Declined(format!("disk {} is no mirror of segment {}", copy.disk, segment.id)))
+                Err(Declined(format!("disk {} is not a mirror of WAL segment {}", copy.disk, segment.id)))
             }
-            state => Err(Declined(format!("segment {} is {state:?}", segment.id))),
+            state => Err(Declined(format!("WAL segment {} is in state {state:?}", segment.id))),
         }
     }
 
@@ -163,7 +169,7 @@ async fn store_frames(
             biased;
             changed = progress.changed() => {
                 if changed.is_err() {
-                    break "the copy was released".to_owned();
+                    break "the mirror's copy of the WAL segment was released".to_owned();
                 }
                 let now = *progress.borrow_and_update();
                 if acks.send(&[MirrorReply::Progress(now).encode()]).await.is_err() {
@@ -177,11 +183,11 @@ async fn store_frames(
                 // The owner has rolled to another segment.
                 Ok(None) => return,
                 Err(error) => {
-                    return info!(%segment, %owner, %error, "the link of a mirrored WAL segment broke");
+                    return info!(%segment, %owner, %error, "lost the connection to the owner of a mirrored WAL segment");
                 }
             },
         }
     };
-    info!(%segment, %owner, reason = refused, "this mirror takes no more frames of a WAL segment");
+    info!(%segment, %owner, reason = refused, "this WAL mirror stopped accepting frames for a segment");
     let _ = acks.send(&[MirrorReply::Refused(refused).encode()]).await;
 }

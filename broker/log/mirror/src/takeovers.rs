@@ -11,7 +11,7 @@ use std::time::Duration;
 use aquifer_client::MetadataClient;
 use aquifer_image::{Broker, Image};
 use aquifer_runtime::{OnEnd, TaskGroup};
-use aquifer_stream::{Copies, Loss, Recoverer, TakeOverError, Taken};
+use aquifer_stream::{Copies, Loss, Recoverer, TakeOverError, TakeoverOutcome};
 use aquifer_types::NodeId;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -48,14 +48,14 @@ impl<C> Clone for Takeovers<C> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AcceptedLoss {
     /// What was taken over, and what was given up.
-    pub taken: Taken,
+    pub taken: TakeoverOutcome,
     /// The dead broker's partitions, each with its new log end offset. Records that were acknowledged from there on are lost.
     pub goes_on_at: Vec<(String, i32, u64)>,
 }
 
 struct Task<C> {
     recoverer: Arc<Recoverer<C>>,
-    under_way: FuturesUnordered<BoxFuture<'static, (NodeId, Result<Taken, TakeOverError>)>>,
+    under_way: FuturesUnordered<BoxFuture<'static, (NodeId, Result<TakeoverOutcome, TakeOverError>)>>,
     /// When each dead broker's takeover may begin again; `None` while one runs.
     not_before: BTreeMap<NodeId, Option<Instant>>,
     blocked: watch::Sender<BTreeMap<NodeId, String>>,
@@ -116,7 +116,9 @@ impl<C: Copies + 'static> Takeovers<C> {
             for (topic, partition, offset) in &goes_on_at {
                 warn!(
                     topic,
-                    partition, offset, "records that were acknowledged from this offset on are given up"
+                    partition,
+                    offset,
+                    "accepted data loss: acknowledged records from this offset onward may be lost"
                 );
             }
         }
@@ -137,17 +139,14 @@ impl<C: Copies + 'static> Takeovers<C> {
         let (owner, mut logged) = (self.recoverer.node, None::<Instant>);
         while self.recoverer.metadata.image().segments_left_by(owner).next().is_some() {
             match self.recoverer.take_over(owner, Loss::Refused).await {
-                Ok(Taken { segments, records, .. }) => {
-                    info!(
-                        ?segments,
-                        records, "recovered the WAL segments of an earlier process of this node"
-                    );
+                Ok(TakeoverOutcome { segments, records, .. }) => {
+                    info!(?segments, records, "recovered the WAL segments from a previous run of this node");
                 }
                 Err(error @ TakeOverError::NotOurs(_)) => return Err(error),
                 Err(error) => {
                     if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
                         logged = Some(Instant::now());
-                        warn!(%error, "the WAL segments of an earlier process of this node cannot be recovered yet; retrying");
+                        warn!(%error, "could not recover the WAL segments from a previous run of this node yet; retrying");
                     }
                     self.blocked.send_modify(|blocked| _ = blocked.insert(owner, error.to_string()));
                     sleep(RETRY).await;
@@ -203,14 +202,14 @@ impl<C: Copies + 'static> Task<C> {
                     wait_for_turn(&recoverer.metadata, owner, me).await;
                 }
                 if !dead_now(&recoverer.metadata.image(), owner) {
-                    return (owner, Ok(Taken::default()));
+                    return (owner, Ok(TakeoverOutcome::default()));
                 }
                 (owner, recoverer.take_over(owner, Loss::Refused).await)
             }));
         }
     }
 
-    fn ended(&mut self, owner: NodeId, result: Result<Taken, TakeOverError>) {
+    fn ended(&mut self, owner: NodeId, result: Result<TakeoverOutcome, TakeOverError>) {
         let late = rank(&self.recoverer.metadata.image(), owner, self.recoverer.node) >= FIRST;
         self.not_before.insert(owner, Some(Instant::now() + if late { LATE_STAGGER } else { RETRY }));
         let reason = match result {
@@ -220,13 +219,13 @@ impl<C: Copies + 'static> Task<C> {
                 return;
             }
             Err(TakeOverError::Overtaken { reason, .. }) => {
-                return info!(%owner, reason, "another broker takes over, or the segments have changed meanwhile");
+                return info!(%owner, reason, "abandoned the takeover: another broker is performing it, or the WAL segments have changed");
             }
             Err(error) => error.to_string(),
         };
         let due = self.logged.get(&owner).is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL);
         if due {
-            warn!(%owner, reason, "a dead broker cannot be taken over yet; retrying");
+            warn!(%owner, reason, "could not take over the partitions of a failed broker yet; retrying");
             self.logged.insert(owner, Instant::now());
         }
         self.blocked.send_modify(|blocked| _ = blocked.insert(owner, reason));

@@ -50,12 +50,12 @@ impl Checkpoint {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, OpenError> {
         let unreadable = OpenError::Checkpoint;
         match bytes.split_first() {
-            None => Err(unreadable("it is empty".to_owned())),
+            None => Err(unreadable("the checkpoint is empty".to_owned())),
             Some((&(VERSION | TRANSACTIONAL_VERSION), body)) => {
                 rmp_serde::from_slice(body).map_err(|error| unreadable(error.to_string()))
             }
             Some((&version, _)) => Err(unreadable(format!(
-                "it has version {version}, this release reads up to {TRANSACTIONAL_VERSION}; start a release that wrote it"
+                "the checkpoint has format version {version}, but this release supports versions up to {TRANSACTIONAL_VERSION}; run the release that wrote it"
             ))),
         }
     }

@@ -10,10 +10,10 @@ use aquifer_types::{LeaderEpoch, NodeId};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
     /// No topic of that name. (UNKNOWN_TOPIC_OR_PARTITION)
-    #[error("this cluster has no such topic")]
+    #[error("the topic does not exist")]
     UnknownTopic,
     /// No topic of that id. (UNKNOWN_TOPIC_ID)
-    #[error("this cluster has no topic with that id")]
+    #[error("no topic with this id exists")]
     UnknownTopicId,
     /// The topic has no such partition. (UNKNOWN_TOPIC_OR_PARTITION)
     #[error("the topic has no partition {index}")]
@@ -22,7 +22,7 @@ pub enum LookupError {
         index: i32,
     },
     /// Another node leads it, or none. (NOT_LEADER_OR_FOLLOWER, with the leader as hint)
-    #[error("this node does not lead the partition")]
+    #[error("this broker is not the leader of the partition")]
     NotLeader {
         /// Who does.
         leader: Option<NodeId>,
@@ -30,10 +30,10 @@ pub enum LookupError {
         leader_epoch: LeaderEpoch,
     },
     /// This node leads it and is still opening it. (NOT_LEADER_OR_FOLLOWER: clients retry)
-    #[error("this node is still opening the partition")]
+    #[error("this broker is still opening the partition")]
     Opening,
     /// This node leads it and cannot open it; it goes on trying. (KAFKA_STORAGE_ERROR)
-    #[error("this node cannot open the partition: {reason}")]
+    #[error("this broker could not open the partition: {reason}")]
     Failed {
         /// Why the last attempt failed.
         reason: String,
@@ -44,7 +44,7 @@ pub enum LookupError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EpochError {
     /// The caller knows an older leader. (FENCED_LEADER_EPOCH)
-    #[error("leader epoch {asked} is older than the current one, {current}")]
+    #[error("leader epoch {asked} is older than the current leader epoch {current}")]
     Fenced {
         /// The caller's.
         asked: i32,
@@ -52,7 +52,7 @@ pub enum EpochError {
         current: i32,
     },
     /// The caller knows a newer leader. (UNKNOWN_LEADER_EPOCH)
-    #[error("leader epoch {asked} is newer than the one known here, {current}")]
+    #[error("leader epoch {asked} is newer than this broker's leader epoch {current}")]
     Unknown {
         /// The caller's.
         asked: i32,
@@ -89,7 +89,7 @@ pub enum AppendError {
     },
     /// An older release would take a log with transactions for one without. (UNSUPPORTED_VERSION)
     #[error(
-        "transactions need {AQUIFER_VERSION}={needed}, and the cluster is at {present}: raise it with `kafka-features.sh upgrade`",
+        "transactions require {AQUIFER_VERSION}={needed}, but the cluster is at level {present}; raise the level with `kafka-features.sh upgrade`",
         needed = Level::TRANSACTIONS.0
     )]
     LevelTooLow {
@@ -98,7 +98,7 @@ pub enum AppendError {
     },
     /// The producer has a transaction open here, and the batch is not part of it. (INVALID_TXN_STATE)
     #[error(
-        "producer {producer_id} has a transaction open in this partition, and this batch is not transactional"
+        "producer {producer_id} has an open transaction in this partition, but this batch is not transactional"
     )]
     OutsideTransaction {
         /// The producer.
@@ -135,12 +135,12 @@ pub enum AppendError {
         copies: i32,
     },
     /// The partition moved away or was deleted while the caller held it. (NOT_LEADER_OR_FOLLOWER)
-    #[error("this node does not lead the partition any more")]
+    #[error("this broker is no longer the leader of the partition")]
     NotLeader,
     /// What is missing before this batch was refused a moment ago, and comes again. (NOT_LEADER_OR_FOLLOWER: clients send both
     /// again, in order)
     #[error(
-        "sequence {sequence} of producer {producer_id} came behind a batch that was refused a moment ago: send both again, in order"
+        "the batch with sequence {sequence} of producer {producer_id} follows a batch that was just rejected; resend both batches in order"
     )]
     BehindRefused {
         /// The producer.
@@ -158,14 +158,15 @@ pub enum AppendError {
 
 fn too_few(wanted: i32, copies: i32) -> String {
     if copies == 0 {
-        return "the write-ahead log takes nothing now: fewer brokers mirror it than wal.min.copies asks for; it goes on by \
-                itself when they are back"
+        return "the write-ahead log is not accepting writes: fewer brokers are available to mirror it than \
+                wal.min.copies requires; writes resume automatically when enough brokers are available"
             .to_owned();
     }
     let copies = if copies == 1 { "1 copy".to_owned() } else { format!("{copies} copies") };
     format!(
-        "the topic wants min.insync.replicas={wanted}, and the write-ahead log makes {copies} of each record now: brokers that \
-         would mirror it are away, or it has no more mirrors than that (wal.mode, wal.min.copies)"
+        "the topic requires min.insync.replicas={wanted}, but the write-ahead log currently keeps {copies} \
+         of each record: brokers that would mirror it are unavailable, or it is not configured for more \
+         copies (wal.mode, wal.min.copies)"
     )
 }
 
@@ -194,7 +195,7 @@ impl AppendError {
 /// (NOT_ENOUGH_REPLICAS_AFTER_APPEND: clients send them again and know that. They take KAFKA_STORAGE_ERROR for "nothing was
 /// written".)
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the records were appended, but whether they are durable is not known: {reason}")]
+#[error("the records were appended, but it is unknown whether they are durable: {reason}")]
 pub struct Unsettled {
     /// Why the WAL died.
     pub reason: String,
@@ -215,7 +216,7 @@ pub enum EndError {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReadError {
     /// The offset is not in the log. (OFFSET_OUT_OF_RANGE)
-    #[error("offset {offset} is not within {log_start_offset}..={end}")]
+    #[error("offset {offset} is outside the valid range of {log_start_offset} to {end}")]
     OutOfRange {
         /// What was asked for.
         offset: i64,
@@ -230,7 +231,7 @@ pub enum ReadError {
     #[error(transparent)]
     Epoch(#[from] EpochError),
     /// (NOT_LEADER_OR_FOLLOWER)
-    #[error("this node does not lead the partition any more")]
+    #[error("this broker is no longer the leader of the partition")]
     NotLeader,
     /// What the store holds is not what was written. (CORRUPT_MESSAGE)
     #[error("{0}")]
@@ -252,10 +253,12 @@ pub enum DeleteError {
         high_watermark: i64,
     },
     /// The topic keeps the last record of each key. (POLICY_VIOLATION)
-    #[error("records of a topic with cleanup.policy=compact cannot be deleted; it needs `delete` too")]
+    #[error(
+        "cannot delete records from a topic with cleanup.policy=compact; the policy must also include `delete`"
+    )]
     Policy,
     /// (NOT_LEADER_OR_FOLLOWER)
-    #[error("this node does not lead the partition any more")]
+    #[error("this broker is no longer the leader of the partition")]
     NotLeader,
     /// The metadata quorum did not take it; retrying helps. (REQUEST_TIMED_OUT)
     #[error("{0}")]
@@ -269,16 +272,16 @@ pub enum OpenError {
     #[error("the metadata changed while the partition was being opened")]
     Stale,
     /// The checkpoint cannot be read from the store.
-    #[error("reading the checkpoint of the partition: {0}")]
+    #[error("could not load the partition's checkpoint: {0}")]
     Load(String),
     /// The stream cannot be opened.
-    #[error("opening the stream of the partition: {0}")]
+    #[error("could not open the partition's stream: {0}")]
     Stream(String),
     /// The checkpoint is not what this release, or an older one, writes.
-    #[error("the checkpoint of the partition is unreadable: {0}")]
+    #[error("could not decode the partition's checkpoint: {0}")]
     Checkpoint(String),
     /// A recovered batch is not what an append wrote.
-    #[error("a recovered batch at offset {offset} is unreadable: {reason}")]
+    #[error("could not read the recovered batch at offset {offset}: {reason}")]
     Replay {
         /// Its offset.
         offset: u64,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aquifer_image::{Image, Partition as PartitionMetadata, PartitionChange, TopicChange};
 use aquifer_options::Options as _;
-use aquifer_runtime::OnEnd;
+use aquifer_runtime::{Backoff, OnEnd};
 use aquifer_types::TopicId;
 use tokio::time::{MissedTickBehavior, timeout};
 use tracing::{info, warn};
@@ -16,7 +16,7 @@ use crate::config::ConfigSources;
 use crate::error::OpenError;
 use crate::partition::{Partition, stream_offset};
 use crate::partitions::{Inner, ProducerConfig, is_fresh};
-use crate::past::Past;
+use crate::replay::ReplayInput;
 
 /// First and longest pause before a failed opening is retried.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -135,9 +135,11 @@ fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_
     }
     let topic = image.topic(change.topic).expect("the image keeps partitions and topics together");
     if is_fresh(image, partition) {
-        match inner.open_now(image, topic, change.index, partition, Past::default()) {
+        match inner.open_now(image, topic, change.index, partition, ReplayInput::default()) {
             Ok(_) => return,
-            Err(error) => warn!(topic = %topic.name, partition = change.index, %error, "opening failed"),
+            Err(error) => {
+                warn!(topic = %topic.name, partition = change.index, %error, "could not open the partition");
+            }
         }
     }
     if inner.begin_opening(key) {
@@ -176,19 +178,19 @@ fn spawn_opening(inner: &Arc<Inner>, key: (TopicId, i32)) {
 }
 
 async fn open_until_done(weak: Weak<Inner>, key: (TopicId, i32)) {
-    let mut pause = MIN_RETRY_PAUSE;
+    let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
     loop {
+        let pause = backoff.next_delay();
         let Some(inner) = weak.upgrade().filter(|inner| inner.still_opening(key)) else { return };
         match open(&inner, key).await {
             Ok(()) => return,
             Err(error) => {
-                warn!(topic = %key.0, partition = key.1, %error, retry_ms = pause.as_millis(), "opening failed");
+                warn!(topic = %key.0, partition = key.1, %error, retry_ms = pause.as_millis(), "could not open the partition");
                 inner.opening_failed(key, error.to_string());
             }
         }
         drop(inner);
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MAX_RETRY_PAUSE);
     }
 }
 
@@ -197,9 +199,9 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
     let Some(metadata) = inner.metadata.image().partition(key.0, key.1).copied() else { return Ok(()) };
     let stream = inner.streams.stream(metadata.data, metadata.meta);
     let stream = stream.map_err(|error| OpenError::Stream(error.to_string()))?;
-    let mut loading = pin!(Past::load(&stream));
-    let past = match timeout(OPENING_TURN, &mut loading).await {
-        Ok(past) => past?,
+    let mut loading = pin!(ReplayInput::load(&stream));
+    let replay = match timeout(OPENING_TURN, &mut loading).await {
+        Ok(replay) => replay?,
         Err(_) => {
             drop(permit);
             loading.await?
@@ -212,7 +214,7 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
         return Ok(());
     };
     if metadata.leader == Some(inner.config.node) && inner.still_opening(key) {
-        let partition = inner.open_now(&image, topic, key.1, metadata, past)?;
+        let partition = inner.open_now(&image, topic, key.1, metadata, replay)?;
         info!(
             topic = %topic.name, partition = key.1, leader_epoch = metadata.leader_epoch.get(),
             log_start = partition.log_start_offset(), high_watermark = partition.high_watermark(), "opened"
@@ -239,7 +241,7 @@ impl Inner {
             return 0;
         }
         if let Err(error) = self.streams.trim(trims).await {
-            warn!(%error, partitions = concerned.len(), "retention could not delete old records; it tries again");
+            warn!(%error, partitions = concerned.len(), "retention could not delete old records; retrying at the next check");
             return 0;
         }
         for partition in &concerned {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use aquifer_client::Effect;
 use aquifer_image::{HandOver, HandedOver, Image, MovePartition, MovePartitions, Outcome};
-use aquifer_runtime::OnEnd;
+use aquifer_runtime::{Backoff, OnEnd};
 use aquifer_stream::ShutdownError;
 use aquifer_types::{LogIndex, TopicId};
 use tokio::time::{Instant, sleep, timeout};
@@ -42,10 +42,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const OPENING_PAUSE: Duration = Duration::from_millis(50);
 
 type Key = (TopicId, i32);
-type Held = HashMap<Key, Holding>;
+type PendingHandovers = HashMap<Key, PendingHandover>;
 
-/// A partition that is asked for and open.
-struct Holding {
+/// An open partition whose handover has been requested.
+struct PendingHandover {
     partition: Arc<Partition>,
     /// The entry that asked.
     asked_at: LogIndex,
@@ -58,8 +58,8 @@ struct Holding {
 /// Partitions that go in one round: their next leaders open so many within the time that producers wait anyway.
 const ROUND: usize = 500;
 
-/// What comes after a round.
-enum Next {
+/// The step that follows a round of handovers.
+enum NextStep {
     /// Nothing is asked: the image has to change.
     Change,
     /// Another round after so long.
@@ -80,24 +80,24 @@ pub(crate) fn start(inner: &Arc<Inner>) {
 
 async fn run(weak: Weak<Inner>) {
     let Some(mut changes) = weak.upgrade().map(|inner| inner.metadata.changes()) else { return };
-    let mut held = Held::new();
-    let (mut retry, mut patience) = (PAUSE, PATIENCE);
+    let mut held = PendingHandovers::new();
+    let (mut backoff, mut patience) = (Backoff::new(PAUSE, LONGEST_PAUSE), PATIENCE);
     loop {
         let Some(inner) = weak.upgrade() else { return };
         let seen = changes.borrow_and_update().changed();
         let next = inner.round(&mut held, &mut patience).await;
         drop(inner);
         match next {
-            Next::Round(pause) => {
-                retry = PAUSE;
+            NextStep::Round(pause) => {
+                backoff.reset();
                 sleep(pause).await;
             }
-            Next::Retry => {
-                sleep(retry).await;
-                retry = (retry * 2).min(LONGEST_PAUSE);
+            NextStep::Retry => {
+                sleep(backoff.next_delay()).await;
             }
-            Next::Change => {
-                (retry, patience) = (PAUSE, PATIENCE);
+            NextStep::Change => {
+                backoff.reset();
+                patience = PATIENCE;
                 let other = |image: &Arc<Image>| {
                     (image.changed().topics, image.changed().brokers) != (seen.topics, seen.brokers)
                 };
@@ -111,40 +111,42 @@ async fn run(weak: Weak<Inner>) {
 
 impl Inner {
     /// Hands over what is asked for now.
-    async fn round(&self, held: &mut Held, patience: &mut Duration) -> Next {
+    async fn round(&self, held: &mut PendingHandovers, patience: &mut Duration) -> NextStep {
         self.ask_anew(held).await;
         let asked = self.asked();
         let over = held.iter().filter(|&(key, holding)| asked.get(key) != Some(&holding.asked_at));
         let over: Vec<Key> = over.map(|(key, _)| *key).collect();
         self.let_go(held, &over);
         if asked.is_empty() {
-            return if held.is_empty() { Next::Change } else { Next::Round(PAUSE) };
+            return if held.is_empty() { NextStep::Change } else { NextStep::Round(PAUSE) };
         }
         if held.is_empty() {
             if !asked.keys().any(|key| self.opened(*key).is_some()) {
-                return Next::Round(OPENING_PAUSE);
+                return NextStep::Round(OPENING_PAUSE);
             }
             // The bulk goes while appends go on.
             if self.flush_until_quick(patience).await.is_err() {
                 // The uploader has stopped, and the node with it.
-                return Next::Retry;
+                return NextStep::Retry;
             }
             // What is asked for may have changed meanwhile.
             let open = self.asked().into_iter().filter_map(|(key, at)| Some((key, at, self.opened(key)?)));
             let open: Vec<_> = open.take(ROUND).collect();
             if open.is_empty() {
-                return Next::Round(Duration::ZERO);
+                return NextStep::Round(Duration::ZERO);
             }
             self.holding.store(true, Ordering::Relaxed);
             for (key, asked_at, partition) in open {
                 partition.hold();
                 let leader_epoch = partition.leader_epoch();
-                held.insert(key, Holding { partition, asked_at, leader_epoch, unsettled: false });
+                held.insert(key, PendingHandover { partition, asked_at, leader_epoch, unsettled: false });
             }
         }
         let rest = match timeout(HOLD_LIMIT, self.flush_rest(held)).await {
             Ok(rest) => rest,
-            Err(_) => Err(format!("the store did not take the rest within {HOLD_LIMIT:?}")),
+            Err(_) => Err(format!(
+                "the remaining records were not uploaded to the object store within {HOLD_LIMIT:?}"
+            )),
         };
         // From here on nobody may give up before the answer is there: the partitions may be given away by then.
         match rest {
@@ -155,7 +157,7 @@ impl Inner {
 
     /// Asks once more for moves whose next leader has died while it is not known whether it leads by now. Then what was proposed has no
     /// effect any more, and the partitions need not be held until that broker is back.
-    async fn ask_anew(&self, held: &Held) {
+    async fn ask_anew(&self, held: &PendingHandovers) {
         let image = self.metadata.image();
         let mut moves = Vec::new();
         for (&(topic, index), holding) in held.iter().filter(|(_, holding)| holding.unsettled) {
@@ -170,7 +172,7 @@ impl Inner {
         if !moves.is_empty()
             && let Err(error) = self.metadata.propose(MovePartitions { moves }).await
         {
-            warn!(%error, "partitions wait for a broker that has died: trying again");
+            warn!(%error, "could not reissue the handover of partitions whose new leader has failed; retrying");
         }
     }
 
@@ -200,16 +202,16 @@ impl Inner {
     }
 
     /// Brings what is left of the held partitions to the store.
-    async fn flush_rest(&self, held: &Held) -> Result<(), String> {
+    async fn flush_rest(&self, held: &PendingHandovers) -> Result<(), String> {
         self.streams.flush().await.map_err(|error| error.to_string())?;
-        for Holding { partition, .. } in held.values() {
+        for PendingHandover { partition, .. } in held.values() {
             partition.settled().await.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 
     /// Gives the held partitions away.
-    async fn propose(&self, held: &mut Held) -> Next {
+    async fn propose(&self, held: &mut PendingHandovers) -> NextStep {
         let partitions = held.iter().map(|(&(topic, index), holding)| HandedOver {
             topic,
             index,
@@ -220,35 +222,36 @@ impl Inner {
         let command = HandOver { node, broker_epoch, partitions: partitions.collect() };
         match self.metadata.propose(command).await {
             Ok(Outcome::HandedOver { kept }) => {
-                info!(partitions = held.len() - kept.len(), "handed over");
+                info!(partitions = held.len() - kept.len(), "handed over partitions to their new leaders");
                 self.let_go(held, &kept);
-                Next::Round(if kept.is_empty() { Duration::ZERO } else { PAUSE })
+                NextStep::Round(if kept.is_empty() { Duration::ZERO } else { PAUSE })
             }
             Ok(other) => unreachable!("HandOver is answered by HandedOver, not {other:?}"),
             Err(error) if error.effect() == Effect::None => self.give_up(held, &error.to_string()),
             Err(error) => {
-                warn!(%error, "a hand-over is not known to have happened: proposing it again");
+                warn!(%error, "the outcome of a partition handover is unknown; proposing it again");
                 held.values_mut().for_each(|holding| holding.unsettled = true);
-                Next::Round(PAUSE)
+                NextStep::Round(PAUSE)
             }
         }
     }
 
     /// Holds partitions no longer: what this process leads on under the same epoch takes appends again, all else never.
     /// Those of which a hand-over may still take effect stay held.
-    fn let_go(&self, held: &mut Held, keys: &[Key]) {
+    fn let_go(&self, held: &mut PendingHandovers, keys: &[Key]) {
         let image = self.metadata.image();
         for key in keys {
             let now = image.partition(key.0, key.1);
-            let leads = |holding: &Holding| {
+            let leads = |holding: &PendingHandover| {
                 now.is_some_and(|now| {
                     (now.leader, now.leader_epoch.get()) == (Some(self.config.node), holding.leader_epoch)
                 })
             };
-            let asked_still = |holding: &Holding| {
+            let asked_still = |holding: &PendingHandover| {
                 now.and_then(|now| now.moving).is_some_and(|moving| moving.asked_at == holding.asked_at)
             };
-            let over = |holding: &Holding| !(holding.unsettled && leads(holding) && asked_still(holding));
+            let over =
+                |holding: &PendingHandover| !(holding.unsettled && leads(holding) && asked_still(holding));
             if !held.get(key).is_some_and(over) {
                 continue;
             }
@@ -262,11 +265,15 @@ impl Inner {
     }
 
     /// Serves on, and tries again later.
-    fn give_up(&self, held: &mut Held, reason: &str) -> Next {
-        warn!(reason, partitions = held.len(), "partitions could not be handed over yet; serving on");
+    fn give_up(&self, held: &mut PendingHandovers, reason: &str) -> NextStep {
+        warn!(
+            reason,
+            partitions = held.len(),
+            "could not hand over partitions yet; this broker continues to serve them"
+        );
         let all: Vec<Key> = held.keys().copied().collect();
         self.let_go(held, &all);
         // What may still be given away is held: it must not wait long for its answer.
-        if held.is_empty() { Next::Retry } else { Next::Round(PAUSE) }
+        if held.is_empty() { NextStep::Retry } else { NextStep::Round(PAUSE) }
     }
 }

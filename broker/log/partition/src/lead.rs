@@ -17,25 +17,25 @@ use crate::partition::Partition;
 /// clients come again.
 const ASK_LIMIT: Duration = Duration::from_secs(1);
 
-/// What all partitions of this node ask the quorum, one question at a time for all that wait.
+/// Confirms with the metadata quorum that this node still leads its partitions. Concurrent callers share one request.
 #[derive(Debug)]
-pub(crate) struct Lead {
+pub(crate) struct LeadershipCheck {
     node: NodeId,
     metadata: MetadataClient,
     /// Questions so far.
     asked: AtomicU64,
-    last: Mutex<Answer>,
+    last: Mutex<CheckResult>,
 }
 
 #[derive(Debug, Default)]
-struct Answer {
+struct CheckResult {
     /// Which question's.
     question: u64,
     /// When the quorum had not answered.
     failed: Option<Instant>,
 }
 
-impl Lead {
+impl LeadershipCheck {
     pub(crate) fn new(node: NodeId, metadata: MetadataClient) -> Self {
         Self { node, metadata, asked: AtomicU64::new(0), last: Mutex::default() }
     }
@@ -61,9 +61,9 @@ impl Lead {
         let question = self.asked.fetch_add(1, Ordering::Relaxed) + 1;
         let caught_up = self.metadata.catch_up(ASK_LIMIT).await;
         if let Err(error) = &caught_up {
-            info!(%error, "clients whose offsets are out of range here are sent to look for another leader");
+            info!(%error, "could not confirm that this broker is still the leader; clients that fetch an out-of-range offset are told to refresh their metadata");
         }
-        *last = Answer { question, failed: caught_up.is_err().then(Instant::now) };
+        *last = CheckResult { question, failed: caught_up.is_err().then(Instant::now) };
         caught_up.is_ok()
     }
 }

@@ -1,8 +1,8 @@
-//! Kafka's log: the partitions that this node leads.
+//! The Kafka log of the partitions that this node leads.
 //!
-//! A [`Partition`] gives batches their offsets, refuses duplicates, gaps and stale producers, keeps the history of
-//! leader epochs, and reads for Fetch, ListOffsets and OffsetForLeaderEpoch. Its bytes are a stream's business.
-//! [`Partitions`] follows the metadata image: it opens what this node leads and closes what it does not lead any more.
+//! A [`Partition`] assigns offsets to batches, rejects duplicates, sequence gaps and stale producers, tracks leader epochs, and
+//! serves Fetch, ListOffsets and OffsetForLeaderEpoch. It stores its batches in a stream. [`Partitions`] follows the metadata
+//! image, and opens and closes partitions as this node gains and loses their leadership.
 //!
 //! ```text
 //!   metadata image ──> Partitions ── opens, closes, configures ──> Partition
@@ -12,15 +12,16 @@
 //!     read   ── high watermark ──> log cache | block cache | store ─┘  Stream   WAL, caches, objects
 //! ```
 //!
-//! The state survives restarts: at each offload the stream asks for a checkpoint exactly at the cut; opening is the
-//! last checkpoint plus the headers of the batches after it.
+//! The state survives restarts: for each upload, the stream requests a checkpoint at exactly the uploaded offset. A partition is
+//! opened from its last checkpoint plus the headers of the later batches.
 //!
-//! Way in: [`Partitions::get`], then [`Partition::append`], [`Partition::read`], [`LongPoll`].
+//! Entry points: [`Partitions::get`], then [`Partition::append`], [`Partition::read`] and [`LongPoll`].
 //!
-//! A transaction begins with its producer's first transactional batch and ends with a marker ([`Partition::end_transaction`]). Until that is
-//! durable, read_committed readers stop before it; of an aborted one they are told, so that they skip its records.
+//! A transaction begins with its producer's first transactional batch and ends with a marker ([`Partition::end_transaction`]).
+//! Until the marker is durable, read_committed consumers stop before the transaction. Fetch responses list aborted transactions,
+//! so that consumers skip their records.
 //!
-//! It does not know: sockets, wire messages, error codes, groups, where bytes are kept, who coordinates transactions.
+//! Out of scope: sockets, wire messages, error codes, groups, the storage of bytes, and transaction coordination.
 
 pub mod config;
 
@@ -34,21 +35,21 @@ mod follow;
 mod gaps;
 mod hand_over;
 mod lead;
-mod moment;
 mod offsets;
 mod partition;
 mod partitions;
-mod past;
 mod producers;
 mod progress;
 mod read;
-mod refusals;
+mod recent_rejections;
+mod replay;
 mod retention;
 mod shared;
 mod state;
 mod ticket;
 mod traffic;
 mod transactions;
+mod verification;
 mod watch;
 
 pub use aborted::{AbortedTransaction, MAX_ABORTED_TRANSACTIONS};
@@ -57,7 +58,6 @@ pub use epochs::EpochStart;
 pub use error::{
     AppendError, DeleteError, EndError, EpochError, LookupError, OpenError, ReadError, Unsettled,
 };
-pub use moment::{Admitted, Moment};
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use partition::{Acks, AppendRequest, Appended, Partition, PartitionId, describe};
 pub use partitions::{Partitions, PartitionsConfig, ProducerConfig};
@@ -66,4 +66,5 @@ pub use read::{DivergingEpoch, ReadRequest, ReadResult};
 pub use ticket::CommitTicket;
 pub use traffic::Traffic;
 pub use transactions::ProducerView;
+pub use verification::{Admitted, VerificationGuard};
 pub use watch::LongPoll;

@@ -148,5 +148,5 @@ impl Partition {
 }
 
 fn damaged(batch: &Batch, error: &dyn std::fmt::Display) -> ReadError {
-    ReadError::Damaged(format!("the batch at offset {} cannot be read: {error}", batch.first))
+    ReadError::Damaged(format!("could not read the batch at offset {}: {error}", batch.first))
 }

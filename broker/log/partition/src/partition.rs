@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use aquifer_record::{
     BatchHeader, EndMarker, Origin, TimestampType, Validated, Validator, empty_batch, patch_offset_and_epoch,
 };
-use aquifer_stream::{AppendError as StreamAppendError, Batch, Checkpoint, Description, Durability, Stream};
+use aquifer_stream::{AppendError as StreamAppendError, Batch, Description, Durability, Stream, StreamOwner};
 use aquifer_types::{NodeId, StreamId, TopicId};
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -17,17 +17,17 @@ use crate::compaction::ActiveSegment;
 use crate::config::TopicConfig;
 use crate::epochs::EpochStart;
 use crate::error::{AppendError, EpochError, OpenError, Unsettled};
-use crate::lead::Lead;
-use crate::moment::{Admitted, Moment};
-use crate::past::{Past, Replayed};
-use crate::producers::Remembered;
-use crate::progress::Turn;
+use crate::lead::LeadershipCheck;
+use crate::producers::BatchMetadata;
+use crate::progress::TransactionStep;
 use crate::read::ReadResult;
-use crate::refusals;
+use crate::recent_rejections;
+use crate::replay::{ReplayInput, Replayed};
 use crate::shared::Shared;
-use crate::state::{Place, Plan, State};
+use crate::state::{AppendPlan, BatchPosition, State};
 use crate::ticket::CommitTicket;
 use crate::traffic::Counters;
+use crate::verification::{Admitted, VerificationGuard};
 use crate::watch::Watchers;
 
 /// Which partition.
@@ -99,11 +99,11 @@ pub struct Appended {
 }
 
 /// A batch and its place in the log.
-pub(crate) struct Placed {
-    pub(crate) place: Place,
+pub(crate) struct PlacedBatch {
+    pub(crate) place: BatchPosition,
     pub(crate) header: BatchHeader,
     /// Set if it ends a transaction, with when that was.
-    pub(crate) marker: Option<(EndMarker, Moment)>,
+    pub(crate) marker: Option<(EndMarker, VerificationGuard)>,
     pub(crate) bytes: BytesMut,
 }
 
@@ -133,13 +133,13 @@ impl Partition {
         shared: Arc<Shared>,
         leader_epoch: i32,
         stream: Stream,
-        past: Past,
+        replay: ReplayInput,
         config: Arc<TopicConfig>,
     ) -> Result<Arc<Self>, OpenError> {
         let now_ms = shared.clock.wall_ms();
-        let opened = shared.moments.next();
-        let mut state = State::restore(past.checkpoint, kafka_offset(stream.start()), opened);
-        for batch in &past.after {
+        let opened = shared.verification_clock.next();
+        let mut state = State::restore(replay.checkpoint, kafka_offset(stream.start()), opened);
+        for batch in &replay.after {
             state.replay(batch, now_ms)?;
         }
         for batch in stream.tail() {
@@ -162,9 +162,9 @@ impl Partition {
             closed: AtomicBool::new(false),
             held: watch::Sender::new(false),
         });
-        let owner: Weak<dyn Checkpoint> = Arc::downgrade(&partition) as Weak<dyn Checkpoint>;
+        let owner: Weak<dyn StreamOwner> = Arc::downgrade(&partition) as Weak<dyn StreamOwner>;
         partition.stream.attach(owner);
-        if !past.after.is_empty() {
+        if !replay.after.is_empty() {
             partition.stream.renew_checkpoint();
         }
         partition.reach_start()?;
@@ -197,13 +197,13 @@ impl Partition {
         &self.id
     }
 
-    pub(crate) fn lead_of(&self) -> &Lead {
+    pub(crate) fn lead_of(&self) -> &LeadershipCheck {
         &self.shared.lead
     }
 
     /// The moment of a marker that is about to be written.
-    pub(crate) fn next_moment(&self) -> Moment {
-        self.shared.moments.next()
+    pub(crate) fn next_moment(&self) -> VerificationGuard {
+        self.shared.verification_clock.next()
     }
 
     /// The broker's clock.
@@ -359,20 +359,21 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
         let state = self.state();
-        let behind_refused = state.refused_at().is_some_and(|at| refusals::is_recent(at, Instant::now()));
+        let behind_refused =
+            state.refused_at().is_some_and(|at| recent_rejections::is_recent(at, Instant::now()));
         let plan = state.plan(&header, request, behind_refused);
         let plan = plan.map_err(|error| self.whose_gap(error, batch.len()))?;
         match plan {
-            Plan::Append(place) => {
-                let batch = Placed { place, header, marker: None, bytes: batch };
+            AppendPlan::Append(place) => {
+                let batch = PlacedBatch { place, header, marker: None, bytes: batch };
                 self.append_placed(state, batch, request, now_ms)
             }
-            Plan::Duplicate(old) => Ok(self.duplicate(&state, &old, request.acks)),
+            AppendPlan::Duplicate(old) => Ok(self.duplicate(&state, &old, request.acks)),
         }
     }
 
     /// What a producer gets that sends a batch again.
-    fn duplicate(&self, state: &State, old: &Remembered, acks: Acks) -> Appended {
+    fn duplicate(&self, state: &State, old: &BatchMetadata, acks: Acks) -> Appended {
         // The first copy may still be on its way to the disk; what was appended last is not earlier.
         let pending = state.last_lsn().filter(|_| self.high_watermark() <= old.last_offset);
         let ticket = |lsn| CommitTicket::new(&self.stream, lsn, stream_offset(old.last_offset + 1), acks);
@@ -390,13 +391,17 @@ impl Partition {
     pub(crate) fn append_placed(
         &self,
         mut state: MutexGuard<'_, State>,
-        batch: Placed,
+        batch: PlacedBatch,
         request: &AppendRequest,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        let Placed { place: Place { base_offset, leader_epoch, turn }, mut header, marker, mut bytes } =
-            batch;
-        if turn != Turn::None {
+        let PlacedBatch {
+            place: BatchPosition { base_offset, leader_epoch, turn },
+            mut header,
+            marker,
+            mut bytes,
+        } = batch;
+        if turn != TransactionStep::None {
             self.check_level()?;
         }
         header.base_offset = base_offset;
@@ -538,14 +543,14 @@ impl Partition {
     }
 }
 
-impl Checkpoint for Partition {
+impl StreamOwner for Partition {
     fn checkpoint(&self) -> (u64, Option<Bytes>) {
         // Copied under the lock, encoded outside.
         let checkpoint = self.state().checkpoint();
         (stream_offset(checkpoint.cut), Some(checkpoint.encode()))
     }
 
-    fn committed(&self, end: u64) {
+    fn high_watermark_advanced(&self, end: u64) {
         self.watchers.committed(kafka_offset(end));
     }
 }

@@ -20,13 +20,13 @@ use crate::compaction::{Compaction, CompactionStats};
 use crate::config::{BrokerOptions, ConfigSources, TopicConfig};
 use crate::error::{LookupError, OpenError};
 use crate::first_batch::DeletedTopics;
-use crate::lead::Lead;
-use crate::moment::{Moment, Moments};
+use crate::lead::LeadershipCheck;
 use crate::partition::{Partition, PartitionId};
-use crate::past::Past;
-use crate::refusals::Refusals;
+use crate::recent_rejections::RecentRejections;
+use crate::replay::ReplayInput;
 use crate::shared::Shared;
 use crate::traffic::{Topics, Traffic};
+use crate::verification::{VerificationClock, VerificationGuard};
 
 /// Partitions whose checkpoints are read from the store at once, when a node starts or takes over many.
 const OPENS_IN_FLIGHT: usize = 16;
@@ -39,7 +39,7 @@ options! {
     /// What concerns idempotent producers. It can change while the broker runs, so it is read when it is used.
     #[derive(Clone, Debug)]
     pub struct ProducerConfig {
-        /// An idempotent producer that has been silent for this long is forgotten.
+        /// The time without writes after which the broker discards the state of an idempotent producer.
         pub id_expiration_ms: i64 =
             kafka("producer.id.expiration.ms", POSITIVE).default("86400000").update(Update::ClusterWide),
     }
@@ -49,14 +49,15 @@ options! {
     /// What the registry needs to know of the broker.
     #[derive(Clone, Debug)]
     pub struct PartitionsConfig {
-        /// How often retention is applied.
+        /// How often the broker checks for records that retention can delete.
         pub retention_interval: Duration = kafka("log.retention.check.interval.ms", MILLIS).default("300000"),
         /// How often the broker checks for producers that have exceeded `producer.id.expiration.ms`.
         pub producer_expiry_interval: Duration =
             kafka("producer.id.expiration.check.interval.ms", POSITIVE).default("600000"),
-        /// Whether compressed batches are decompressed before they are stored, as Kafka does, to refuse those that no consumer could
-        /// read. That is most of what storing them costs. `false` is for sites that trust their producers: a wrong batch stops
-        /// every consumer of its partition for good.
+        /// Whether the broker decompresses and validates compressed batches before storing them, as Kafka does, so that it can
+        /// reject batches that consumers could not read. This validation accounts for most of the cost of storing a compressed
+        /// batch. Set `false` only if you trust all producers: an invalid batch permanently blocks every consumer of its
+        /// partition.
         pub check_compressed: bool = ours("produce.check.compressed", Kind::Bool).default("true"),
     } and {
         /// How long an aborted transaction is remembered after compaction removed its records. A slow fetch may still hold some of them, and
@@ -98,7 +99,7 @@ pub(crate) struct Inner {
     followed: AtomicU64,
     /// Whether a hand-over holds appends.
     pub(crate) holding: AtomicBool,
-    refusals: Mutex<Refusals>,
+    refusals: Mutex<RecentRejections>,
     deleted_topics: Mutex<DeletedTopics>,
     pub(crate) compaction: Compaction,
     pub(crate) shared: Arc<Shared>,
@@ -126,10 +127,11 @@ impl Partitions {
         clock: Clock,
         tasks: &TaskGroup,
     ) -> Self {
-        let lead = Lead::new(config.node, metadata.clone());
+        let lead = LeadershipCheck::new(config.node, metadata.clone());
         let (check_compressed, decompressors) = (config.check_compressed, Decompressors::default());
-        let (moments, traffic) = (Moments::default(), Topics::default());
-        let shared = Arc::new(Shared { clock, lead, check_compressed, decompressors, moments, traffic });
+        let (verification_clock, traffic) = (VerificationClock::default(), Topics::default());
+        let shared =
+            Arc::new(Shared { clock, lead, check_compressed, decompressors, verification_clock, traffic });
         let inner = Arc::new(Inner {
             config,
             streams,
@@ -190,8 +192,8 @@ impl Partitions {
     }
 
     /// The present moment, to be noted before a transaction's coordinator is asked about a batch.
-    pub fn moment(&self) -> Moment {
-        self.0.shared.moments.now()
+    pub fn verification_guard(&self) -> VerificationGuard {
+        self.0.shared.verification_clock.now()
     }
 
     /// Everything open, in no order.
@@ -293,7 +295,7 @@ impl Inner {
         open.collect()
     }
 
-    fn refusals(&self) -> MutexGuard<'_, Refusals> {
+    fn refusals(&self) -> MutexGuard<'_, RecentRejections> {
         self.refusals.lock()
     }
 
@@ -344,7 +346,7 @@ impl Inner {
         if !is_fresh(&image, partition) {
             return Err(LookupError::Opening);
         }
-        self.open_now(&image, found, index, partition, Past::default()).map_err(|error| match error {
+        self.open_now(&image, found, index, partition, ReplayInput::default()).map_err(|error| match error {
             OpenError::Stale => LookupError::Opening,
             error => LookupError::Failed { reason: error.to_string() },
         })
@@ -357,7 +359,7 @@ impl Inner {
         topic: &Topic,
         index: i32,
         metadata: &PartitionMetadata,
-        past: Past,
+        replay: ReplayInput,
     ) -> Result<Arc<Partition>, OpenError> {
         let config = Arc::new(self.topic_config(image, topic));
         let mut slots = self.slots_mut();
@@ -373,7 +375,7 @@ impl Inner {
         let stream = stream.map_err(|error| OpenError::Stream(error.to_string()))?;
         let id = PartitionId { topic: topic.name.clone(), topic_id: topic.id, index };
         let epoch = metadata.leader_epoch.get();
-        let partition = Partition::open(id, self.shared.clone(), epoch, stream, past, config)?;
+        let partition = Partition::open(id, self.shared.clone(), epoch, stream, replay, config)?;
         let key = (topic.id, index);
         if let Some(refused_at) = self.refusals().take(key) {
             partition.refused_at(refused_at);

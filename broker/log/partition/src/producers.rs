@@ -12,7 +12,7 @@ use aquifer_record::{BatchHeader, EndMarker, NO_SEQUENCE, Origin};
 use serde::{Deserialize, Serialize};
 
 use crate::error::AppendError;
-use crate::moment::Moment;
+use crate::verification::VerificationGuard;
 
 /// Batches remembered per producer: as many as a client has in flight (`max.in.flight.requests.per.connection`).
 pub const REMEMBERED_BATCHES: usize = 5;
@@ -23,7 +23,7 @@ pub const MAX_PRODUCERS: usize = 100_000;
 
 /// A batch that is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Remembered {
+pub(crate) struct BatchMetadata {
     pub(crate) first_sequence: i32,
     pub(crate) last_sequence: i32,
     pub(crate) base_offset: i64,
@@ -38,7 +38,7 @@ pub(crate) struct Producer {
     /// When it last appended, by the broker's clock: a producer that copies old records is not idle.
     pub(crate) appended_ms: i64,
     /// The last ones, oldest first, at most [`REMEMBERED_BATCHES`].
-    pub(crate) batches: Vec<Remembered>,
+    pub(crate) batches: Vec<BatchMetadata>,
     /// Later ones may have been deleted before anybody noted them: it may go on with any later sequence.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) missed: bool,
@@ -50,7 +50,7 @@ pub(crate) struct Producer {
     pub(crate) coordinator_epoch: Option<i32>,
     /// When that was written, as far as this process knows.
     #[serde(skip)]
-    ended: Moment,
+    ended: VerificationGuard,
 }
 
 impl Producer {
@@ -62,7 +62,7 @@ impl Producer {
             missed: false,
             transaction: None,
             coordinator_epoch: None,
-            ended: Moment::default(),
+            ended: VerificationGuard::default(),
         }
     }
 
@@ -94,7 +94,7 @@ impl Producer {
         };
         let last_sequence = header.last_sequence();
         let same =
-            |batch: &&Remembered| batch.first_sequence == sequence && batch.last_sequence == last_sequence;
+            |batch: &&BatchMetadata| batch.first_sequence == sequence && batch.last_sequence == last_sequence;
         if let Some(duplicate) = self.batches.iter().find(same) {
             return Ok(Verdict::Duplicate(*duplicate));
         }
@@ -142,7 +142,7 @@ pub(crate) enum Verdict {
     /// Append it.
     Fresh,
     /// It is in the log already, here.
-    Duplicate(Remembered),
+    Duplicate(BatchMetadata),
 }
 
 impl Producers {
@@ -211,7 +211,7 @@ impl Producers {
             if producer.batches.len() == REMEMBERED_BATCHES {
                 producer.batches.remove(0);
             }
-            producer.batches.push(Remembered {
+            producer.batches.push(BatchMetadata {
                 first_sequence: header.base_sequence,
                 last_sequence: header.last_sequence(),
                 base_offset: header.base_offset,
@@ -227,12 +227,12 @@ impl Producers {
     }
 
     /// When a producer's last marker was written.
-    pub(crate) fn last_end(&self, producer_id: i64) -> Moment {
-        self.by_id.get(&producer_id).map_or(Moment::default(), |known| known.ended)
+    pub(crate) fn last_end(&self, producer_id: i64) -> VerificationGuard {
+        self.by_id.get(&producer_id).map_or(VerificationGuard::default(), |known| known.ended)
     }
 
     /// Remembers a marker that was appended. The first offset of the transaction that it ended, if there was one.
-    pub(crate) fn end(&mut self, marker: &EndMarker, at: Moment, now_ms: i64) -> Option<i64> {
+    pub(crate) fn end(&mut self, marker: &EndMarker, at: VerificationGuard, now_ms: i64) -> Option<i64> {
         // A marker has no sequence, and the missed batches may already have had its epoch.
         let missed = self.by_id.get(&marker.producer_id).map_or(self.gap_ms.is_some(), |known| known.missed);
         let producer = self.entry(marker.producer_id, marker.producer_epoch, now_ms);
@@ -396,15 +396,15 @@ mod tests {
         assert_eq!(producers.transaction(1), Some(1));
         let outside = producers.check(&batch(1, 0, 3, 1, 3), Origin::Client);
         assert!(matches!(outside, Err(AppendError::OutsideTransaction { producer_id: 1 })));
-        assert_eq!(producers.end(&marker(0, 5), Moment::default(), 0), Some(1));
-        assert_eq!(producers.end(&marker(0, 5), Moment::default(), 0), None);
+        assert_eq!(producers.end(&marker(0, 5), VerificationGuard::default(), 0), Some(1));
+        assert_eq!(producers.end(&marker(0, 5), VerificationGuard::default(), 0), None);
         assert_eq!(producers.check(&batch(1, 0, 3, 1, 3), Origin::Client).unwrap(), Verdict::Fresh);
     }
 
     #[test]
     fn a_marker_with_a_new_epoch_fences_the_old_one_and_begins_at_zero() {
         let mut producers = known(&[transactional(1, 0, 0, 0)]);
-        producers.end(&marker(1, 5), Moment::default(), 0);
+        producers.end(&marker(1, 5), VerificationGuard::default(), 0);
         let stale = producers.check(&transactional(1, 0, 1, 2), Origin::Client);
         assert!(matches!(stale, Err(AppendError::InvalidProducerEpoch { epoch: 0, current: 1, .. })));
         let late = producers.check(&transactional(1, 1, 4, 2), Origin::Client);
@@ -415,7 +415,7 @@ mod tests {
     #[test]
     fn markers_of_a_replaced_coordinator_or_producer_are_refused() {
         let mut producers = known(&[transactional(1, 3, 0, 0)]);
-        producers.end(&marker(3, 5), Moment::default(), 0);
+        producers.end(&marker(3, 5), VerificationGuard::default(), 0);
         let old = producers.check_end(&marker(3, 4), 0);
         assert!(matches!(old, Err(AppendError::CoordinatorFenced { epoch: 4, current: 5, .. })));
         assert!(matches!(
@@ -432,7 +432,7 @@ mod tests {
         assert!(matches!(late, Err(AppendError::InvalidProducerEpoch { epoch: 3, current: 3, .. })));
         assert!(producers.check_end(&marker(3, 5), 1).is_ok(), "before, the epoch stays");
         assert!(producers.check_end(&marker(4, 5), 2).is_ok());
-        producers.end(&marker(4, 5), Moment::default(), 0);
+        producers.end(&marker(4, 5), VerificationGuard::default(), 0);
         assert!(producers.check_end(&marker(4, 5), 2).is_ok(), "written again, as its answer was lost");
     }
 
@@ -494,11 +494,11 @@ mod tests {
         for before in [vec![], vec![batch(1, 4, 0, 3, 0)], vec![batch(1, 3, 0, 3, 0)]] {
             let mut producers = known(&before);
             producers.miss(1000);
-            producers.end(&marker(4, 5), Moment::default(), 1000);
+            producers.end(&marker(4, 5), VerificationGuard::default(), 1000);
             let next = transactional(1, 4, 10, 11);
             assert_eq!(producers.check(&next, Origin::Client).unwrap(), Verdict::Fresh);
             producers.record(&next, 1000);
-            producers.end(&marker(5, 5), Moment::default(), 1000);
+            producers.end(&marker(5, 5), VerificationGuard::default(), 1000);
             assert!(producers.check(&transactional(1, 5, 11, 13), Origin::Client).is_err());
         }
     }
@@ -508,7 +508,7 @@ mod tests {
         let mut producers = Producers::default();
         producers.miss(1000);
         producers.expire(2000, 1000);
-        producers.end(&marker(4, 5), Moment::default(), 2000);
+        producers.end(&marker(4, 5), VerificationGuard::default(), 2000);
         assert!(producers.check(&transactional(1, 4, 10, 11), Origin::Client).is_err());
     }
 

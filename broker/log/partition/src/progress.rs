@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, VecDeque};
 /// taken for so much, which is more than any fetch waits for.
 const OPENING_POSITION: u64 = 1 << 48;
 
-/// What an append is for its producer's transaction.
+/// The effect of an append on its producer's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum TransactionStep {
     /// Neither its beginning nor its end, or there is none.
     None,
     /// The first batch.
@@ -72,22 +72,22 @@ impl Progress {
     }
 
     /// A batch is about to be appended.
-    pub(crate) fn appending(&mut self, (first, end): (i64, i64), bytes: usize, turn: Turn) {
+    pub(crate) fn appending(&mut self, (first, end): (i64, i64), bytes: usize, turn: TransactionStep) {
         match turn {
-            Turn::None => {}
-            Turn::Begin => drop(self.undecided.insert(first, self.appended)),
-            Turn::End(began) => self.markers.push_back((end, began)),
+            TransactionStep::None => {}
+            TransactionStep::Begin => drop(self.undecided.insert(first, self.appended)),
+            TransactionStep::End(began) => self.markers.push_back((end, began)),
         }
         self.in_flight.push_back((end, bytes as u64));
         self.appended += bytes as u64;
     }
 
     /// The last batch was refused, which was appended with this `turn`.
-    pub(crate) fn refused(&mut self, first: i64, turn: Turn) {
+    pub(crate) fn refused(&mut self, first: i64, turn: TransactionStep) {
         match turn {
-            Turn::None => {}
-            Turn::Begin => drop(self.undecided.remove(&first)),
-            Turn::End(_) => drop(self.markers.pop_back()),
+            TransactionStep::None => {}
+            TransactionStep::Begin => drop(self.undecided.remove(&first)),
+            TransactionStep::End(_) => drop(self.markers.pop_back()),
         }
         let (_, bytes) = self.in_flight.pop_back().expect("it was just added");
         self.appended -= bytes;
@@ -127,12 +127,12 @@ mod tests {
     #[test]
     fn a_marker_makes_everything_since_the_first_record_stable_once_it_is_durable() {
         let mut progress = Progress::default();
-        progress.appending((0, 1), 100, Turn::None);
-        progress.appending((1, 3), 1_000, Turn::Begin);
-        progress.appending((3, 4), 10, Turn::None);
+        progress.appending((0, 1), 100, TransactionStep::None);
+        progress.appending((1, 3), 1_000, TransactionStep::Begin);
+        progress.appending((3, 4), 10, TransactionStep::None);
         assert_eq!(progress.first_undecided(), Some(1));
         assert_eq!(progress.committed(4), readable(1_110, 100));
-        progress.appending((4, 5), 78, Turn::End(1));
+        progress.appending((4, 5), 78, TransactionStep::End(1));
         assert_eq!(progress.first_undecided(), Some(1), "the marker may be lost");
         assert_eq!(progress.committed(5), readable(78, 1_088));
         assert_eq!(progress.first_undecided(), None);
@@ -141,24 +141,24 @@ mod tests {
     #[test]
     fn the_oldest_transaction_holds_up_those_behind_it() {
         let mut progress = Progress::default();
-        progress.appending((0, 1), 100, Turn::Begin);
-        progress.appending((1, 2), 100, Turn::Begin);
-        progress.appending((2, 3), 78, Turn::End(1));
+        progress.appending((0, 1), 100, TransactionStep::Begin);
+        progress.appending((1, 2), 100, TransactionStep::Begin);
+        progress.appending((2, 3), 78, TransactionStep::End(1));
         assert_eq!(progress.committed(3), readable(278, 0));
         assert_eq!(progress.first_undecided(), Some(0));
-        progress.appending((3, 4), 78, Turn::End(0));
+        progress.appending((3, 4), 78, TransactionStep::End(0));
         assert_eq!(progress.committed(4), readable(78, 356));
     }
 
     #[test]
     fn what_was_refused_leaves_no_trace() {
         let mut progress = Progress::default();
-        progress.appending((0, 1), 100, Turn::Begin);
-        progress.refused(0, Turn::Begin);
+        progress.appending((0, 1), 100, TransactionStep::Begin);
+        progress.refused(0, TransactionStep::Begin);
         assert_eq!(progress.first_undecided(), None);
-        progress.appending((0, 1), 100, Turn::Begin);
-        progress.appending((1, 2), 78, Turn::End(0));
-        progress.refused(1, Turn::End(0));
+        progress.appending((0, 1), 100, TransactionStep::Begin);
+        progress.appending((1, 2), 78, TransactionStep::End(0));
+        progress.refused(1, TransactionStep::End(0));
         assert_eq!(progress.committed(1), readable(100, 0));
         assert_eq!(progress.first_undecided(), Some(0));
     }
@@ -167,7 +167,7 @@ mod tests {
     fn the_end_of_a_transaction_from_before_the_opening_wakes_every_fetch() {
         let mut progress = Progress::default();
         progress.restore(7);
-        progress.appending((9, 10), 78, Turn::End(7));
+        progress.appending((9, 10), 78, TransactionStep::End(7));
         let Readable { durable, stable } = progress.committed(10);
         assert!(durable == 78 && stable > u64::from(u32::MAX));
     }

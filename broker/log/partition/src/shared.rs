@@ -3,18 +3,18 @@
 use aquifer_record::Decompressors;
 use aquifer_runtime::Clock;
 
-use crate::lead::Lead;
-use crate::moment::Moments;
+use crate::lead::LeadershipCheck;
 use crate::traffic::Topics;
+use crate::verification::VerificationClock;
 
 /// One for all partitions.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) clock: Clock,
-    pub(crate) lead: Lead,
+    pub(crate) lead: LeadershipCheck,
     /// `produce.check.compressed`
     pub(crate) check_compressed: bool,
     pub(crate) decompressors: Decompressors,
-    pub(crate) moments: Moments,
+    pub(crate) verification_clock: VerificationClock,
     pub(crate) traffic: Topics,
 }

@@ -11,11 +11,11 @@ use crate::checkpoint::Checkpoint;
 use crate::epochs::Epochs;
 use crate::error::{AppendError, OpenError};
 use crate::first_batch::RefusedBatches;
-use crate::moment::Moment;
 use crate::partition::AppendRequest;
-use crate::past::Replayed;
-use crate::producers::{MAX_PRODUCERS, Producers, Remembered, Verdict};
-use crate::progress::Turn;
+use crate::producers::{BatchMetadata, MAX_PRODUCERS, Producers, Verdict};
+use crate::progress::TransactionStep;
+use crate::replay::Replayed;
+use crate::verification::VerificationGuard;
 
 /// Transactions that may be open in a partition at a time: so many that others than their producers can still be remembered.
 const MAX_OPEN_TRANSACTIONS: usize = MAX_PRODUCERS / 2;
@@ -23,7 +23,7 @@ const MAX_OPEN_TRANSACTIONS: usize = MAX_PRODUCERS / 2;
 /// Everything that the append path decides by. Behind one short lock in [`crate::Partition`].
 #[derive(Debug)]
 pub(crate) struct State {
-    opened: Moment,
+    opened: VerificationGuard,
     leader_epoch: i32,
     end: i64,
     epochs: Epochs,
@@ -42,27 +42,27 @@ pub(crate) struct State {
     continuing_below: i64,
 }
 
-/// What an append does.
+/// The action that an append requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Plan {
+pub(crate) enum AppendPlan {
     /// Put the batch there, then [`State::appended`].
-    Append(Place),
+    Append(BatchPosition),
     /// It is in the log already.
-    Duplicate(Remembered),
+    Duplicate(BatchMetadata),
 }
 
-/// Where a batch goes.
+/// The position that a batch gets in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct BatchPosition {
     pub(crate) base_offset: i64,
     pub(crate) leader_epoch: i32,
     /// What it is for its producer's transaction.
-    pub(crate) turn: Turn,
+    pub(crate) turn: TransactionStep,
 }
 
 impl State {
     /// The state at `checkpoint`, for a log that starts at `log_start`.
-    pub(crate) fn restore(checkpoint: Checkpoint, log_start: i64, opened: Moment) -> Self {
+    pub(crate) fn restore(checkpoint: Checkpoint, log_start: i64, opened: VerificationGuard) -> Self {
         let Checkpoint { cut, epochs, mut producers, mut aborted, gap_ms } = checkpoint;
         producers.gap_ms = gap_ms;
         let open: BTreeSet<_> = producers.iter().filter_map(|(_, producer)| producer.transaction).collect();
@@ -95,7 +95,7 @@ impl State {
             return Ok(());
         }
         if header.base_offset < self.end {
-            let reason = format!("it straddles the checkpoint at {}", self.end);
+            let reason = format!("the batch spans the checkpoint offset {}", self.end);
             return Err(OpenError::Replay { offset: header.base_offset.unsigned_abs(), reason });
         }
         self.skip_to(header.base_offset, now_ms);
@@ -130,7 +130,7 @@ impl State {
     }
 
     /// Takes up what a batch says of its producer.
-    fn record(&mut self, header: &BatchHeader, marker: Option<(EndMarker, Moment)>, now_ms: i64) {
+    fn record(&mut self, header: &BatchHeader, marker: Option<(EndMarker, VerificationGuard)>, now_ms: i64) {
         self.not_admitted.forget(header.producer_id);
         let Some((marker, at)) = marker else {
             if self.producers.record(header, now_ms) {
@@ -162,11 +162,11 @@ impl State {
         header: &BatchHeader,
         request: &AppendRequest,
         behind_refused: bool,
-    ) -> Result<Plan, AppendError> {
+    ) -> Result<AppendPlan, AppendError> {
         let origin = request.origin;
         self.check_open()?;
         match self.producers.check(header, origin) {
-            Ok(Verdict::Duplicate(old)) => return Ok(Plan::Duplicate(old)),
+            Ok(Verdict::Duplicate(old)) => return Ok(AppendPlan::Duplicate(old)),
             // A coordinator's batches have no sequence.
             Ok(Verdict::Fresh) if origin == Origin::Client && self.producers.begins_late(header) => {
                 if behind_refused {
@@ -183,7 +183,7 @@ impl State {
             self.check_admitted(header.producer_id, request)?;
             self.check_room()?;
         }
-        Ok(Plan::Append(self.next(if begins { Turn::Begin } else { Turn::None })))
+        Ok(AppendPlan::Append(self.next(if begins { TransactionStep::Begin } else { TransactionStep::None })))
     }
 
     /// Decides about the end of a transaction; changes nothing.
@@ -191,14 +191,18 @@ impl State {
         &self,
         marker: &EndMarker,
         transaction_version: i16,
-    ) -> Result<Place, AppendError> {
+    ) -> Result<BatchPosition, AppendError> {
         self.check_open()?;
         self.producers.check_end(marker, transaction_version)?;
-        Ok(self.next(self.producers.transaction(marker.producer_id).map_or(Turn::None, Turn::End)))
+        Ok(self.next(
+            self.producers
+                .transaction(marker.producer_id)
+                .map_or(TransactionStep::None, TransactionStep::End),
+        ))
     }
 
-    fn next(&self, turn: Turn) -> Place {
-        Place { base_offset: self.end, leader_epoch: self.leader_epoch, turn }
+    fn next(&self, turn: TransactionStep) -> BatchPosition {
+        BatchPosition { base_offset: self.end, leader_epoch: self.leader_epoch, turn }
     }
 
     fn check_open(&self) -> Result<(), AppendError> {
@@ -231,13 +235,14 @@ impl State {
         let full = |text: String| Err(AppendError::TooManyTransactions(text));
         if self.open.len() >= MAX_OPEN_TRANSACTIONS {
             return full(format!(
-                "{MAX_OPEN_TRANSACTIONS} transactions are open in this partition: one has to end first"
+                "the partition has reached the limit of {MAX_OPEN_TRANSACTIONS} open transactions; one must complete before another can begin"
             ));
         }
         if self.aborted.len() >= MAX_ABORTED_TRANSACTIONS {
             return full(format!(
-                "the partition has records of {MAX_ABORTED_TRANSACTIONS} aborted transactions: it takes others when retention or \
-                 DeleteRecords has deleted the oldest"
+                "the partition has reached the limit of {MAX_ABORTED_TRANSACTIONS} aborted transactions; \
+                 new transactions are accepted after retention or DeleteRecords has deleted the records of \
+                 the oldest ones"
             ));
         }
         Ok(())
@@ -271,7 +276,7 @@ impl State {
     pub(crate) fn appended(
         &mut self,
         header: &BatchHeader,
-        marker: Option<(EndMarker, Moment)>,
+        marker: Option<(EndMarker, VerificationGuard)>,
         lsn: Lsn,
         now_ms: i64,
     ) {

@@ -64,10 +64,10 @@ impl std::ops::AddAssign for Traffic {
 /// The counters of all topics. They outlive the partitions that use them: a counter that began anew with each move would look like a
 /// restart of the node.
 #[derive(Debug, Default)]
-pub(crate) struct Topics(Mutex<Known>);
+pub(crate) struct Topics(Mutex<TopicCounters>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct TopicCounters {
     topics: HashMap<TopicId, Arc<Counters>>,
     /// Of topics that were deleted.
     gone: Traffic,
@@ -77,7 +77,7 @@ impl Topics {
     /// The counters of a topic.
     pub(crate) fn of(&self, topic: TopicId, image: &Image) -> Arc<Counters> {
         let mut known = self.0.lock();
-        let Known { topics, gone } = &mut *known;
+        let TopicCounters { topics, gone } = &mut *known;
         // As many others as there are topics: some were deleted.
         if !topics.contains_key(&topic) && topics.len() >= image.topic_count() {
             topics.retain(|id, counters| {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::aborted::AbortedTransaction;
 use crate::error::{AppendError, EndError};
-use crate::partition::{Acks, AppendRequest, Appended, Partition, Placed};
+use crate::partition::{Acks, AppendRequest, Appended, Partition, PlacedBatch};
 
 /// What DescribeProducers shows of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ impl Partition {
         let header = BatchHeader::parse(&bytes)?;
         let state = self.state();
         let place = state.plan_end(&marker, transaction_version)?;
-        let batch = Placed { place, header, marker: Some((marker, self.next_moment())), bytes };
+        let batch = PlacedBatch { place, header, marker: Some((marker, self.next_moment())), bytes };
         self.append_placed(state, batch, &AppendRequest::coordinator(), now_ms)
     }
 

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::Partition;
-use crate::progress::{Progress, Readable, Turn};
+use crate::progress::{Progress, Readable, TransactionStep};
 
 /// A fetch that waits for bytes.
 #[derive(Debug)]
@@ -143,16 +143,16 @@ impl Watchers {
     }
 
     /// A batch with these offsets is about to be appended: called before, because it may be durable before the append returns.
-    pub(crate) fn appending(&self, offsets: (i64, i64), bytes: usize, turn: Turn) {
+    pub(crate) fn appending(&self, offsets: (i64, i64), bytes: usize, turn: TransactionStep) {
         let mut waiting = self.lock();
         waiting.progress.appending(offsets, bytes, turn);
-        if turn != Turn::None {
+        if turn != TransactionStep::None {
             self.publish(&waiting);
         }
     }
 
     /// The batch of the last [`Watchers::appending`] was refused.
-    pub(crate) fn refused(&self, first: i64, turn: Turn) {
+    pub(crate) fn refused(&self, first: i64, turn: TransactionStep) {
         let mut waiting = self.lock();
         waiting.progress.refused(first, turn);
         self.publish(&waiting);
@@ -200,7 +200,7 @@ mod tests {
         let poll = LongPoll::new(100);
         let id = watchers.register(poll.shared.clone(), false);
         for (end, bytes) in [(1, 60), (2, 39), (3, 1)] {
-            watchers.appending((end - 1, end), bytes, Turn::None);
+            watchers.appending((end - 1, end), bytes, TransactionStep::None);
         }
         watchers.committed(1);
         assert!(!is_ready(&poll));
@@ -218,10 +218,10 @@ mod tests {
         let (committed, all) = (LongPoll::new(1_000), LongPoll::new(1_000));
         watchers.register(committed.shared.clone(), true);
         watchers.register(all.shared.clone(), false);
-        watchers.appending((0, 5), 950, Turn::Begin);
+        watchers.appending((0, 5), 950, TransactionStep::Begin);
         watchers.committed(5);
         assert_eq!(watchers.first_undecided(), 0);
-        watchers.appending((5, 6), 78, Turn::End(0));
+        watchers.appending((5, 6), 78, TransactionStep::End(0));
         assert!(!is_ready(&committed) && !is_ready(&all));
         watchers.committed(6);
         assert!(is_ready(&committed) && is_ready(&all));
@@ -233,9 +233,9 @@ mod tests {
         let watchers = Watchers::default();
         let poll = LongPoll::new(10);
         watchers.register(poll.shared.clone(), false);
-        watchers.appending((0, 1), 50, Turn::None);
-        watchers.refused(0, Turn::None);
-        watchers.appending((0, 1), 5, Turn::None);
+        watchers.appending((0, 1), 50, TransactionStep::None);
+        watchers.refused(0, TransactionStep::None);
+        watchers.appending((0, 1), 5, TransactionStep::None);
         watchers.committed(1);
         assert!(!is_ready(&poll));
         // A topic with many partitions goes away at once.

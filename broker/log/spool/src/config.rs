@@ -10,14 +10,15 @@ options! {
     /// The settings of a broker's spool.
     #[derive(Clone, Debug)]
     pub struct SpoolConfig {
-        /// Room below `wal.dir` for objects that wait while the object store is away, this broker's and copies of others'.
-        /// It is not reserved, and the last GiB of the file system stays free. With 0 this broker takes none, and its
-        /// producers wait once its WAL is full. What it takes to open partitions is kept there in any case, usually some MB.
-        /// Takeovers may exceed the size by four times `wal.unoffloaded.max.bytes`, and use three quarters of that last GiB.
-        /// Default: half of what the file system has free at the start, at most 256 GiB.
+        /// The maximum size of the spool, in which a broker stores objects under `wal.dir` while the object store is unavailable.
+        /// It includes replicas of other brokers' objects. The space is not preallocated, and the spool leaves the last GiB of
+        /// the file system free. With 0, this broker spools no objects, and its producers are blocked once its WAL is full. The
+        /// checkpoints that are needed to open partitions, usually a few MB, are kept in the spool regardless of this limit.
+        /// Takeovers may exceed the limit by four times `wal.unoffloaded.max.bytes`, and may use three quarters of the last GiB.
+        /// Default: half of the file system's free space at startup, at most 256 GiB.
         pub size_bytes: Option<u64> = ours("wal.spool.size", Kind::Bytes { min: 0, max: i64::MAX }),
-        /// The most ranges that parked objects may have in the cluster: one for each partition in each object. Every node keeps
-        /// about 100 bytes of memory for each. Beyond, the spool counts as full.
+        /// The maximum number of ranges in all spooled objects of the cluster. An object has one range for each partition that it
+        /// contains, and each range uses about 100 bytes of memory on every node. At this limit, the spool is treated as full.
         pub max_ranges: u64 = ours("wal.spool.max.ranges", Kind::Int { min: 1_000, max: i64::MAX }).default("1000000"),
     } and {
         /// Objects leave this much of the file system free: the metadata may lie on it too.

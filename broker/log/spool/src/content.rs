@@ -113,8 +113,10 @@ impl Extents {
     pub(crate) fn table_bytes(mut head: &[u8]) -> Result<u64, String> {
         match (head.try_get_u32_le(), head.try_get_u32_le()) {
             (Ok(VERSION), Ok(count)) => Ok(HEAD_BYTES + u64::from(count) * EXTENT_BYTES),
-            (Ok(version), Ok(_)) => Err(format!("it has version {version}, this release reads {VERSION}")),
-            _ => Err("it is too short".to_owned()),
+            (Ok(version), Ok(_)) => Err(format!(
+                "the excerpt has format version {version}, but this release supports version {VERSION}"
+            )),
+            _ => Err("the excerpt is truncated".to_owned()),
         }
     }
 

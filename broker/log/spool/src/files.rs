@@ -32,15 +32,17 @@ const RESERVE_LEAVES_ONE_IN: u64 = 4;
 /// Why a copy cannot be written or read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FileError {
-    #[error("its spool is full: {used} of {limit} bytes are used (wal.spool.size)")]
+    #[error("the spool is full: {used} of {limit} bytes are used (wal.spool.size)")]
     Full { used: u64, limit: u64 },
-    #[error("its file system is full: {available} bytes are left, and {kept} must stay free")]
+    #[error(
+        "the spool's file system is full: {available} bytes are available, and {kept} bytes must remain free"
+    )]
     DiskFull { available: u64, kept: u64 },
-    #[error("the copy did not arrive whole: {0}")]
+    #[error("the spool replica was not transferred completely: {0}")]
     Cut(String),
-    #[error("it has no copy")]
+    #[error("the spool has no replica of the object")]
     Missing,
-    #[error("its copy is damaged: {0}")]
+    #[error("the spool replica is damaged: {0}")]
     Damaged(String),
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -233,7 +235,7 @@ impl SpoolFiles {
             && entry.damaged.replace(Instant::now()).is_none()
         {
             let path = self.path().join(key.to_string());
-            error!(path = %path.display(), reason, "a copy in the spool is damaged: look at the device");
+            error!(path = %path.display(), reason, "a spool replica is damaged; check the disk of wal.dir");
         }
         read
     }
@@ -267,7 +269,7 @@ impl SpoolFiles {
             return Ok(file);
         }
         let file = self.0.disk.open(&key.to_string()).await.map_err(|error| match error {
-            DiskError::NotFound { .. } => FileError::Damaged("the file is gone".to_owned()),
+            DiskError::NotFound { .. } => FileError::Damaged("the file is missing".to_owned()),
             error => error.into(),
         })?;
         let mut state = self.state();
@@ -295,7 +297,9 @@ impl SpoolFiles {
     async fn remove(&self, name: &str) {
         match self.0.disk.remove(name).await {
             Ok(()) | Err(DiskError::NotFound { .. }) => {}
-            Err(error) => warn!(%error, "a file of the spool that is not needed stays until the next start"),
+            Err(error) => {
+                warn!(%error, "could not delete an unused spool file; it remains until the next start");
+            }
         }
     }
 
@@ -307,13 +311,13 @@ impl SpoolFiles {
 
 async fn read_content(file: &dyn BlockFile, pages: Pages, range: Range<u64>) -> Result<Bytes, FileError> {
     let span = Pages::span(&range, file.length());
-    let span = span.ok_or_else(|| FileError::Damaged("the file is too short".to_owned()))?;
+    let span = span.ok_or_else(|| FileError::Damaged("the file is truncated".to_owned()))?;
     let read =
         file.read(span.start, (span.end - span.start) as usize).await.map_err(|error| match error {
             DiskError::Io { .. } => FileError::Damaged(error.to_string()),
             error => error.into(),
         })?;
-    let damaged = |position| FileError::Damaged(format!("the page at byte {position} has a wrong checksum"));
+    let damaged = |position| FileError::Damaged(format!("checksum mismatch in the page at byte {position}"));
     pages.content(&range, &read).map_err(damaged)
 }
 
@@ -363,7 +367,7 @@ impl NewFile {
         while left > 0 {
             let part = content.next().await.unwrap_or_else(|| Err(format!("{left} bytes are missing")));
             let part = part.map_err(FileError::Cut)?;
-            let too_long = || FileError::Cut("it is longer than it was said to be".to_owned());
+            let too_long = || FileError::Cut("the data is longer than its declared length".to_owned());
             left = left.checked_sub(part.len() as u64).ok_or_else(too_long)?;
             let mut rest = &part[..];
             while let Some((position, pages)) = writer.push(&mut rest) {

@@ -29,7 +29,7 @@ pub async fn check_handover(peers: &Peers, image: &Image, node: NodeId) -> Resul
     }
     let own = remote::excerpts(peers, node).await;
     let own =
-        own.map_err(|reason| format!("it does not report which checkpoints its spool holds: {reason}"))?;
+        own.map_err(|reason| format!("the node did not report which checkpoints its spool holds: {reason}"))?;
     let is_committed =
         |object: &ObjectId| matches!(image.object(*object), Some(ObjectState::Committed { .. }));
     let objects = own.into_iter().flatten().filter(is_committed);
@@ -42,7 +42,7 @@ pub async fn check_handover(peers: &Peers, image: &Image, node: NodeId) -> Resul
     match keepers.iter().filter(|(object, keepers)| !is_handed_over(*object, keepers, &listings)).count() {
         0 => Ok(()),
         left => Err(format!(
-            "its spool has the checkpoints of {} that too few other brokers have copied yet",
+            "its spool holds the checkpoints of {} that have not been copied to enough other brokers yet",
             Counted(left, "object")
         )),
     }
@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(check_handover(&peers, &image, LEAVER).await, Ok(()));
 
         network.set_cut(NodeId(1), LEAVER, true);
-        assert!(check_handover(&peers, &image, LEAVER).await.unwrap_err().contains("does not report"));
+        assert!(check_handover(&peers, &image, LEAVER).await.unwrap_err().contains("did not report"));
         let broker_epoch = image.broker_epoch(LEAVER).unwrap();
         apply(&mut image, FenceBroker { node: LEAVER, broker_epoch });
         assert_eq!(check_handover(&peers, &image, LEAVER).await, Ok(()));

@@ -1,4 +1,4 @@
-//! The spool: objects on brokers' disks, for the time in which the object store is away.
+//! The spool: stores objects on the brokers' disks while the object store is unavailable.
 //!
 //! ```text
 //!   park(object) ──> this broker's disk and two others' ──> ParkObject ──> its commit, as if the store had it
@@ -7,11 +7,13 @@
 //!                                                  load ─> PUT ─> MarkStored ─> the copies are deleted
 //! ```
 //!
-//! It has two kinds of copies. A *parked* object is there whole, the metadata names its holders, and nothing else has its records.
-//! An *excerpt* has those bytes of an object that it takes to open partitions. Excerpts are kept at all times, as the store may go away at
-//! any moment. They are a cache: the metadata does not know them, and one that is lost is made again.
+//! The spool holds two kinds of data. A *spooled* object (*parked* in the metadata's commands) is stored completely, the metadata
+//! lists its replicas, and its records exist nowhere else. An *excerpt* contains only the parts of an object that are needed to
+//! open partitions. Excerpts are always kept, because the object store can fail at any time. They are a cache: the metadata does
+//! not track them, and a lost excerpt is rebuilt.
 //!
-//! This crate does not know what an object contains, nor the store. Begin with [`SpoolFiles::open`], then [`serve`] and [`Spool::start`].
+//! This crate treats objects as opaque and does not access the object store. Entry points: [`SpoolFiles::open`], then [`serve`]
+//! and [`Spool::start`].
 
 mod config;
 mod content;

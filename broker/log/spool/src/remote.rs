@@ -105,7 +105,7 @@ pub fn serve(files: &SpoolFiles, listener: &Listener) {
         async move {
             let Read { object, range } = decode(&asked)?;
             if range.end.saturating_sub(range.start) > PIECE_BYTES as u64 {
-                return Err(Declined(format!("a read has at most {PIECE_BYTES} bytes")));
+                return Err(Declined(format!("a read request must not exceed {PIECE_BYTES} bytes")));
             }
             read_here(&files, object, &range).await.map_err(|error| Declined(error.to_string()))
         }
@@ -155,7 +155,7 @@ pub(crate) async fn send(
     match step(answers.receive()).await? {
         Some(answer) if answer.is_empty() => Ok(()),
         Some(reason) => Err(String::from_utf8_lossy(&reason).into_owned()),
-        None => Err("it ended the stream without an answer".to_owned()),
+        None => Err("the broker closed the stream without responding".to_owned()),
     }
 }
 
@@ -171,7 +171,7 @@ pub(crate) async fn read(
         peers.call(from, &SPOOL_READ, asked, ANSWER_LIMIT).await.map_err(|error| error.to_string())?;
     match bytes.len() as u64 == range.end - range.start {
         true => Ok(bytes),
-        false => Err(format!("it sent {} bytes for {range:?}", bytes.len())),
+        false => Err(format!("the broker returned {} bytes for range {range:?}", bytes.len())),
     }
 }
 
@@ -208,7 +208,7 @@ fn is_unsupported(reason: &str) -> bool {
 async fn step<T, E: ToString>(step: impl Future<Output = Result<T, E>>) -> Result<T, String> {
     match timeout(STEP_LIMIT, step).await {
         Ok(done) => done.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("nothing moved for {STEP_LIMIT:?}")),
+        Err(_) => Err(format!("the transfer made no progress for {STEP_LIMIT:?}")),
     }
 }
 

@@ -57,8 +57,9 @@ pub struct SpoolParts {
 /// The directory lacks objects that only it had.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{} lacks {} with acknowledged records that neither the object store nor another broker has: is the disk mounted? \
-     To give those records up, start once with wal.accept.blank=true",
+    "{} is missing {} with acknowledged records that are neither in the object store nor on another \
+     broker; check that the disk is mounted. To accept the loss of these records, start once with \
+     wal.accept.blank=true",
     path.display(), Counted(*objects, "object")
 )]
 pub struct MissingCopies {
@@ -70,13 +71,13 @@ pub struct MissingCopies {
 #[derive(Debug, thiserror::Error)]
 pub enum ParkError {
     /// See [`Spool::is_on`].
-    #[error("this broker parks nothing: that takes a wal.spool.size above 0, and aquifer.version {}", Level::SPOOL.0)]
+    #[error("spooling is disabled on this broker: it requires wal.spool.size greater than 0 and aquifer.version {}", Level::SPOOL.0)]
     Off,
     /// The metadata of parked objects would take too much memory.
-    #[error("the parked objects have as many ranges of partitions as they may (wal.spool.max.ranges)")]
+    #[error("the spooled objects have reached the maximum number of partition ranges (wal.spool.max.ranges)")]
     TooManyRanges,
     /// Too few brokers took a copy.
-    #[error("{reasons}; copies needed: {need} (wal.min.copies)")]
+    #[error("{reasons}; spool replicas required: {need} (wal.min.copies)")]
     TooFew {
         /// `wal.min.copies`.
         need: usize,
@@ -217,7 +218,7 @@ impl Spool {
             return Err(ParkError::TooFew { need, reasons: refusals.join("; ") });
         }
         holders.sort_by_key(|holder| candidates.iter().position(|candidate| candidate == holder));
-        debug!(%object, size_bytes, ?holders, ?refusals, "copied to spools");
+        debug!(%object, size_bytes, ?holders, ?refusals, "wrote the spool replicas of an object");
         Ok(self.add_holders(object, size_bytes, holders, seen).await?)
     }
 
@@ -231,7 +232,7 @@ impl Spool {
     ) -> Result<(), Rejection> {
         let SpoolParts { node, broker_epoch, ref metadata, .. } = *self.parts;
         let command = ParkObject { node, broker_epoch, object, size_bytes, holders, seen };
-        metadata.propose_until_known(command, "the parking of an object").await.map(drop)
+        metadata.propose_until_known(command, "the registration of a spooled object").await.map(drop)
     }
 
     /// Writes a copy to one broker's disk, once that has set room aside and `accepted` has resolved. Gives up when that one is fenced.
@@ -251,7 +252,7 @@ impl Spool {
         tokio::select! {
             biased;
             sent = remote::send(self.peers()?, to, key, content, quota, accepted) => sent,
-            () = fenced => Err("it was fenced".to_owned()),
+            () = fenced => Err("the broker was fenced".to_owned()),
         }
     }
 
@@ -271,7 +272,7 @@ impl Spool {
             let _ = done.send(file.write(stream::iter(content.parts).map(Ok)).await);
             Ok::<_, Infallible>(())
         });
-        written.await.map_err(|_| "the node stops".to_owned())?.map_err(|error| error.to_string())
+        written.await.map_err(|_| "the node is shutting down".to_owned())?.map_err(|error| error.to_string())
     }
 
     /// Reads a range of an object from any broker whose copy or excerpt has it.
@@ -336,7 +337,10 @@ impl Spool {
     pub async fn mark_stored(&self, object: ObjectId) -> Result<(), Rejection> {
         let SpoolParts { node, broker_epoch, ref metadata, .. } = *self.parts;
         let command = MarkStored { node, broker_epoch, object };
-        metadata.propose_until_known(command, "that a parked object is in the store").await.map(drop)
+        metadata
+            .propose_until_known(command, "the request to mark a spooled object as uploaded")
+            .await
+            .map(drop)
     }
 
     /// Gives an object's excerpt to the brokers that should have it, as far as they take it soon.
@@ -349,7 +353,7 @@ impl Spool {
             if let Err(reason) =
                 self.send(to, Key::Excerpt(object), content, Quota::Ordinary, ready(())).await
             {
-                debug!(%object, %to, reason, "a broker did not take an excerpt");
+                debug!(%object, %to, reason, "could not send an object excerpt to a broker");
             }
         });
         let limit = EXCERPT_LIMIT + Duration::from_secs_f64(content.length as f64 / EXCERPT_BYTES_PER_SECOND);
@@ -397,7 +401,7 @@ impl Spool {
     }
 
     fn files(&self) -> Result<&SpoolFiles, String> {
-        self.parts.files.as_ref().ok_or_else(|| "it has no spool".to_owned())
+        self.parts.files.as_ref().ok_or_else(|| "the broker has no spool".to_owned())
     }
 
     fn peers(&self) -> Result<&Peers, String> {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use aquifer_disk::DeviceFailure;
 use aquifer_image::{DropCopies, Image, MAX_OBJECTS_PER_COMMAND, ObjectState, Parked};
-use aquifer_runtime::OnEnd;
+use aquifer_runtime::{Backoff, OnEnd};
 use aquifer_types::{NodeId, ObjectId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -77,8 +77,9 @@ async fn look_after(spool: Spool, tell: watch::Sender<SpoolStatus>) -> DeviceFai
             log_at = Instant::now() + LOG_INTERVAL;
             error!(
                 objects = status.unreadable_objects,
-                "no live broker holds some objects that the store does not have yet, so their records cannot be read: bring a \
-                 broker back with its disk; to give them up: `aquifer recover ID --accept-loss`"
+                "no live broker has a spool replica of some objects that have not been uploaded yet, so \
+                 their records cannot be read; restart a broker that has a replica with its disk, or \
+                 accept the loss of these records with `aquifer recover ID --accept-loss`"
             );
         }
         drop_missing(&spool, &image).await;
@@ -99,9 +100,11 @@ async fn drop_missing(spool: &Spool, image: &Image) {
     match metadata.propose(DropCopies { node, broker_epoch, objects, seen: image.applied() }).await {
         Ok(_) => warn!(
             objects = count,
-            "this broker's copies of parked objects are missing or damaged: others make new ones"
+            "spool replicas on this broker are missing or damaged; other brokers will create new replicas"
         ),
-        Err(error) => debug!(%error, "missing copies are not in the metadata yet; the next look repeats it"),
+        Err(error) => {
+            debug!(%error, "could not record missing spool replicas in the metadata; retrying at the next check");
+        }
     }
 }
 
@@ -116,7 +119,7 @@ enum Repair {
 /// Makes one copy after the other, in at most half of the time.
 async fn repair(spool: Spool, files: SpoolFiles) {
     // Objects that failed wait until all others had their turn.
-    let (mut pause, mut failed) = (LOOK, BTreeSet::new());
+    let (mut backoff, mut failed) = (Backoff::new(LOOK, LONGEST_PAUSE), BTreeSet::new());
     loop {
         let Some((object, size_bytes, repair)) = next_repair(&spool, &files, &spool.image(), &failed) else {
             failed.clear();
@@ -126,14 +129,13 @@ async fn repair(spool: Spool, files: SpoolFiles) {
         let began = Instant::now();
         match perform(&spool, object, size_bytes, repair).await {
             Ok(()) => {
-                pause = LOOK;
+                backoff.reset();
                 sleep(began.elapsed()).await;
             }
             Err(reason) => {
-                warn!(%object, reason, "a parked object has too few copies for now");
+                warn!(%object, reason, "could not create another replica of an under-replicated spooled object; retrying");
                 failed.insert(object);
-                sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                sleep(backoff.next_delay()).await;
             }
         }
     }

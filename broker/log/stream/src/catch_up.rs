@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use aquifer_image::Image;
 use aquifer_objects::{ErrorKind, StoreError};
+use aquifer_runtime::Backoff;
 use aquifer_spool::{Spool, SpoolStatus};
 use aquifer_types::{NodeId, ObjectId};
 use futures::{StreamExt as _, stream};
@@ -76,7 +77,7 @@ struct CatchUp<'a> {
 }
 
 /// Why an object is not in the store yet.
-enum Failed {
+enum CatchUpError {
     /// The store failed, and would for the next one too.
     Store(String),
     /// Something is wrong with this one.
@@ -85,7 +86,7 @@ enum Failed {
     Taken,
 }
 
-impl From<StoreError> for Failed {
+impl From<StoreError> for CatchUpError {
     fn from(error: StoreError) -> Self {
         match error.kind {
             ErrorKind::AlreadyExists => Self::Taken,
@@ -97,7 +98,7 @@ impl From<StoreError> for Failed {
 impl CatchUp<'_> {
     async fn work(mut self) {
         let Shared { outage, store, metadata, .. } = &**self.shared;
-        let (mut pause, mut oldest) = (LOOK, None);
+        let (mut backoff, mut oldest) = (Backoff::new(LOOK, LONGEST_PAUSE), None);
         loop {
             if outage.is_on() {
                 (self.oldest, self.helped) = (None, None);
@@ -121,10 +122,9 @@ impl CatchUp<'_> {
                 sleep(LOOK).await;
             } else if let Err(reason) = self.upload_all(due).await {
                 outage.begin(&reason);
-                sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                sleep(backoff.next_delay()).await;
             } else {
-                pause = LOOK;
+                backoff.reset();
             }
         }
     }
@@ -161,21 +161,21 @@ impl CatchUp<'_> {
         while let Some((object, uploaded)) = uploads.next().await {
             match uploaded {
                 Ok(()) => {}
-                Err(Failed::Store(reason)) => return Err(reason),
-                Err(Failed::Object(reason)) => self.skip(object, &reason),
-                Err(Failed::Taken) => taken.push(object),
+                Err(CatchUpError::Store(reason)) => return Err(reason),
+                Err(CatchUpError::Object(reason)) => self.skip(object, &reason),
+                Err(CatchUpError::Taken) => taken.push(object),
             }
         }
         for object in taken {
             if let Err(reason) = replace::renumber(shared, object).await {
-                self.skip(object, &format!("the store has another object under its key, and {reason}"));
+                self.skip(object, &format!("the object store has a different object with the same key, and renumbering the spooled object failed: {reason}"));
             }
         }
         Ok(())
     }
 
     fn skip(&mut self, object: ObjectId, reason: &str) {
-        warn!(%object, reason, "a parked object stays in the spool for now");
+        warn!(%object, reason, "could not upload a spooled object; it remains in the spool and will be retried");
         self.skipped.insert(object, Instant::now() + SKIPPED);
     }
 }
@@ -186,7 +186,12 @@ fn replayed_objects(image: &Image) -> BTreeSet<ObjectId> {
     image.streams().flat_map(|stream| image.replayed_ranges(stream)).map(|range| range.object).collect()
 }
 
-async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), Failed> {
+async fn upload(
+    shared: &Shared,
+    spool: &Spool,
+    object: ObjectId,
+    size_bytes: u64,
+) -> Result<(), CatchUpError> {
     let Shared { outage, store, metadata, gauges, .. } = shared;
     let began = Instant::now();
     while shared.is_uploading_late() && !outage.is_on() && began.elapsed() < YIELD {
@@ -206,33 +211,38 @@ async fn upload(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u6
         () = watch => {}
     }
     outage.end();
-    spool.mark_stored(object).await.map_err(|rejection| Failed::Object(rejection.to_string()))?;
+    spool.mark_stored(object).await.map_err(|rejection| CatchUpError::Object(rejection.to_string()))?;
     gauges.caught_up_bytes.fetch_add(size_bytes, Ordering::Relaxed);
-    debug!(%object, size_bytes, "uploaded from the spool");
+    debug!(%object, size_bytes, "uploaded a spooled object");
     Ok(())
 }
 
-async fn put(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), Failed> {
-    fence::ensure_ours(shared).await.map_err(Failed::Store)?;
+async fn put(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), CatchUpError> {
+    fence::ensure_ours(shared).await.map_err(CatchUpError::Store)?;
     let (key, guard) = (object_key(object), WriteGuard::new(&shared.store));
     let written = write(shared, spool, object, size_bytes).await;
     // A key that is taken in the wrong store is no reason to renumber the object.
-    if matches!(written, Ok(()) | Err(Failed::Taken)) {
-        guard.confirm(shared, &key).await.map_err(Failed::Store)?;
+    if matches!(written, Ok(()) | Err(CatchUpError::Taken)) {
+        guard.confirm(shared, &key).await.map_err(CatchUpError::Store)?;
     }
     written
 }
 
-async fn write(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), Failed> {
+async fn write(
+    shared: &Shared,
+    spool: &Spool,
+    object: ObjectId,
+    size_bytes: u64,
+) -> Result<(), CatchUpError> {
     let key = object_key(object);
     if size_bytes <= SINGLE_PUT_BYTES {
-        let parts = spool.load(object, size_bytes).await.map_err(Failed::Object)?;
+        let parts = spool.load(object, size_bytes).await.map_err(CatchUpError::Object)?;
         return Ok(shared.store.put_again(&key, parts).await?);
     }
     let mut upload = shared.store.upload(&key, size_bytes).await?;
     let mut parts = pin!(spool.parts(object, size_bytes));
     while let Some(part) = parts.next().await {
-        upload.write(part.map_err(Failed::Object)?).await?;
+        upload.write(part.map_err(CatchUpError::Object)?).await?;
     }
     Ok(upload.finish_again().await?)
 }
@@ -257,14 +267,16 @@ async fn report(shared: &Shared, spool: &Spool) {
                 let reason = shared.outage.reason();
                 warn!(
                     away_s,
-                    reason, objects, bytes, room_bytes, full_in_s, "the object store is still away"
+                    reason, objects, bytes, room_bytes, full_in_s, "the object store is still unavailable"
                 );
             }
             None if objects > 0 && looks > 0 => {
                 let left_s = stored_in.map(|time| time.as_secs());
-                info!(objects, bytes, left_s, "the object store catches up with the spools");
+                info!(objects, bytes, left_s, "uploading spooled objects to the object store");
             }
-            None if objects == 0 && looks > 1 => info!("the object store has all that waited in the spools"),
+            None if objects == 0 && looks > 1 => {
+                info!("all spooled objects have been uploaded to the object store");
+            }
             _ => {}
         }
         looks = if objects > 0 { looks + 1 } else { 0 };

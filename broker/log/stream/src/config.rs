@@ -18,43 +18,45 @@ options! {
     /// The limits of a broker's streams.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct StreamsConfig {
-        /// Records are uploaded when this many bytes wait in the WAL.
+        /// The broker uploads records to the object store when this many bytes are waiting in the WAL.
         pub upload_bytes: u64 =
             ours("store.offload.bytes", Kind::Bytes { min: MIB, max: 1 << 30 }).default("32MiB"),
-        /// Records are uploaded when the oldest has waited this long.
+        /// The broker uploads records to the object store when the oldest one has waited this long.
         pub upload_age: Duration =
             ours("store.offload.interval.ms", Kind::Int { min: 100, max: 3_600_000 }).default("30000"),
-        /// How long a start waits for a store that does not answer if `wal.dir` is new or `wal.mode=object`; then it ends
-        /// with an error. A broker with a spool starts as soon as others' records wait in theirs. Wrong credentials or a missing bucket end such a start immediately, and another cluster's store ends any start.
+        /// How long a starting broker waits for an unresponsive object store before it exits with an error. Applies if `wal.dir`
+        /// is new or `wal.mode=object`. A broker with a spool stops waiting and starts as soon as other brokers have spooled
+        /// records. Invalid credentials or a missing bucket fail such a start immediately, and a store that belongs to another
+        /// cluster fails every start.
         pub store_wait: Duration =
             ours("store.start.wait.ms", Kind::Int { min: 1_000, max: 86_400_000 }).default("60000"),
-        /// An object that nobody needs any more is deleted after this delay, so that reads that began before can end.
+        /// The delay before an unreferenced object is deleted, so that reads in progress can complete.
         pub removal_delay_ms: i64 =
             ours("store.delete.delay.ms", Kind::Int { min: 0, max: i64::MAX }).default("300000"),
-        /// How long records stay in the WAL's files after they were uploaded, for a rescue by hand: some stores can lose a
-        /// PUT they just acknowledged in a power cut. Nothing reads them back by itself yet. Gives way, oldest first, while
-        /// the WAL is more than half full or what its mirrors take more than a quarter: what is not uploaded yet has
-        /// nowhere else to be.
+        /// How long the broker delays trimming the WAL after records were uploaded and committed. The only effect is that their
+        /// space in the WAL files is not reused during this time: the broker never reads these records back, and Aquifer has no
+        /// tool that restores a lost object from them. Records are trimmed earlier, oldest first, while the WAL is more than half
+        /// full or more than a quarter of the space that its mirrors grant is used.
         pub retain_after_offload: Duration =
             ours("wal.retain.after.offload.ms", Kind::Int { min: 0, max: i64::MAX }).default("60000"),
-        /// The most that may wait for upload, in the WAL and in memory. While the store is away the spool takes
-        /// what is uploaded (`wal.spool.size`), and this fills only once that is full.
-        /// From 70 % on producers are slowed down (`throttle_time_ms`, KIP-219), from 90 % on they wait, and are refused
-        /// with a retriable error if that takes long. While the store works, about four times `store.offload.bytes` wait.
+        /// The maximum number of bytes that may wait for upload, in the WAL and in memory. Above 70 % of this limit, producers
+        /// are throttled (`throttle_time_ms`, KIP-219). Above 90 %, produce requests are blocked, and fail with a retriable error
+        /// if the wait is long. In normal operation, about four times `store.offload.bytes` are waiting. While the object store
+        /// is unavailable, uploads go to the spool (`wal.spool.size`), so this limit is reached only after the spool is full.
         pub unoffloaded_max_bytes: u64 =
             ours("wal.unoffloaded.max.bytes", Kind::Bytes { min: 16 * MIB, max: i64::MAX }).default("256MiB"),
-        /// For one start: go on although the WAL directory is empty and the lost one had records that are nowhere else, in
-        /// the log or in the spool. They are given up.
+        /// Set for one start only. Allows the broker to start with an empty WAL directory although the lost directory held the
+        /// only copy of some records, in the WAL or in the spool. These records are lost permanently.
         pub accept_blank_wal: bool = ours("wal.accept.blank", Kind::Bool).default("false"),
-        /// For one start: use the store although it is older or newer than the metadata, as after a restore of either
-        /// from a backup. The error that refuses the store names the value. Records in objects that the store lacks are lost, and
-        /// any other cluster that uses the store exits.
+        /// Set for one start only. Allows the broker to use an object store that is older or newer than the metadata, for example
+        /// after either was restored from a backup. Use the value from the error message that rejected the store. Records in
+        /// objects that are missing from the store are lost, and any other cluster that uses the store shuts down.
         pub accept_store_state: Option<String> = ours("store.accept.state", Kind::Text),
-        /// Memory that keeps the newest records for consumers near the tail, in bytes; what waits for upload is kept in any
-        /// case, and counts.
+        /// The size in bytes of the in-memory cache of recent records, which serves consumers near the end of the log. Records
+        /// that are waiting for upload count toward this size, and remain in memory even if they exceed it.
         pub tail_cache_bytes: u64 =
             ours("cache.log.bytes", Kind::Bytes { min: MIB, max: i64::MAX }).default("32MiB"),
-        /// Memory for blocks read from the object store, in bytes.
+        /// The size in bytes of the in-memory cache of blocks read from the object store.
         pub block_cache_bytes: u64 =
             ours("cache.block.bytes", Kind::Bytes { min: 8 * MIB, max: i64::MAX }).default("64MiB"),
     } and {

@@ -9,8 +9,8 @@ use crate::Durability;
 pub enum AppendError {
     /// Retriable: the WAL holds as much as may wait for the object store.
     #[error(
-        "the WAL is full: {unoffloaded_bytes} of {limit_bytes} bytes wait for the object store; \
-         the append can be retried once uploads catch up"
+        "the WAL is full: {unoffloaded_bytes} of {limit_bytes} bytes are waiting for upload to the object \
+         store; retry after uploads have caught up"
     )]
     Full {
         /// Bytes that wait.
@@ -19,13 +19,13 @@ pub enum AppendError {
         limit_bytes: u64,
     },
     /// The batch is larger than the WAL takes.
-    #[error("a batch of {bytes} bytes is larger than the WAL takes")]
+    #[error("a batch of {bytes} bytes exceeds the maximum record size of the WAL")]
     TooLarge {
         /// Its size.
         bytes: usize,
     },
     /// The device of the WAL failed; nothing can be made durable until the broker restarts.
-    #[error("the WAL is dead: {0}")]
+    #[error("the WAL has stopped: {0}")]
     Dead(String),
     /// The streams are shutting down, or the stream was removed.
     #[error("stream {0} is closed")]
@@ -36,7 +36,7 @@ pub enum AppendError {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
     /// The offset is not between the stream's start and its committed end.
-    #[error("offset {offset} of stream {stream} is not within {start}..={end}")]
+    #[error("offset {offset} of stream {stream} is outside the valid range of {start} to {end}")]
     OutOfRange {
         /// The stream.
         stream: StreamId,
@@ -52,8 +52,8 @@ pub enum ReadError {
     Damaged(Arc<DamagedObject>),
     /// The store says that the object does not exist, the metadata says that it does.
     #[error(
-        "object '{key}' with offsets {first}..{end} of stream {stream} is missing in the store: \
-         was it deleted by hand, or does store.url point elsewhere?"
+        "object '{key}' with offsets {first}..{end} of stream {stream} is missing from the object store; \
+         check that it was not deleted manually and that store.url is correct"
     )]
     Missing {
         /// The object's key.
@@ -66,7 +66,7 @@ pub enum ReadError {
         end: u64,
     },
     /// The store did not answer as it should; a later attempt may work.
-    #[error("reading stream {stream} from the store: {reason}")]
+    #[error("could not read stream {stream} from the object store: {reason}")]
     Store {
         /// The stream.
         stream: StreamId,
@@ -74,7 +74,9 @@ pub enum ReadError {
         reason: String,
     },
     /// The metadata and the streams contradict each other.
-    #[error("no object holds offset {offset} of stream {stream}, though {start}..{end} was offloaded")]
+    #[error(
+        "no object contains offset {offset} of stream {stream}, although offsets {start}..{end} were uploaded"
+    )]
     Hole {
         /// The stream.
         stream: StreamId,
@@ -116,8 +118,9 @@ pub struct DamagedObject {
 pub enum OpenError {
     /// The store holds another cluster's objects.
     #[error(
-        "the store '{store}' belongs to cluster {found}, this node to cluster {expected}: \
-         point store.url to another bucket, prefix or directory, or metadata.dir to the right cluster"
+        "the object store '{store}' belongs to cluster {found}, but this node belongs to cluster \
+         {expected}; set store.url to another bucket, prefix or directory, or set metadata.dir to the \
+         directory of the correct cluster"
     )]
     ForeignStore {
         /// The store's URL.
@@ -129,9 +132,10 @@ pub enum OpenError {
     },
     /// The cluster has a store, and this one is blank.
     #[error(
-        "the store '{store}' has no '{marker}' object, but cluster {cluster} has a store with {objects} objects: is the volume \
-         mounted, and store.url the same on all nodes? They need one store that each of them reaches, no directory on a node's \
-         own disk and no endpoint at 127.0.0.1"
+        "the object store '{store}' has no '{marker}' object, but cluster {cluster} already has a store \
+         with {objects} objects; check that the volume is mounted and that store.url is the same on all \
+         nodes. All nodes must share one store, so a directory on a node's local disk or an endpoint at \
+         127.0.0.1 does not work"
     )]
     BlankStore {
         /// The store's URL.
@@ -145,9 +149,9 @@ pub enum OpenError {
     },
     /// The other brokers use another store.
     #[error(
-        "the store '{store}' is not the one that cluster {cluster} uses: store.url must lead all nodes to one store that each of \
-         them reaches, not to a directory on a node's own disk or an endpoint at 127.0.0.1. A store that was moved keeps its \
-         '{marker}' object"
+        "the object store '{store}' is not the one that cluster {cluster} uses; store.url must refer to \
+         the same shared store on all nodes, not to a directory on a node's local disk or an endpoint at \
+         127.0.0.1. If you move a store, include its '{marker}' object"
     )]
     OtherStore {
         /// The store's URL.
@@ -159,9 +163,10 @@ pub enum OpenError {
     },
     /// The store is an outdated copy of the cluster's store, or has lost its newest objects.
     #[error(
-        "the store '{store}' is older than the cluster's metadata: {reason}. Point store.url to the current store, or copy what is \
-         missing. If other brokers use a copy of this store, stop all brokers and merge the two stores. Only if the missing objects \
-         are lost permanently, start once with store.accept.state={state}"
+        "the object store '{store}' is older than the cluster's metadata: {reason}. Set store.url to the \
+         current store, or copy the missing objects. If other brokers use a copy of this store, stop all \
+         brokers and merge the two stores. Only if the missing objects are lost permanently, start once \
+         with store.accept.state={state}"
     )]
     StaleStore {
         /// The store's URL.
@@ -173,10 +178,11 @@ pub enum OpenError {
     },
     /// A cluster with other metadata has used the store since this metadata did.
     #[error(
-        "the store '{store}' has generation {found}, which this cluster did not write (its metadata is at generation {known}): \
-         metadata.dir is a copy or a backup, or a copy of it has taken over the store. Two clusters on one store delete each other's \
-         objects. To try out a backup, give it a copy of the store. To restore one, stop all nodes of the other cluster permanently, \
-         then start once with store.accept.state={state}"
+        "the object store '{store}' has generation {found}, which this cluster did not write (its metadata \
+         is at generation {known}): metadata.dir is a copy or a backup, or a copy of it has taken over the \
+         store. Two clusters that share a store delete each other's objects. To test a backup, use a copy \
+         of the store. To restore a backup, stop all nodes of the other cluster permanently, then start \
+         once with store.accept.state={state}"
     )]
     Superseded {
         /// The store's URL.
@@ -190,9 +196,9 @@ pub enum OpenError {
     },
     /// The cluster is new, its store is not.
     #[error(
-        "the store '{store}' has objects of this cluster, such as '{key}', but the metadata are new and know of none: they would be \
-         deleted. Bring back the metadata that belong to them (metadata.dir on the controllers), or point store.url to another \
-         bucket, prefix or directory"
+        "the object store '{store}' contains objects of this cluster, such as '{key}', but the metadata is \
+         new and references none of them, so they would be deleted. Restore the matching metadata \
+         (metadata.dir on the controllers), or set store.url to another bucket, prefix or directory"
     )]
     UnknownObjects {
         /// The store's URL.
@@ -201,12 +207,13 @@ pub enum OpenError {
         key: String,
     },
     /// The quorum did not take note of the store.
-    #[error("telling the metadata quorum which store this node sees: {0}")]
+    #[error("could not register this node's object store with the metadata quorum: {0}")]
     Adopt(String),
     /// The store did not answer a node that has nothing else.
     #[error(
-        "the object store '{store}' did not answer within {waited:?}, which a node without a WAL to start from \
-         waits for it (store.start.wait.ms): {reason}; start the store, or correct store.url"
+        "the object store '{store}' did not respond within {waited:?} (store.start.wait.ms), and a node \
+         without an existing WAL cannot start without it: {reason}; start the object store, or correct \
+         store.url"
     )]
     SilentStore {
         /// The store's URL.
@@ -217,12 +224,12 @@ pub enum OpenError {
         reason: String,
     },
     /// The store refused.
-    #[error("checking whose store this is: {0}")]
+    #[error("could not check which cluster the object store belongs to: {0}")]
     Store(String),
     /// Offsets are missing between the objects and the WAL, or within the WAL.
     #[error(
-        "the WAL lacks offsets {expected}..{found} of stream {stream}: acknowledged records may be lost; \
-         restore the WAL directory that this node wrote last"
+        "the WAL is missing offsets {expected}..{found} of stream {stream}, so acknowledged records may be \
+         lost; restore the WAL directory that this node used last"
     )]
     Gap {
         /// The stream.
@@ -234,8 +241,9 @@ pub enum OpenError {
     },
     /// The WAL holds offsets twice, or a record straddles what was offloaded.
     #[error(
-        "the WAL holds offsets {first}..{end} of stream {stream} where {expected} should follow: \
-         it was written by two owners, or belongs to another time of this cluster"
+        "the WAL contains offsets {first}..{end} of stream {stream}, but offset {expected} was expected \
+         next: the WAL was written by two owners, or it does not date from the same time as the cluster's \
+         metadata"
     )]
     Overlap {
         /// The stream.
@@ -249,9 +257,9 @@ pub enum OpenError {
     },
     /// The WAL's disk is blank though a segment on it was not offloaded.
     #[error(
-        "the WAL directory is blank, but the metadata says that this node's WAL segment {segment} on disk {disk} was not \
-         offloaded: acknowledged records may be on the disk that is missing. Bring it back (wal.dir), or give its records up \
-         by starting once with wal.accept.blank=true"
+        "the WAL directory is empty, but according to the metadata, this node's WAL segment {segment} on \
+         disk {disk} has not been uploaded: the missing disk may hold acknowledged records. Mount that \
+         disk at wal.dir, or accept the loss of its records by starting once with wal.accept.blank=true"
     )]
     BlankWal {
         /// The newest segment that is missing.
@@ -260,9 +268,7 @@ pub enum OpenError {
         disk: aquifer_types::DiskId,
     },
     /// Mirrored segments were left and are not ended yet.
-    #[error(
-        "WAL segment {segment} of an earlier process of this node is mirrored and was not taken over yet"
-    )]
+    #[error("mirrored WAL segment {segment} from a previous run of this node has not been taken over yet")]
     NotTakenOver {
         /// The first of them.
         segment: aquifer_types::SegmentId,
@@ -271,7 +277,9 @@ pub enum OpenError {
     #[error(transparent)]
     Wal(#[from] aquifer_wal::OpenError),
     /// A recovered record is not what an append wrote.
-    #[error("the WAL's record {first}..{end} of stream {stream} passed its checksum but is not a batch")]
+    #[error(
+        "the WAL record with offsets {first}..{end} of stream {stream} has a valid checksum but is not a record batch"
+    )]
     NotABatch {
         /// The stream.
         stream: StreamId,
@@ -281,7 +289,7 @@ pub enum OpenError {
         end: u64,
     },
     /// The quorum did not open a segment.
-    #[error("opening a WAL segment in the metadata quorum: {0}")]
+    #[error("could not register a new WAL segment with the metadata quorum: {0}")]
     Segment(String),
     /// The stream is not in the metadata.
     #[error("stream {0} does not exist")]
@@ -295,7 +303,7 @@ pub enum OpenError {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TrimError {
     /// The new start lies beyond the committed end.
-    #[error("offset {new_start} of stream {stream} lies beyond its end {end}")]
+    #[error("offset {new_start} of stream {stream} is beyond the end offset {end}")]
     OutOfRange {
         /// The stream.
         stream: StreamId,
@@ -305,7 +313,7 @@ pub enum TrimError {
         end: u64,
     },
     /// The metadata quorum refused or did not answer; the trim can be asked for again.
-    #[error("trimming stream {stream} in the metadata: {reason}")]
+    #[error("could not trim stream {stream} in the metadata: {reason}")]
     Metadata {
         /// The stream.
         stream: StreamId,
@@ -331,9 +339,9 @@ pub struct ShutdownError {
 
 fn left(durability: Durability) -> &'static str {
     match durability {
-        Durability::Wal => "stay in the WAL for the next start",
+        Durability::Wal => "remain in the WAL until the next start",
         Durability::Store => {
-            "were not put into the store, and acknowledged to nobody (wal.mode=object): producers send them again"
+            "were not uploaded and were never acknowledged (wal.mode=object), so producers will resend them"
         }
     }
 }

@@ -17,7 +17,7 @@ use futures::{StreamExt as _, stream};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use crate::cold::{Place, read_excerpt};
+use crate::cold::{RangeLocation, read_excerpt};
 use crate::shared::Shared;
 
 /// Number of excerpts that are fetched at a time.
@@ -91,14 +91,14 @@ async fn round(shared: &Arc<Shared>, spool: &Spool) {
         // Earlier fetches may have taken long.
         let image = shared.metadata.image();
         let is_live = image.range_at(range.stream, range.first).is_some_and(|now| now.object == range.object);
-        let Some(place) = Place::of(&image, range).filter(|_| is_live) else { return };
+        let Some(place) = RangeLocation::of(&image, range).filter(|_| is_live) else { return };
         let kept = match timeout(FETCH_LIMIT, read_excerpt(shared, &image, &place)).await {
             Ok(Ok(excerpt)) => spool.keep_here(range.object, excerpt).await,
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no answer within {FETCH_LIMIT:?}")),
+            Err(_) => Err(format!("no response within {FETCH_LIMIT:?}")),
         };
         if let Err(reason) = kept {
-            debug!(object = %range.object, reason, "an excerpt is missing here until the next round");
+            debug!(object = %range.object, reason, "could not copy an object excerpt to this broker's spool; retrying in the next round");
         }
     };
     stream::iter(missing).map(fetch).buffer_unordered(FETCHES_IN_FLIGHT).count().await;

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
 
-use crate::marker::{self, CheckError, Occasion, StoreCheck};
+use crate::marker::{self, CheckError, CheckReason, StoreCheck};
 use crate::shared::Shared;
 use crate::{OpenError, outage};
 
@@ -35,8 +35,8 @@ pub(crate) struct Fence(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// The occasion of the next check. [`Occasion::Routine`] means that the store is verified.
-    next: Occasion,
+    /// The occasion of the next check. [`CheckReason::Routine`] means that the store is verified.
+    next: CheckReason,
     verified_at: Instant,
     /// Since when the store is known to be the wrong one, and why.
     mismatch: Option<(Instant, String)>,
@@ -44,18 +44,18 @@ struct State {
 
 impl Fence {
     pub(crate) fn new() -> Self {
-        Self(Mutex::new(State { next: Occasion::Start, verified_at: Instant::now(), mismatch: None }))
+        Self(Mutex::new(State { next: CheckReason::Start, verified_at: Instant::now(), mismatch: None }))
     }
 
     /// Whether the last check succeeded, and nothing has failed since.
     pub(crate) fn is_verified(&self) -> bool {
-        self.0.lock().next == Occasion::Routine
+        self.0.lock().next == CheckReason::Routine
     }
 
     /// Whether a deletion may start now.
     pub(crate) fn allows_deletion(&self) -> bool {
         let state = self.0.lock();
-        state.next == Occasion::Routine && state.verified_at.elapsed() < DELETE_LEASE
+        state.next == CheckReason::Routine && state.verified_at.elapsed() < DELETE_LEASE
     }
 
     /// For how long the store has been the wrong one, and why.
@@ -64,16 +64,16 @@ impl Fence {
     }
 
     /// Demands a check before the next write or deletion.
-    pub(crate) fn distrust(&self, occasion: Occasion) {
+    pub(crate) fn distrust(&self, occasion: CheckReason) {
         let mut state = self.0.lock();
-        if state.next != Occasion::Start {
+        if state.next != CheckReason::Start {
             state.next = occasion;
         }
     }
 
     fn verified(&self, at: Instant) {
         let mut state = self.0.lock();
-        (state.next, state.verified_at) = (Occasion::Routine, at);
+        (state.next, state.verified_at) = (CheckReason::Routine, at);
         if state.mismatch.take().is_some() {
             info!("the object store matches the cluster's metadata again");
         }
@@ -84,7 +84,7 @@ impl Fence {
         if state.mismatch.is_none() {
             error!(
                 reason,
-                "the object store is not the cluster's current store: nothing is written to it or deleted"
+                "the object store is not the cluster's current store; uploads and deletions are suspended"
             );
         }
         let since = state.mismatch.take().map_or_else(Instant::now, |(since, _)| since);
@@ -102,7 +102,7 @@ pub(crate) fn record(shared: &Shared, began: Instant, result: &Result<(), CheckE
         Err(error) => error,
     };
     let is_stale = matches!(error, CheckError::NotOurs(OpenError::StaleStore { .. }));
-    fence.distrust(if is_stale { Occasion::Suspicion } else { Occasion::Outage });
+    fence.distrust(if is_stale { CheckReason::Suspicion } else { CheckReason::Outage });
     if let CheckError::NotOurs(mismatch) = error {
         fence.mismatched(mismatch.to_string());
     }
@@ -119,7 +119,8 @@ fn store_check(shared: &Shared) -> StoreCheck<'_> {
 /// Checks the store now.
 pub(crate) async fn check(shared: &Shared) -> Result<(), CheckError> {
     let next = shared.fence.0.lock().next;
-    let occasion = if next == Occasion::Routine && shared.outage.is_on() { Occasion::Outage } else { next };
+    let occasion =
+        if next == CheckReason::Routine && shared.outage.is_on() { CheckReason::Outage } else { next };
     let began = Instant::now();
     let result = marker::within(CHECK_LIMIT, &shared.store, store_check(shared).verify(occasion)).await;
     record(shared, began, &result);
@@ -152,8 +153,8 @@ impl WriteGuard {
         let is_current = marker::is_current(store, &shared.metadata.image()).await;
         let doubt = match is_current {
             Ok(true) if store.metrics().retries == self.retries => None,
-            Ok(false) if store.metrics().retries == self.retries => Some(Occasion::Suspicion),
-            _ => Some(Occasion::Outage),
+            Ok(false) if store.metrics().retries == self.retries => Some(CheckReason::Suspicion),
+            _ => Some(CheckReason::Outage),
         };
         if let Some(occasion) = doubt {
             shared.fence.distrust(occasion);
@@ -200,7 +201,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
 async fn poll(shared: &Shared) -> Result<bool, String> {
     if outage::answers(&shared.store).await.is_err() {
         let is_known = !shared.fence.is_verified();
-        shared.fence.distrust(Occasion::Outage);
+        shared.fence.distrust(CheckReason::Outage);
         // The retries of a check would only fill the log.
         if is_known {
             return Ok(false);
@@ -224,7 +225,7 @@ async fn advance(shared: &Shared) {
     let advancing = store_check(shared).advance(image.generations().confirmed, 0);
     match marker::within(CHECK_LIMIT, &shared.store, advancing).await {
         Ok(true) => {}
-        Ok(false) => shared.fence.distrust(Occasion::Suspicion),
+        Ok(false) => shared.fence.distrust(CheckReason::Suspicion),
         // Outages and a missing quorum are reported elsewhere.
         Err(CheckError::Store(error)) if !error.kind.is_transient() && !shared.outage.is_on() => {
             warn!(%error, "could not write the next generation to the object store");

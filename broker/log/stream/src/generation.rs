@@ -22,7 +22,7 @@ use aquifer_types::{BrokerEpoch, NodeId, ObjectId};
 use futures::future::{try_join, try_join_all};
 use tracing::{debug, warn};
 
-use crate::marker::{self, CheckError, Occasion, StoreCheck};
+use crate::marker::{self, CheckError, CheckReason, StoreCheck};
 use crate::shared::object_key;
 use crate::{OpenError, StreamsConfig};
 
@@ -93,12 +93,12 @@ impl Listing {
 
 impl StoreCheck<'_> {
     /// Checks that neither the store nor the metadata is an outdated copy. The marker was checked before.
-    pub(crate) async fn check_age(self, occasion: Occasion) -> Result<(), CheckError> {
+    pub(crate) async fn check_age(self, occasion: CheckReason) -> Result<(), CheckError> {
         self.catch_up().await?;
         // The store must have what the image knew before the requests, and may have what the image knows after them.
         let before = self.metadata.image();
         // Without generations, only the objects show that other brokers write to a copy of this store.
-        let generations_suffice = occasion == Occasion::Routine && before.level() >= Level::GENERATIONS;
+        let generations_suffice = occasion == CheckReason::Routine && before.level() >= Level::GENERATIONS;
         let count = if generations_suffice { 0 } else { NEWEST_OBJECTS };
         let lookups = before.newest_stored().take(count).map(|object| self.if_missing(object));
         let (listing, missing) = try_join(Listing::read(self.store), try_join_all(lookups)).await?;
@@ -113,7 +113,7 @@ impl StoreCheck<'_> {
             return Err(OpenError::Superseded { store, found, known, state }.into());
         }
         if let Some(object) = missing.into_iter().find(|object| after.is_stored(*object)) {
-            let reason = format!("it lacks '{}', one of the newest objects", object_key(object));
+            let reason = format!("'{}', one of the newest objects, is missing", object_key(object));
             return Err(OpenError::StaleStore { store, reason, state }.into());
         }
         let basis = listing.newest_confirmed(&after);
@@ -124,10 +124,16 @@ impl StoreCheck<'_> {
         }
         let is_harmless = expected - found <= TOLERATED || !after.has_ranges();
         if is_harmless && occasion.may_repair() && self.advance(basis, 0).await? {
-            warn!(store, found, expected, "the object store lacked its newest generations, but no objects");
+            warn!(
+                store,
+                found,
+                expected,
+                "the newest generation markers were missing from the object store, but no data objects were missing"
+            );
             return Ok(());
         }
-        let reason = format!("it is at generation {found}, and the metadata at {expected}");
+        let reason =
+            format!("the store is at generation {found}, but the metadata is at generation {expected}");
         Err(OpenError::StaleStore { store, reason, state }.into())
     }
 
@@ -215,10 +221,12 @@ pub async fn accept_store_state(
     match marker::within(ACCEPT_LIMIT, store, accepting).await {
         Ok(true) => warn!(
             store = store.url(),
-            "accepted a store that did not match the metadata: records in missing objects are lost. Remove store.accept.state now"
+            "accepted an object store that did not match the metadata; records in missing objects are lost. Remove store.accept.state now"
         ),
         Ok(false) => {
-            warn!("store.accept.state is not needed, because the store matches the metadata: remove it");
+            warn!(
+                "store.accept.state is not needed, because the object store matches the metadata; remove the option"
+            );
         }
         Err(error) => warn!(%error, accepted, "store.accept.state was not applied"),
     }

@@ -1,24 +1,24 @@
 //! Streams: append, read and trim of opaque batches, over a WAL, two caches and an object store.
 //!
-//! A partition's records are one stream, its checkpoints another. A batch is durable once the WAL has it. It is read from memory
-//! while it is recent, and uploaded to the object store in the background. This crate does not know what a batch contains, who
-//! produces or consumes, or which broker leads which partition.
+//! A partition's records form one stream, and its checkpoints another. A batch is durable once it is in the WAL. It is read from
+//! memory while it is recent, and uploaded to the object store in the background. This crate is independent of the contents of
+//! batches, of producers and consumers, and of partition leadership.
 //!
 //! ```text
 //!   Stream::append ──> log cache ──────────────────────────┐ read
-//!        │                 │ cut at a Checkpoint           ├──────> Stream::read
+//!        │                 │ cut at a checkpoint           ├──────> Stream::read
 //!        v                 v                               │
 //!       WAL            uploader ──> object ──> block cache ┘
 //!        ^                 │ PrepareObjects, PUT, CommitObject
 //!        └──── trim ───────┘ only from the applied commit
 //! ```
 //!
-//! While the store is away the uploader parks its objects in the spool, on brokers' disks, and commits them all the same. They are read
-//! from there, and uploaded when the store is back.
+//! While the object store is unavailable, the uploader writes its objects to the spool on the brokers' disks and commits them as
+//! usual. They are read from the spool, and uploaded when the object store is available again.
 //!
-//! With [`Durability::Store`] a record is durable, and can be read, once it is in a committed object. The WAL is only a buffer then.
+//! With [`Durability::Store`], a record is durable and readable once it is in a committed object, and the WAL is only a buffer.
 //!
-//! Begin with [`Streams::open`], then [`Streams::stream`] for each partition. Offsets are `u64`, and an `end` is exclusive.
+//! Entry points: [`Streams::open`], then [`Streams::stream`] for each partition. Offsets are `u64`, and an `end` is exclusive.
 
 /// A point where a test can stop the uploader for good, as a kill would.
 macro_rules! fault {
@@ -78,6 +78,8 @@ pub use read::{ReadRequest, StreamRange, TimeQuery};
 pub use recovery::not_offloaded;
 pub use reservation::Reservation;
 pub use rewrite::{Rewrite, RewriteError};
-pub use stream::{Checkpoint, Lsn, Stream, WalDead};
+pub use stream::{Lsn, Stream, StreamOwner, WalDead};
 pub use streams::{Backpressure, StreamStats, Streams};
-pub use takeover::{Blocked, Copies, CopyError, GivenUp, Loss, Recoverer, TakeOverError, Taken};
+pub use takeover::{
+    Blocked, Copies, CopyError, DiscardedTail, Loss, Recoverer, TakeOverError, TakeoverOutcome,
+};

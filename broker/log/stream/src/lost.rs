@@ -15,7 +15,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::cold::{Place, read_whole};
+use crate::cold::{RangeLocation, read_whole};
 use crate::replace::{first_runs, replace};
 use crate::shared::{Shared, object_key};
 use crate::{Batch, Streams, fence};
@@ -74,7 +74,12 @@ impl Streams {
             replace(shared, &image, &runs, batches).await?;
             for lost in gaps {
                 let LostRecords { topic, partition, offsets } = &lost;
-                warn!(topic, partition, ?offsets, "gave up records that only a lost spool had");
+                warn!(
+                    topic,
+                    partition,
+                    ?offsets,
+                    "accepted data loss: discarded records whose only replicas were in a lost spool"
+                );
                 given_up.push(lost);
             }
         }
@@ -115,11 +120,13 @@ async fn find_stored(shared: &Shared, whose: LostSpool) -> Result<(), String> {
             }
         };
         let Ok(Some(size)) = timeout(ANSWER_LIMIT, size).await else {
-            warn!("the store does not say whether it has lost objects after all: they are given up");
+            warn!(
+                "could not check whether the object store has the objects of a lost spool; treating them as lost"
+            );
             break;
         };
         if size == image.parked(object).map(|parked| parked.size_bytes) {
-            info!(%object, "the store has an object that no spool has");
+            info!(%object, "found an object of a lost spool in the object store; its records are not lost");
             spool.mark_stored(object).await.map_err(|rejection| rejection.to_string())?;
         }
     }
@@ -139,7 +146,7 @@ async fn substitute(
     let is_meta = stream.kind == StreamKind::Meta;
     let (mut batches, earlier) = (Vec::new(), given_up.len());
     for range in run {
-        let place = Place::of(image, *range).expect("an image has the objects of its ranges");
+        let place = RangeLocation::of(image, *range).expect("an image has the objects of its ranges");
         if place.is_state
             && let Ok(kept) = read_whole(shared, &[place]).await
         {

@@ -38,7 +38,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why the store is checked. It decides how much is checked, and what the check may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum CheckReason {
     /// This process has not verified a store yet. A cluster without records may adopt a new one.
     Start,
     /// The store has failed requests, and may have restarted.
@@ -49,7 +49,7 @@ pub(crate) enum Occasion {
     Routine,
 }
 
-impl Occasion {
+impl CheckReason {
     /// Whether a store that lacks only its newest generations gets a new one. If a suspicion allowed that, brokers on two copies of a
     /// store would take turns at making theirs the current one.
     pub(crate) fn may_repair(self) -> bool {
@@ -113,16 +113,16 @@ pub async fn until_answered(store: &Store, limit: Duration) -> Result<(), OpenEr
                     _ => return Ok(()),
                 },
                 _ = words.tick() => {
-                    warn!(store = store.url(), waited_s = waited_s(), reason = last, "waiting for the object store to answer");
+                    warn!(store = store.url(), waited_s = waited_s(), reason = last, "waiting for the object store to respond");
                 }
                 () = tokio::time::sleep_until(began + limit) => {
-                    let reason = last.unwrap_or_else(|| "no answer".to_owned());
+                    let reason = last.unwrap_or_else(|| "no response".to_owned());
                     return Err(OpenError::SilentStore { store: store.url().to_owned(), waited: limit, reason });
                 }
             }
         };
         if last.is_none() {
-            warn!(%error, "the object store does not answer yet");
+            warn!(%error, "the object store is not responding yet");
         }
         last = Some(error.to_string());
     }
@@ -148,7 +148,7 @@ pub async fn until_answered_or_missed(
 }
 
 /// What was found in a store whose marker names this cluster.
-pub(crate) struct Found {
+pub(crate) struct StoreContents {
     /// The store's id. Markers of earlier releases have none.
     store: Option<StoreId>,
     /// The key of a data object, if the metadata says that the cluster has never had one.
@@ -183,8 +183,8 @@ impl StoreCheck<'_> {
             if needs { [limit; 2] } else { [RESTART_WAIT, ANSWERED_WAIT].map(|wait| wait.min(limit)) };
         let checked = async {
             let found = within(limits[0], self.store, self.find_at_start(needs, limit)).await?;
-            self.compare(found, Occasion::Start).await?;
-            within(limits[1], self.store, self.check_age(Occasion::Start)).await
+            self.compare(found, CheckReason::Start).await?;
+            within(limits[1], self.store, self.check_age(CheckReason::Start)).await
         };
         let Err(error) = checked.await else { return Ok(Ok(())) };
         let (store, spools) = (self.store.url(), can_park && !needs);
@@ -201,17 +201,17 @@ impl StoreCheck<'_> {
             }
             CheckError::Store(_) | CheckError::Metadata(_) => {}
         }
-        warn!(store, %error, "starting without the object store; it is checked before the first upload or deletion");
+        warn!(store, %error, "starting without the object store; it will be verified before the first upload or deletion");
         Ok(Err(error))
     }
 
     /// Checks that the store is this cluster's current one, in a process that may not have verified a store yet.
     pub(crate) async fn check_once(self) -> Result<(), CheckError> {
-        self.verify(Occasion::Start).await
+        self.verify(CheckReason::Start).await
     }
 
     /// Checks that the store is this cluster's current one.
-    pub(crate) async fn verify(self, occasion: Occasion) -> Result<(), CheckError> {
+    pub(crate) async fn verify(self, occasion: CheckReason) -> Result<(), CheckError> {
         let found = self.find(occasion).await?;
         self.compare(found, occasion).await?;
         Box::pin(self.check_age(occasion)).await
@@ -219,15 +219,15 @@ impl StoreCheck<'_> {
 
     /// Checks that an object that was just written is in this cluster's current store.
     pub(crate) async fn check_written(self, key: &str) -> Result<(), CheckError> {
-        self.verify(Occasion::Suspicion).await?;
+        self.verify(CheckReason::Suspicion).await?;
         Ok(self.store.head(key).await.map(drop)?)
     }
 
     /// Reads the marker. A `new` broker waits for one that another founder is about to write.
-    async fn find_at_start(self, new: bool, limit: Duration) -> Result<Found, CheckError> {
+    async fn find_at_start(self, new: bool, limit: Duration) -> Result<StoreContents, CheckError> {
         let deadline = Instant::now() + FOUNDER_WAIT.min(limit / 2);
         loop {
-            match self.find(Occasion::Start).await {
+            match self.find(CheckReason::Start).await {
                 Err(CheckError::NotOurs(OpenError::BlankStore { objects: 0, .. }))
                     if new && Instant::now() < deadline =>
                 {
@@ -239,7 +239,7 @@ impl StoreCheck<'_> {
     }
 
     /// Reads the marker. A blank store gets one if the cluster has no store yet.
-    async fn find(self, occasion: Occasion) -> Result<Found, CheckError> {
+    async fn find(self, occasion: CheckReason) -> Result<StoreContents, CheckError> {
         let image = self.metadata.image();
         let cluster = image.cluster_id().expect("a broker is registered in a cluster that was formed");
         let content = match self.store.get(MARKER).await {
@@ -260,7 +260,7 @@ impl StoreCheck<'_> {
             );
         }
         let objects = if has_no_objects(&image) { self.store.list(OBJECTS).await? } else { Vec::new() };
-        Ok(Found {
+        Ok(StoreContents {
             store: value_of(&text, STORE_ID).and_then(|id| id.parse().ok()),
             object: objects.into_iter().map(|object| object.key).find(|key| object_of(key).is_some()),
         })
@@ -269,8 +269,13 @@ impl StoreCheck<'_> {
     /// Writes the marker into a blank store, and gives the store's marker: an earlier process may have written one first.
     ///
     /// The quorum chooses the one broker that writes it, because not every store has a conditional PUT.
-    async fn mark(self, image: &Image, cluster: ClusterId, occasion: Occasion) -> Result<Bytes, CheckError> {
-        let may_mark = occasion == Occasion::Start && !image.is_store_settled(self.node);
+    async fn mark(
+        self,
+        image: &Image,
+        cluster: ClusterId,
+        occasion: CheckReason,
+    ) -> Result<Bytes, CheckError> {
+        let may_mark = occasion == CheckReason::Start && !image.is_store_settled(self.node);
         let id = image.broker(self.node).map(|broker| StoreId(broker.incarnation));
         let id = match id.filter(|_| may_mark) {
             Some(id) if self.adopt(id).await? == id => id,
@@ -284,7 +289,7 @@ impl StoreCheck<'_> {
         let content = Bytes::from(format!("{TITLE}\n{CLUSTER_ID}{cluster}\n{STORE_ID}{id}\n"));
         match self.store.put_new(MARKER, vec![content.clone()]).await {
             Ok(()) => {
-                info!(store = self.store.url(), %cluster, "marked the blank store as this cluster's");
+                info!(store = self.store.url(), %cluster, "initialized the empty object store for this cluster");
                 Ok(content)
             }
             Err(error) if error.kind == ErrorKind::AlreadyExists => Ok(self.store.get(MARKER).await?),
@@ -293,10 +298,10 @@ impl StoreCheck<'_> {
     }
 
     /// Compares the store with the one that the metadata names.
-    async fn compare(self, found: Found, occasion: Occasion) -> Result<(), OpenError> {
+    async fn compare(self, found: StoreContents, occasion: CheckReason) -> Result<(), OpenError> {
         let said = self.metadata.image().broker(self.node).and_then(|broker| broker.store);
         // A process keeps the store that it has verified, even while nothing is in it.
-        let is_replaced = |seen| occasion != Occasion::Start && said.is_some_and(|said| said != seen);
+        let is_replaced = |seen| occasion != CheckReason::Start && said.is_some_and(|said| said != seen);
         if let Some(seen) = found.store
             && (said != Some(seen) || found.object.is_some())
             && (is_replaced(seen) || self.adopt(seen).await? != seen)
@@ -318,7 +323,8 @@ impl StoreCheck<'_> {
     /// Registers the store that this node sees in the metadata. Gives the store that the cluster uses.
     async fn adopt(self, store: StoreId) -> Result<StoreId, OpenError> {
         let command = AdoptStore { node: self.node, broker_epoch: self.broker_epoch, store };
-        match self.metadata.propose_until_known(command, "that this node sees the cluster's store").await {
+        match self.metadata.propose_until_known(command, "the registration of this node's object store").await
+        {
             Ok(Outcome::StoreAdopted { store }) => Ok(store),
             Ok(other) => unreachable!("AdoptStore is answered by StoreAdopted, not {other:?}"),
             Err(rejection) => Err(OpenError::Adopt(rejection.to_string())),

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{Image, Outcome, RollSegment, SegmentMember};
+use aquifer_runtime::Backoff;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use aquifer_wal::{Ensemble, Lsn, Member, Mirror, MirrorAcks, MirrorHealth, RollEvent, RollStep, Rolling};
 use tokio::sync::watch;
@@ -95,7 +96,7 @@ impl Mirroring {
                 info!(
                     found,
                     wanted = self.min_copies,
-                    "waiting for brokers that mirror the WAL (wal.min.copies); a single broker runs with wal.mode=local"
+                    "waiting for enough brokers to mirror the WAL (wal.min.copies); to run a single broker, set wal.mode=local"
                 );
             }
             let _ = timeout(LOG_INTERVAL, changed(&mut changes)).await;
@@ -152,7 +153,7 @@ fn segment_member(member: &Member) -> SegmentMember {
 
 /// Another broker has taken over the segment of this process, which must end.
 #[derive(Debug, thiserror::Error)]
-#[error("the WAL segment is not this process's any more: {reason}")]
+#[error("this process no longer owns the WAL segment: {reason}")]
 pub(crate) struct SegmentFenced {
     reason: String,
 }
@@ -165,7 +166,8 @@ pub(crate) struct Roller {
     rolling: Rolling,
     /// Mirrors of the present segment.
     members: Vec<Member>,
-    grow_after: Duration,
+    /// Mirror failures in quick succession. Each doubles the delay before more mirrors are added.
+    grow_retries: u32,
     /// From then on the log may roll to a segment with more copies.
     grow_at: Instant,
     frozen_at: Option<Instant>,
@@ -214,7 +216,7 @@ impl Roller {
             disk,
             rolling: Rolling::new(segment.get()),
             members,
-            grow_after: GROW_AFTER,
+            grow_retries: 0,
             grow_at: Instant::now() + GROW_AFTER,
             frozen_at: None,
             rolled_at: None,
@@ -242,9 +244,9 @@ impl Roller {
             let may_roll_at = self.may_roll_at(&present, &image);
             let delayed = Instant::now() < may_roll_at;
             if !delayed && let Some(without) = self.failed_members(&present, &image) {
-                self.grow_after = match self.began.elapsed() > GROW_AFTER_MAX {
-                    true => GROW_AFTER,
-                    false => (self.grow_after * 2).min(GROW_AFTER_MAX),
+                self.grow_retries = match self.began.elapsed() > GROW_AFTER_MAX {
+                    true => 0,
+                    false => self.grow_retries.saturating_add(1),
                 };
                 match self.roll(without).await? {
                     Log::Alive => continue,
@@ -304,9 +306,12 @@ impl Roller {
         for member in &without {
             let reason =
                 health.lost.iter().find(|(lost, _)| lost == member).map(|(_, reason)| reason.as_str());
-            let reason =
-                reason.unwrap_or(if health.slow.contains(member) { "it is slow" } else { "it left" });
-            warn!(segment = health.segment, %member, reason, "the WAL rolls to a segment without this mirror");
+            let reason = reason.unwrap_or(if health.slow.contains(member) {
+                "the mirror is slow"
+            } else {
+                "the mirror's broker is no longer in service"
+            });
+            warn!(segment = health.segment, %member, reason, "rolling the WAL to a new segment without this mirror");
         }
         Some(without)
     }
@@ -394,7 +399,7 @@ impl Roller {
             if self.shared.segments.copies() != 0 {
                 warn!(
                     wanted = self.mirroring.min_copies,
-                    "too few brokers mirror the WAL (wal.min.copies): nothing is acknowledged until there are more"
+                    "too few brokers are available to mirror the WAL (wal.min.copies); no writes are acknowledged until more brokers are available"
                 );
             }
             self.shared.segments.set_copies(0);
@@ -416,7 +421,7 @@ impl Roller {
             needed: u32::try_from(needed).expect("a few copies"),
         };
         // The log stays frozen until this is answered.
-        match shared.metadata.propose_until_known(command, "a roll of the WAL").await {
+        match shared.metadata.propose_until_known(command, "a WAL segment roll").await {
             Ok(Outcome::SegmentOpened { segment }) => RollEvent::Opened(segment.get()),
             Ok(other) => unreachable!("RollSegment is answered by SegmentOpened, not {other:?}"),
             Err(rejection) => RollEvent::Refused(rejection.to_string()),
@@ -434,9 +439,9 @@ impl Roller {
         self.shared.segments.rolled(end.0, id, copies);
         (self.rolled_at, self.began) = (Some(end), Instant::now());
         let frozen = self.frozen_at.take().map(|since| since.elapsed());
-        info!(segment, copies, ?frozen, "rolled the WAL");
+        info!(segment, copies, ?frozen, "rolled the WAL to a new segment");
         (self.members, self.spread_since) = (members, None);
-        self.grow_at = Instant::now() + self.grow_after;
+        self.grow_at = Instant::now() + Backoff::new(GROW_AFTER, GROW_AFTER_MAX).nth_delay(self.grow_retries);
         // The old segment may have too few copies. Its records are uploaded at once, instead of being copied to the new mirrors.
         self.shared.signals.ask_flush();
         Ok(Log::Alive)

@@ -92,10 +92,10 @@ impl Streams {
             if !config.accept_blank_wal {
                 return Err(missing);
             }
-            warn!(%missing, "records that were not offloaded are given up, as wal.accept.blank=true says: remove the option now");
+            warn!(%missing, "accepted data loss because wal.accept.blank=true: records that had not been uploaded are lost. Remove the option now");
         } else if config.accept_blank_wal && image.backlog().next().is_none() {
             warn!(
-                "wal.accept.blank=true is not needed: remove it, or a start without the disk mounted will give up its records"
+                "wal.accept.blank=true is not needed; remove it, or starting without the WAL disk mounted will lose the records on that disk"
             );
         }
         let recovered = only_here(&image, node, std::mem::take(&mut wal.recovered))?;
@@ -254,6 +254,6 @@ fn restore(shared: &Arc<Shared>, image: &Image, tails: Tails) {
         shared.streams.lock().insert(id, stream);
     }
     if records > 0 {
-        info!(records, bytes, streams, "recovered records that were not offloaded");
+        info!(records, bytes, streams, "recovered records from the WAL that had not been uploaded");
     }
 }

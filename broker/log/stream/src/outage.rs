@@ -18,9 +18,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::fence::{self, WriteGuard};
-use crate::marker::{MARKER, Occasion};
+use crate::marker::{CheckReason, MARKER};
 use crate::shared::{Shared, object_key};
-use crate::upload::{Draft, PutError, Written};
+use crate::upload::{Draft, PutError, WrittenObject};
 
 /// While a PUT is under way, the store is asked at this interval whether it answers.
 const LOOK: Duration = Duration::from_millis(300);
@@ -69,7 +69,10 @@ impl Outage {
     pub(crate) fn begin(&self, reason: &str) {
         reason.clone_into(&mut self.reason.lock());
         if self.since.send_if_modified(|since| since.is_none() && since.replace(Instant::now()).is_none()) {
-            warn!(reason, "the object store is away: objects wait in the spool until it is back");
+            warn!(
+                reason,
+                "the object store is unavailable; new objects are spooled on the brokers' disks until it is available again"
+            );
         }
     }
 
@@ -77,7 +80,7 @@ impl Outage {
     pub(crate) fn end(&self) {
         *self.last_upload.lock() = Instant::now();
         if let Some(since) = self.since.send_replace(None) {
-            info!(away_s = since.elapsed().as_secs(), "the object store is back");
+            info!(away_s = since.elapsed().as_secs(), "the object store is available again");
         }
     }
 
@@ -98,7 +101,7 @@ impl Outage {
         loop {
             sleep(LOOK).await;
             // A single refusal says little.
-            let silent = |_| Err(format!("{} said nothing within {ANSWER_LIMIT:?}", store.url()));
+            let silent = |_| Err(format!("{} did not respond within {ANSWER_LIMIT:?}", store.url()));
             let answer = timeout(ANSWER_LIMIT, answers(store).or_else(|_| answers(store)))
                 .await
                 .unwrap_or_else(silent);
@@ -108,9 +111,11 @@ impl Outage {
             } else if let Err(reason) = answer {
                 return reason;
             } else if failed_writes(store) >= failed + FAILED_WRITES {
-                return "it answers, but uploads fail".to_owned();
+                return "the object store responds, but uploads fail".to_owned();
             } else if since.elapsed() >= UPLOAD_LIMIT {
-                return format!("it answers, but has finished no upload for {UPLOAD_LIMIT:?}");
+                return format!(
+                    "the object store responds, but no upload has completed for {UPLOAD_LIMIT:?}"
+                );
             }
         }
     }
@@ -135,16 +140,16 @@ fn failed_writes(store: &Store) -> u64 {
 }
 
 /// Writes an object to the store, and checks that the store is the cluster's current one.
-pub(crate) async fn put_checked(shared: &Shared, draft: &Draft<'_>) -> Result<Written, PutError> {
+pub(crate) async fn put_checked(shared: &Shared, draft: &Draft<'_>) -> Result<WrittenObject, PutError> {
     fence::ensure_ours(shared).await.map_err(PutError::Unchecked)?;
     let guard = WriteGuard::new(&shared.store);
-    let written = draft.put().await.inspect_err(|_| shared.fence.distrust(Occasion::Outage))?;
+    let written = draft.put().await.inspect_err(|_| shared.fence.distrust(CheckReason::Outage))?;
     guard.confirm(shared, &object_key(draft.target.object())).await.map_err(PutError::Unchecked)?;
     Ok(written)
 }
 
 /// Writes an object to the store, or to the spool while the store is away. With a full spool it waits for whichever takes it first.
-pub(crate) async fn put_or_park(shared: &Shared, draft: &Draft<'_>) -> Result<Written, PutError> {
+pub(crate) async fn put_or_park(shared: &Shared, draft: &Draft<'_>) -> Result<WrittenObject, PutError> {
     let put = Box::pin(put_checked(shared, draft));
     if !shared.can_park() {
         return put.await;

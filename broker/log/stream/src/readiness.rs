@@ -36,12 +36,13 @@ impl Streams {
             let why = match (self.store_refusal(), self.outage()) {
                 (Some(refusal), _) => format!(": {refusal}"),
                 (None, Some(_)) => {
-                    ": the store is away, and too few spools have room (wal.spool.size)".to_owned()
+                    ": the object store is unavailable, and too few spools have free space (wal.spool.size)"
+                        .to_owned()
                 }
                 (None, None) => String::new(),
             };
             return Err(format!(
-                "producers wait until more of what the WAL holds is in the object store (wal.unoffloaded.max.bytes, wal.size){why}"
+                "producers are blocked until more of the WAL has been uploaded to the object store (wal.unoffloaded.max.bytes, wal.size){why}"
             ));
         }
         let Stall { duration, cause } = &*self.0.stall.lock();
@@ -93,7 +94,7 @@ async fn sample(shared: &Shared) {
         } else if is_full {
             "the WAL or one of its mirrors is full (wal.size, wal.mirror.size)"
         } else {
-            "the WAL does not commit; check the disk of wal.dir and the metadata quorum"
+            "WAL writes are not being committed; check the disk of wal.dir and the metadata quorum"
         };
         *shared.stall.lock() = Stall { duration: in_wal.max(in_store), cause: cause.to_owned() };
     }

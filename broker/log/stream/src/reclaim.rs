@@ -14,7 +14,7 @@ use aquifer_types::{ObjectId, StreamId};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::cold::{Place, read_whole};
+use crate::cold::{RangeLocation, read_whole};
 use crate::merge::{self, Run};
 use crate::replace;
 use crate::shared::Shared;
@@ -121,9 +121,9 @@ fn runs_in(shared: &Shared, image: &Image, stream: StreamId, objects: &BTreeSet<
 }
 
 async fn rewrite(shared: &Arc<Shared>, image: &Image, runs: &[Run]) -> Result<(), String> {
-    let mut places = BTreeMap::<ObjectId, Vec<Place>>::new();
+    let mut places = BTreeMap::<ObjectId, Vec<RangeLocation>>::new();
     for range in runs.iter().flatten() {
-        let place = Place::of(image, *range).expect("an image has the objects of its ranges");
+        let place = RangeLocation::of(image, *range).expect("an image has the objects of its ranges");
         places.entry(range.object).or_default().push(place);
     }
     let mut batches = Vec::new();

@@ -7,12 +7,12 @@ use aquifer_image::{CommittedRange, Image, KeptRecords, MergeRanges, MergedRange
 use aquifer_types::{ObjectId, StreamId};
 
 use crate::Batch;
-use crate::cold::{Place, read_whole};
+use crate::cold::{RangeLocation, read_whole};
 use crate::format::{StreamKind, WrittenRange};
 use crate::merge::Run;
 use crate::outage::put_or_park;
 use crate::shared::Shared;
-use crate::upload::{Draft, STREAMS_PER_OBJECT, Written, prepare_object};
+use crate::upload::{Draft, STREAMS_PER_OBJECT, WrittenObject, prepare_object};
 
 /// Of each stream the first adjacent ranges in these objects; of as many streams as an object takes, in the order of their ids.
 pub(crate) fn first_runs(image: &Image, objects: &BTreeSet<ObjectId>) -> Vec<Run> {
@@ -56,7 +56,7 @@ pub(crate) async fn commit(
     shared: &Shared,
     runs: &[Run],
     object: ObjectId,
-    written: &Written,
+    written: &WrittenObject,
 ) -> Result<(), String> {
     let merged = |range: &WrittenRange| {
         let &WrittenRange { stream, first, end, records, bytes, max_timestamp_ms, .. } = range;
@@ -73,7 +73,7 @@ pub(crate) async fn commit(
         now_ms: shared.clock.wall_ms(),
         ranges: written.ranges.iter().map(merged).collect(),
     };
-    let merged = shared.metadata.propose_until_known(merge, "the replacement of parked objects").await;
+    let merged = shared.metadata.propose_until_known(merge, "the replacement of spooled objects").await;
     merged.map(drop).map_err(|rejection| rejection.to_string())
 }
 
@@ -81,7 +81,8 @@ pub(crate) async fn commit(
 pub(crate) async fn renumber(shared: &Arc<Shared>, object: ObjectId) -> Result<(), String> {
     let image = shared.metadata.image();
     let runs = first_runs(&image, &BTreeSet::from([object]));
-    let places: Vec<_> = runs.iter().flatten().filter_map(|range| Place::of(&image, *range)).collect();
+    let places: Vec<_> =
+        runs.iter().flatten().filter_map(|range| RangeLocation::of(&image, *range)).collect();
     if places.is_empty() {
         return Ok(());
     }

@@ -20,7 +20,7 @@ use crate::cold::Scan;
 use crate::fence::{self, WriteGuard};
 use crate::format::StreamKind;
 use crate::shared::{Shared, object_key};
-use crate::upload::{NewObject, Target, Written, prepare_object};
+use crate::upload::{NewObject, Target, WrittenObject, prepare_object};
 use crate::{Batch, ReadError, Stream, merge};
 
 /// Larger objects are uploaded in parts, so that none is in memory as a whole.
@@ -30,13 +30,13 @@ const SINGLE_PUT_BYTES: u64 = 16 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum RewriteError {
     /// The store is not known to be this cluster's.
-    #[error("the store cannot be written to: {0}")]
+    #[error("cannot write to the object store: {0}")]
     Marker(String),
     /// The object could not be written.
-    #[error("writing the compacted records: {0}")]
+    #[error("could not upload the compacted records: {0}")]
     Store(#[from] StoreError),
     /// The metadata quorum refused the command, or did not answer.
-    #[error("committing the compacted records: {0}")]
+    #[error("could not commit the compacted records: {0}")]
     Metadata(#[from] ProposeError),
 }
 
@@ -122,7 +122,7 @@ impl Rewrite {
     /// As for [`commit`](Self::commit).
     pub async fn commit_if(self, is_wanted: impl FnOnce() -> bool) -> Result<bool, RewriteError> {
         let Self { shared, stream, object, read, new, guard } = self;
-        let Written { object_bytes, ranges } = new.finish().await?;
+        let WrittenObject { object_bytes, ranges } = new.finish().await?;
         guard.confirm(&shared, &object_key(object)).await.map_err(RewriteError::Marker)?;
         if !is_wanted() {
             return Ok(false);
@@ -144,7 +144,7 @@ impl Rewrite {
             ranges: vec![merged],
         };
         shared.metadata.propose(command).await?;
-        debug!(%stream, %object, first, end, records = kept.records, bytes = kept.bytes, "rewritten");
+        debug!(%stream, %object, first, end, records = kept.records, bytes = kept.bytes, "rewrote a range of a stream");
         let image = shared.metadata.image();
         Ok(image.range_at(stream, first).is_some_and(|range| range.object == object))
     }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use aquifer_runtime::Backoff;
 use aquifer_wal::Usage;
 
 /// The first delay.
@@ -33,8 +34,7 @@ pub(crate) fn delay(retries: u32, cause: Cause, files_percent: u64) -> Duration 
         Cause::LostMirror if files_percent < SCARCE_PERCENT => LONGEST_LOST,
         Cause::LostMirror | Cause::SlowMirror => LONGEST_SLOW,
     };
-    // Six doublings exceed the longest delay.
-    (FIRST * (1 << retries.min(6))).min(longest)
+    Backoff::new(FIRST, longest).nth_delay(retries)
 }
 
 /// Whether the delay is skipped once other brokers are available than when the segment's mirrors were chosen. So when two brokers die

@@ -21,13 +21,13 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The segments that this process has written, and the number of copies of the present one.
 #[derive(Debug)]
 pub(crate) struct Segments {
-    listed: Mutex<Listed>,
+    listed: Mutex<RegisteredSegments>,
     copies: AtomicI32,
     rolls: AtomicU64,
 }
 
 #[derive(Debug)]
-struct Listed {
+struct RegisteredSegments {
     present: SegmentId,
     /// Each with its end, oldest first. They stay listed until everything before that end is offloaded.
     closed: Vec<(SegmentId, u64)>,
@@ -37,7 +37,7 @@ impl Segments {
     /// Begins with the first segment, which has this many copies.
     pub(crate) fn new(present: SegmentId, copies: usize) -> Self {
         let segments = Self {
-            listed: Mutex::new(Listed { present, closed: Vec::new() }),
+            listed: Mutex::new(RegisteredSegments { present, closed: Vec::new() }),
             copies: AtomicI32::new(0),
             rolls: AtomicU64::new(0),
         };
@@ -120,10 +120,10 @@ pub(crate) fn release_in_background(shared: &Arc<Shared>, segments: Vec<(Segment
             loop {
                 match release(&task, &segments).await {
                     Ok(()) => {
-                        return info!(count = segments.len(), "all of the earlier WAL segments is offloaded");
+                        return info!(count = segments.len(), "all previous WAL segments have been uploaded and released");
                     }
                     Err(ProposeError::Rejected(rejection)) => {
-                        return warn!(%rejection, "earlier WAL segments stay listed");
+                        return warn!(%rejection, "could not release previous WAL segments; they remain in the metadata");
                     }
                     Err(_) => sleep(PAUSE).await,
                 }

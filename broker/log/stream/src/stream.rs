@@ -25,17 +25,17 @@ const COPY_WHEN_BUFFER_IS_TIMES: usize = 2;
 /// Batches larger than this are never copied, as their buffers cannot be that much larger.
 const COPY_AT_MOST_BYTES: usize = 1 << 20;
 
-/// The partition of a stream. Implemented by the layer above.
-pub trait Checkpoint: Send + Sync {
-    /// The log end of the data stream at some moment after the call began, and the partition's encoded state exactly there. `None`: the
-    /// last checkpoint stays valid.
+/// The partition that owns a stream: it supplies checkpoints for uploads, and is notified when the high watermark advances.
+pub trait StreamOwner: Send + Sync {
+    /// Returns the data stream's log end offset at some point during the call, and the partition's encoded state at exactly that offset.
+    /// `None` means that the previous checkpoint is still valid.
     ///
     /// Called by the uploader without any lock of this crate. The offset must lie between two batches.
     fn checkpoint(&self) -> (u64, Option<Bytes>);
 
     /// The high watermark of the data stream moved to `end`. Called in order, before waiters are woken, by the task that completes WAL
     /// writes, or uploads with [`Durability::Store`]. Must not block, nor append.
-    fn committed(&self, end: u64) {
+    fn high_watermark_advanced(&self, end: u64) {
         let _ = end;
     }
 }
@@ -62,7 +62,7 @@ pub(crate) struct StreamInner {
     start: AtomicU64,
     removed: AtomicBool,
     moved: Notify,
-    owner: RwLock<Option<Weak<dyn Checkpoint>>>,
+    owner: RwLock<Option<Weak<dyn StreamOwner>>>,
     pub(crate) read_ahead: Mutex<ReadAhead>,
 }
 
@@ -148,7 +148,7 @@ impl StreamInner {
         self.removed.load(Ordering::Acquire) || self.shared.closed.load(Ordering::Acquire)
     }
 
-    fn owner(&self) -> Option<Arc<dyn Checkpoint>> {
+    fn owner(&self) -> Option<Arc<dyn StreamOwner>> {
         self.owner.read().as_ref().and_then(Weak::upgrade)
     }
 
@@ -156,7 +156,7 @@ impl StreamInner {
     pub(crate) fn publish(&self, end: u64) {
         self.committed.store(end, Ordering::Release);
         if let Some(owner) = self.owner() {
-            owner.committed(end);
+            owner.high_watermark_advanced(end);
         }
         self.moved.notify_waiters();
     }
@@ -281,7 +281,7 @@ impl Stream {
 
     /// Attaches the partition, once its state was rebuilt from [`load_checkpoint`](Self::load_checkpoint) and [`tail`](Self::tail). Nothing
     /// of the stream is offloaded before.
-    pub fn attach(&self, owner: Weak<dyn Checkpoint>) {
+    pub fn attach(&self, owner: Weak<dyn StreamOwner>) {
         *self.0.owner.write() = Some(owner);
         self.0.shared.signals.wake.notify_one();
     }
@@ -418,7 +418,7 @@ impl Stream {
                 ended = flushes.wait_for(Result::is_err) => {
                     let reason = match ended.as_deref() {
                         Ok(Err(reason)) => reason.clone(),
-                        _ => "the streams are gone".to_owned(),
+                        _ => "the storage layer has shut down".to_owned(),
                     };
                     return Err(AppendError::Dead(reason));
                 }

@@ -124,7 +124,7 @@ impl Streams {
     pub fn remove(&self, data: StreamId) {
         let Streams(shared) = self;
         if shared.metadata.image().stream(data).is_some() {
-            warn!(stream = %data, "a stream that still exists is not removed");
+            warn!(stream = %data, "ignored a request to remove a stream that still exists in the metadata");
             return;
         }
         let stream = shared.streams.lock().remove(&data);
@@ -144,11 +144,11 @@ impl Streams {
                 let serves = |broker: &Broker| broker.epoch == self.0.broker_epoch && broker.is_live();
                 match image.broker(self.0.node).is_some_and(serves) {
                     true => {
-                        error!(stream = %data, bytes, "another broker leads a stream of which this WAL alone has records");
+                        error!(stream = %data, bytes, "another broker leads a partition for which only this broker's WAL has some records");
                     }
                     // The takeover has recovered all acknowledged records from the mirrors.
                     false => {
-                        info!(stream = %data, bytes, "this broker was fenced, and its stream taken over");
+                        info!(stream = %data, bytes, "this broker was fenced, and another broker has taken over the partition");
                     }
                 }
             }
@@ -240,7 +240,7 @@ impl Streams {
         let reason = match reached.as_deref() {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(reason)) => reason.clone(),
-            Err(_) => "the streams are gone".to_owned(),
+            Err(_) => "the storage layer has shut down".to_owned(),
         };
         Err(self.left_over(reason))
     }
@@ -254,10 +254,12 @@ impl Streams {
         if shared.closed.swap(true, Ordering::AcqRel) {
             return Ok(());
         }
-        let flushed = match timeout(limit, self.flush()).await {
-            Ok(flushed) => flushed,
-            Err(_) => Err(self.left_over(format!("the object store did not take it within {limit:?}"))),
-        };
+        let flushed =
+            match timeout(limit, self.flush()).await {
+                Ok(flushed) => flushed,
+                Err(_) => Err(self
+                    .left_over(format!("the upload to the object store did not complete within {limit:?}"))),
+            };
         if let Some(spool) = &shared.spool {
             let _ = timeout(CATCH_UP_LIMIT, catch_up::until_idle(shared, spool)).await;
         }
@@ -268,7 +270,9 @@ impl Streams {
         let closed = match timeout(CLOSE_LIMIT, shared.wal.close()).await {
             Ok(closed) => closed,
             Err(_) => {
-                shared.wal.fence("it was closed while too few mirrors hold what was appended");
+                shared
+                    .wal
+                    .fence("the WAL was closed before enough mirrors had acknowledged the appended records");
                 shared.wal.close().await
             }
         };
@@ -277,13 +281,15 @@ impl Streams {
             Ok(()) => {}
             // A missing acknowledgement loses nothing, as everything is offloaded.
             Err(dead) if nothing_left => {
-                info!(reason = dead.reason, "the WAL ended after everything was offloaded");
+                info!(reason = dead.reason, "the WAL stopped after all records had been uploaded");
             }
             Err(dead) => return Err(self.left_over(dead.reason)),
         }
         if !nothing_left {
             flushed?;
-            return Err(self.left_over("streams without an owner cannot be offloaded".to_owned()));
+            return Err(
+                self.left_over("records of partitions that are not open cannot be uploaded".to_owned())
+            );
         }
         let segments = shared.segments.all(shared.wal.usage().appended.0);
         let objects = shared.spool.as_ref().map_or(0, |spool| spool.held(&shared.metadata.image()).count());
@@ -291,12 +297,14 @@ impl Streams {
             Ok(()) if objects > 0 => {
                 warn!(
                     objects,
-                    "the WAL is empty, but the spool has objects that the store has not yet: keep wal.dir"
+                    "the WAL is empty, but the spool holds objects that have not been uploaded yet; do not delete wal.dir"
                 );
             }
-            Ok(()) => info!(?segments, "everything is offloaded, the WAL segments are released"),
+            Ok(()) => info!(?segments, "uploaded all records and released the WAL segments"),
             // The next start releases them.
-            Err(error) => warn!(%error, ?segments, "the empty WAL segments stay listed"),
+            Err(error) => {
+                warn!(%error, ?segments, "could not release the empty WAL segments; they will be released at the next start");
+            }
         }
         shared.dissolve();
         Ok(())
@@ -311,7 +319,7 @@ impl Streams {
         if nothing_waits && self.0.dirty.lock().is_empty() {
             return Ok(());
         }
-        Err(self.left_over("nothing can be offloaded without the metadata quorum".to_owned()))
+        Err(self.left_over("records cannot be uploaded while the metadata quorum is unavailable".to_owned()))
     }
 
     fn left_over(&self, reason: String) -> ShutdownError {

@@ -55,11 +55,11 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
                     key == marker::MARKER || key.starts_with(generation::FOLDER) || object_of(key).is_some()
                 };
                 if let Err(error) = shared.store.sweep(shared.config.prepared_limit, is_ours).await {
-                    warn!(%error, "left-overs of uploads stay for now");
+                    warn!(%error, "could not clean up incomplete uploads; retrying later");
                 }
                 match remove_orphans(&shared, below).await {
                     Ok(left) => below = left,
-                    Err(error) => warn!(%error, "objects that the metadata do not know stay for now"),
+                    Err(error) => warn!(%error, "could not delete orphaned objects; retrying later"),
                 }
             }
         }
@@ -127,7 +127,7 @@ async fn remove_orphans(shared: &Shared, below: Option<u64>) -> Result<Option<u6
         let strays: Vec<_> = ids.filter(|id| id.get() < known && image.object(*id).is_none()).collect();
         if !strays.is_empty() {
             let deleted = delete(shared, strays).await.len();
-            info!(deleted, folder, "deleted objects that the metadata do not know any more");
+            info!(deleted, folder, "deleted orphaned objects that the metadata no longer references");
             shared.gauges.objects_deleted.fetch_add(deleted as u64, Ordering::Relaxed);
         }
         let mut ids = folder * OBJECTS_PER_FOLDER..(folder + 1) * OBJECTS_PER_FOLDER;
@@ -154,7 +154,10 @@ fn renew_checkpoints(shared: &Shared) {
     if renewing.is_empty() {
         return;
     }
-    debug!(partitions = renewing.len(), "writing checkpoints again, so that their objects can be deleted");
+    debug!(
+        partitions = renewing.len(),
+        "rewriting checkpoints so that the objects that contain them can be deleted"
+    );
     shared.renewing.lock().extend(renewing);
     shared.signals.ask_flush();
 }
@@ -174,7 +177,7 @@ pub(crate) fn is_mostly_unused(image: &Image, object: ObjectId, below_percent: u
 /// the objects that are gone.
 async fn delete(shared: &Shared, objects: Vec<ObjectId>) -> Vec<ObjectId> {
     if let Err(error) = fence::check(shared).await {
-        debug!(%error, "deletions wait until the store is verified");
+        debug!(%error, "deletions are postponed until the object store has been verified");
         return Vec::new();
     }
     let allowed = objects.into_iter().take_while(|_| shared.fence.allows_deletion());
@@ -183,11 +186,11 @@ async fn delete(shared: &Shared, objects: Vec<ObjectId>) -> Vec<ObjectId> {
         match shared.store.discard(&key).await {
             Ok(()) => {
                 shared.cold.forget(object);
-                debug!(key, "deleted");
+                debug!(key, "deleted an object");
                 Some(object)
             }
             Err(error) => {
-                warn!(%error, "an unreferenced object cannot be deleted yet; retrying");
+                warn!(%error, "could not delete an unreferenced object; retrying");
                 None
             }
         }
@@ -203,6 +206,6 @@ async fn delete(shared: &Shared, objects: Vec<ObjectId>) -> Vec<ObjectId> {
 
 async fn propose(shared: &Shared, command: Command) {
     if let Err(error) = shared.metadata.propose(command).await {
-        debug!(%error, "a deletion is not in the metadata yet; the next round repeats it");
+        debug!(%error, "could not record an object deletion in the metadata; retrying in the next round");
     }
 }

@@ -62,7 +62,7 @@ impl EndMarker {
         if !header.is_control() || header.records_count == 0 {
             return Ok(None);
         }
-        let malformed = BatchError::Malformed { index: 0, what: "it is no control record" };
+        let malformed = BatchError::Malformed { index: 0, what: "not a valid control record" };
         let record = Records::new(batch)?.next().ok_or_else(|| malformed.clone())??;
         let ControlRecord { kind, coordinator_epoch } = ControlRecord::parse(&record).ok_or(malformed)?;
         let commit = match kind {

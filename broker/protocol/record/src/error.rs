@@ -15,10 +15,10 @@ pub struct RecordError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Nothing was sent for the partition. (INVALID_RECORD)
-    #[error("a produce request must have exactly one record batch per partition, this one has none")]
+    #[error("a produce request must have exactly one record batch per partition, but this one has none")]
     Empty,
     /// The bytes end before the batch does, so that there is no whole one. (INVALID_RECORD)
-    #[error("the record batch is cut off: {have} bytes are there, {need} are needed")]
+    #[error("the record batch is truncated: found {have} bytes, expected {need}")]
     Truncated {
         /// Bytes there.
         have: usize,
@@ -26,13 +26,15 @@ pub enum BatchError {
         need: usize,
     },
     /// The length field is smaller than a header. (CORRUPT_MESSAGE)
-    #[error("the record batch states a length of {length} bytes, less than its own header")]
+    #[error(
+        "the record batch declares a length of {length} bytes, which is less than the size of its header"
+    )]
     BadLength {
         /// The stated length.
         length: i32,
     },
     /// The CRC does not fit the bytes. (CORRUPT_MESSAGE)
-    #[error("the record batch is corrupt: it states CRC32C {stated:#010x}, its bytes give {computed:#010x}")]
+    #[error("the record batch is corrupt: stored CRC32C {stated:#010x}, computed {computed:#010x}")]
     BadChecksum {
         /// From the header.
         stated: u32,
@@ -41,14 +43,14 @@ pub enum BatchError {
     },
     /// A message format before version 2 (INVALID_RECORD), or one unknown (CORRUPT_MESSAGE).
     #[error(
-        "only record batches with magic version 2 are accepted, this one has {magic}; use a client of Kafka 0.11 or later"
+        "only record batches with magic version 2 are accepted, but this one has version {magic}; use a client for Kafka 0.11 or later"
     )]
     UnsupportedMagic {
         /// The magic sent.
         magic: i8,
     },
     /// More than one batch for a partition in a produce request. (INVALID_RECORD)
-    #[error("a produce request must have exactly one record batch per partition, this one has more")]
+    #[error("a produce request must have exactly one record batch per partition, but this one has more")]
     MoreThanOneBatch,
     /// The base offset of a client's batch is not 0. (INVALID_RECORD)
     #[error("the base offset of a produced record batch should be 0, but it is {base_offset}")]
@@ -57,7 +59,7 @@ pub enum BatchError {
         base_offset: i64,
     },
     /// Record count and last offset delta do not fit each other, or the records. (INVALID_RECORD)
-    #[error("the record batch states {count} records and a last offset delta of {last_offset_delta}{}", .found.map(|found| format!(", but holds {found} records")).unwrap_or_default())]
+    #[error("the record batch declares {count} records and a last offset delta of {last_offset_delta}{}", .found.map(|found| format!(", but contains {found} records")).unwrap_or_default())]
     Count {
         /// Stated number of records.
         count: i32,
@@ -93,7 +95,7 @@ pub enum BatchError {
         code: i16,
     },
     /// The compressed records cannot be read. (INVALID_RECORD)
-    #[error("the records of the batch cannot be decompressed: {0}")]
+    #[error("could not decompress the records of the batch: {0}")]
     Decompression(#[from] CompressionError),
     /// A record's fields do not fit its bytes. (INVALID_RECORD)
     #[error("record {index} of the batch is malformed: {what}")]

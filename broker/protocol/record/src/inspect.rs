@@ -11,9 +11,9 @@ use crate::section::{Section, next_record};
 /// Record errors that one refusal names. Kafka names all of them; the rest here only count.
 pub const MAX_RECORD_ERRORS: usize = 100;
 
-/// What the records of a batch say, beside being right.
+/// Values that are collected from the records of a valid batch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Findings {
+pub(crate) struct RecordSummary {
     pub(crate) max_timestamp: i64,
     /// The first record whose offset is not its index.
     pub(crate) misnumbered: Option<i32>,
@@ -25,11 +25,11 @@ pub(crate) fn inspect(
     section: &mut impl Section,
     rules: &Rules,
     now_ms: i64,
-) -> Result<Findings, BatchError> {
+) -> Result<RecordSummary, BatchError> {
     let allowed = rules.timestamps(now_ms);
     let mut index = 0;
-    let mut findings = Findings { max_timestamp: NO_TIMESTAMP, misnumbered: None };
-    let mut refused = Refused::default();
+    let mut findings = RecordSummary { max_timestamp: NO_TIMESTAMP, misnumbered: None };
+    let mut refused = RejectedRecords::default();
     while let Some(record) = next_record(section).map_err(|fault| fault.in_record(index))? {
         if index == header.records_count {
             return Err(count_error(header, index + 1));
@@ -58,14 +58,14 @@ fn count_error(header: &BatchHeader, found: i32) -> BatchError {
     BatchError::Count { count, last_offset_delta, found: Some(found) }
 }
 
-/// The refused records of one batch.
+/// The rejected records of one batch.
 #[derive(Default)]
-struct Refused {
+struct RejectedRecords {
     records: Vec<RecordError>,
     any_time: bool,
 }
 
-impl Refused {
+impl RejectedRecords {
     fn key(&mut self, index: i32) {
         self.push(index, || "Compacted topic cannot accept message without key".to_owned());
     }

@@ -1,8 +1,8 @@
-//! Record batches, version 2: the bytes that a Kafka producer sends, that the log keeps and that consumers get.
+//! Kafka record batches, version 2: the format that producers send, the log stores and consumers receive.
 //!
-//! A batch is never re-encoded on the hot path. Its 61-byte header is read ([`BatchHeader`]), the batch is checked
-//! against the topic's rules ([`Validator`]), and what only the broker knows (base offset, leader epoch, append time)
-//! is patched in place. Decompression is bounded by a limit that the caller states.
+//! A batch is never re-encoded on the hot path. The broker parses its 61-byte header ([`BatchHeader`]), validates the batch
+//! against the topic's rules ([`Validator`]), and sets the base offset, leader epoch and append time in place. Decompression is
+//! bounded by a limit that the caller sets.
 //!
 //! ```text
 //!   0         8      12      16  17   21    23     27     35     43     51    53     57     61
@@ -11,10 +11,10 @@
 //!   '---- patched in place ----'     '------------------ covered by the CRC -------------------------'
 //! ```
 //!
-//! Way in: [`Validator`] for what producers send, [`Records`] to read records, [`BatchBuilder`] to make a batch,
-//! [`Batches`] to split a run of batches.
+//! Entry points: [`Validator`] validates produced batches, [`Records`] reads records, [`BatchBuilder`] builds a batch, and
+//! [`Batches`] splits a sequence of batches.
 //!
-//! It does not know: topics, offsets' meaning, I/O, clocks (times are arguments), Kafka's error codes.
+//! Out of scope: topics, offset assignment, I/O, clocks (times are arguments) and Kafka's error codes.
 
 mod batches;
 mod builder;

@@ -84,22 +84,22 @@ pub(crate) fn next_record(section: &mut impl Section) -> Result<Option<Outline>,
         return Ok(None);
     }
     let mut at = 0;
-    let length = varint::read_i32(bytes, &mut at).ok_or("its length is cut off")?;
-    let length = usize::try_from(length).map_err(|_| "its length is negative")?;
+    let length = varint::read_i32(bytes, &mut at).ok_or("the record length is truncated")?;
+    let length = usize::try_from(length).map_err(|_| "the record length is negative")?;
     let start = at;
     // One byte of attributes, of which Kafka uses none.
     at += 1;
-    let timestamp_delta = varint::read_i64(bytes, &mut at).ok_or("its timestamp is cut off")?;
-    let offset_delta = varint::read_i32(bytes, &mut at).ok_or("its offset is cut off")?;
-    let key = varint::read_i32(bytes, &mut at).ok_or("its key is cut off")?;
+    let timestamp_delta = varint::read_i64(bytes, &mut at).ok_or("the timestamp delta is truncated")?;
+    let offset_delta = varint::read_i32(bytes, &mut at).ok_or("the offset delta is truncated")?;
+    let key = varint::read_i32(bytes, &mut at).ok_or("the key is truncated")?;
     section.pass(at);
-    let mut rest = Rest { section, bytes: length.checked_sub(at - start).ok_or(TOO_SHORT)? };
+    let mut rest = RecordReader { section, bytes: length.checked_sub(at - start).ok_or(TOO_SHORT)? };
     rest.skip(key)?;
     let value = rest.number()?;
     rest.skip(value)?;
     let headers = rest.number()?;
     if headers < 0 {
-        return Err("its header count is negative".into());
+        return Err("the header count is negative".into());
     }
     for _ in 0..headers {
         let key = rest.number()?;
@@ -111,24 +111,24 @@ pub(crate) fn next_record(section: &mut impl Section) -> Result<Option<Outline>,
         rest.skip(value)?;
     }
     if rest.bytes > 0 {
-        return Err("it is longer than its parts".into());
+        return Err("the record length exceeds the size of its fields".into());
     }
     Ok(Some(Outline { timestamp_delta, offset_delta, has_key: key >= 0 }))
 }
 
-const TOO_SHORT: &str = "it is shorter than its parts";
+const TOO_SHORT: &str = "the record length is less than the size of its fields";
 
-/// What was not read yet of a record.
-struct Rest<'a, S> {
+/// Reads the remaining fields of one record.
+struct RecordReader<'a, S> {
     section: &'a mut S,
     bytes: usize,
 }
 
-impl<S: Section> Rest<'_, S> {
+impl<S: Section> RecordReader<'_, S> {
     #[inline]
     fn number(&mut self) -> Result<i32, Fault> {
         let mut at = 0;
-        let number = varint::read_i32(self.section.ahead()?, &mut at).ok_or("it is cut off")?;
+        let number = varint::read_i32(self.section.ahead()?, &mut at).ok_or("the record is truncated")?;
         self.section.pass(at);
         self.bytes = self.bytes.checked_sub(at).ok_or(TOO_SHORT)?;
         Ok(number)
@@ -138,9 +138,9 @@ impl<S: Section> Rest<'_, S> {
     #[inline]
     fn skip(&mut self, length: i32) -> Result<(), Fault> {
         let Ok(length) = usize::try_from(length) else {
-            return if length == -1 { Ok(()) } else { Err("a length is negative".into()) };
+            return if length == -1 { Ok(()) } else { Err("a field length is negative".into()) };
         };
         self.bytes = self.bytes.checked_sub(length).ok_or(TOO_SHORT)?;
-        if self.section.skip(length)? { Ok(()) } else { Err("it is cut off".into()) }
+        if self.section.skip(length)? { Ok(()) } else { Err("the record is truncated".into()) }
     }
 }

@@ -9,7 +9,7 @@ use crate::builder::seal;
 use crate::decompress::{Decompressors, decompress};
 use crate::error::{BatchError, RecordError};
 use crate::header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, batch_crc};
-use crate::inspect::{Findings, inspect};
+use crate::inspect::{RecordSummary, inspect};
 use crate::rules::{Origin, Rules, TargetCompression};
 use crate::{Compression, compress, walk};
 
@@ -101,10 +101,10 @@ impl Validator<'_> {
         source: Compression,
     ) -> Result<Validated, BatchError> {
         let section = &batch[HEADER_BYTES..];
-        let Findings { max_timestamp, misnumbered } = match source {
+        let RecordSummary { max_timestamp, misnumbered } = match source {
             Compression::None => inspect(&header, &mut &*section, self.rules, self.now_ms)?,
             _ if !self.check_compressed && self.rules.are_met_by(&header, self.now_ms) => {
-                Findings { max_timestamp: header.max_timestamp, misnumbered: None }
+                RecordSummary { max_timestamp: header.max_timestamp, misnumbered: None }
             }
             source => self.decompressors.read(source, section, self.rules.decompress_limit, |window| {
                 inspect(&header, window, self.rules, self.now_ms)
@@ -116,7 +116,7 @@ impl Validator<'_> {
                 Ok(Validated { header, batch })
             }
             Some(_) if source == Compression::None => self.rebuild(header, &batch, source, source, None),
-            Some(index) => Err(BatchError::Malformed { index, what: "its offset is not the next one" }),
+            Some(index) => Err(BatchError::Malformed { index, what: "the offset delta is not consecutive" }),
         }
     }
 

@@ -23,25 +23,25 @@ pub(crate) struct Layout {
 #[inline]
 pub(crate) fn record(bytes: &[u8], start: usize) -> Result<Layout, &'static str> {
     let mut at = start;
-    let length = varint::read_i32(bytes, &mut at).ok_or("its length is cut off")?;
-    let length = usize::try_from(length).map_err(|_| "its length is negative")?;
-    let end = at.checked_add(length).filter(|end| *end <= bytes.len()).ok_or("it is cut off")?;
+    let length = varint::read_i32(bytes, &mut at).ok_or("the record length is truncated")?;
+    let length = usize::try_from(length).map_err(|_| "the record length is negative")?;
+    let end = at.checked_add(length).filter(|end| *end <= bytes.len()).ok_or("the record is truncated")?;
     let bytes = &bytes[..end];
     // One byte of attributes, of which Kafka uses none.
     at += 1;
-    let timestamp_delta = varint::read_i64(bytes, &mut at).ok_or("its timestamp is cut off")?;
-    let offset_delta = varint::read_i32(bytes, &mut at).ok_or("its offset is cut off")?;
+    let timestamp_delta = varint::read_i64(bytes, &mut at).ok_or("the timestamp delta is truncated")?;
+    let offset_delta = varint::read_i32(bytes, &mut at).ok_or("the offset delta is truncated")?;
     let rest = at;
-    let key = nullable(bytes, &mut at).ok_or("its key does not fit")?;
-    let value = nullable(bytes, &mut at).ok_or("its value does not fit")?;
-    let count = varint::read_i32(bytes, &mut at).ok_or("its header count is cut off")?;
-    let count = usize::try_from(count).map_err(|_| "its header count is negative")?;
+    let key = nullable(bytes, &mut at).ok_or("the key has an invalid length")?;
+    let value = nullable(bytes, &mut at).ok_or("the value has an invalid length")?;
+    let count = varint::read_i32(bytes, &mut at).ok_or("the header count is truncated")?;
+    let count = usize::try_from(count).map_err(|_| "the header count is negative")?;
     // A header takes two bytes or more.
     if count > (end - at) / 2 {
-        return Err("it claims more headers than it has bytes for");
+        return Err("the header count is too large for the size of the record");
     }
     if count == 0 && at != end {
-        return Err("it is longer than its parts");
+        return Err("the record length exceeds the size of its fields");
     }
     Ok(Layout { timestamp_delta, offset_delta, rest, key, value, headers: (count, at), end })
 }
@@ -55,11 +55,11 @@ pub(crate) fn walk_headers(
     let bytes = &bytes[..layout.end];
     let (count, mut at) = layout.headers;
     for _ in 0..count {
-        let key = nullable(bytes, &mut at).flatten().ok_or("a header's key does not fit")?;
-        let value = nullable(bytes, &mut at).ok_or("a header's value does not fit")?;
+        let key = nullable(bytes, &mut at).flatten().ok_or("a header key has an invalid length")?;
+        let value = nullable(bytes, &mut at).ok_or("a header value has an invalid length")?;
         each(key, value);
     }
-    if at == layout.end { Ok(()) } else { Err("it is longer than its parts") }
+    if at == layout.end { Ok(()) } else { Err("the record length exceeds the size of its fields") }
 }
 
 /// Appends a record of `section` with another timestamp delta.

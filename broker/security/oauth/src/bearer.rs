@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::{Identity, Mechanism, Negotiation, Principal, Proven, SaslError, Step};
-use aquifer_runtime::{CancellationToken, Clock};
+use aquifer_runtime::{Backoff, CancellationToken, Clock};
 use aquifer_tls::TlsOptions;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
@@ -75,7 +75,7 @@ impl OAuthBearer {
         loop {
             let pause = match failures {
                 0 => self.refresh,
-                _ => self.backoff.0.saturating_mul(1 << (failures - 1).min(20)).min(self.backoff.1),
+                _ => Backoff::new(self.backoff.0, self.backoff.1).nth_delay(failures - 1),
             };
             // A provider that is away is not asked more often because many clients wait for it.
             let wanted = async { if failures == 0 { self.wanted.notified().await } else { pending().await } };

@@ -53,7 +53,7 @@ fn refused(options: TlsOptions) -> String {
 fn what_is_wrong_is_told_with_file_reason_and_remedy() {
     let ((key, certificate), (other, _)) = (keystore(-1, 400), keystore(-1, 400));
     let cases = [
-        (other + &certificate, "does not belong to the first certificate"),
+        (other + &certificate, "does not match the first certificate"),
         (certificate.clone(), "no private key"),
         (key.clone(), "no private key with a certificate"),
     ];

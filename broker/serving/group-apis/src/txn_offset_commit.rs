@@ -3,7 +3,7 @@
 use aquifer_access::{Operation, Resource};
 use aquifer_coordinator::{OffsetsLog, TransactionalProducer};
 use aquifer_groups::{CommitRequest, GroupError, Groups, OFFSETS_TOPIC, OffsetToCommit, TopicPartition};
-use aquifer_partition::Moment;
+use aquifer_partition::VerificationGuard;
 use aquifer_server::handler::{Answer, Call, Failure, VerifyOptions, owned};
 use aquifer_transactions::{Partitions, Producer};
 use kafka_protocol::ResponseError as Code;
@@ -97,9 +97,9 @@ async fn verify(
     producer: Producer,
     group_id: &str,
     options: VerifyOptions,
-) -> Result<Moment, Failure> {
+) -> Result<VerificationGuard, Failure> {
     let local = &call.services().partitions;
-    let noted = local.moment();
+    let noted = local.verification_guard();
     let Some(index) = groups.partition_of(group_id) else {
         return Err(Failure::new(options.retry, "The group coordinator is not available."));
     };

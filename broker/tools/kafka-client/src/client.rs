@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_runtime::Backoff;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -98,7 +99,7 @@ impl Client {
         F: Future<Output = Result<T, ClientError>>,
     {
         let begun = Instant::now();
-        let mut pause = self.options.retry_backoff;
+        let mut backoff = Backoff::new(self.options.retry_backoff, self.options.retry_backoff_max);
         loop {
             let error = match attempt().await {
                 Err(error) if error.is_retriable() && self.answered().is_some() => error,
@@ -106,11 +107,11 @@ impl Client {
             };
             *self.leaders.lock() = Arc::default();
             let limit = if error.is_unknown_topic() { NEW_TOPIC_LIMIT } else { self.options.api_timeout };
+            let pause = backoff.next_delay();
             if begun.elapsed() + pause > limit {
                 return Err(error);
             }
             sleep(pause).await;
-            pause = (pause * 2).min(self.options.retry_backoff_max);
         }
     }
 

@@ -22,7 +22,12 @@ pub(super) fn update(image: &mut Image, command: &UpdateFeatures) -> Result<Outc
 /// See [`Image::check_features`].
 pub(crate) fn check_update(image: &Image, command: &UpdateFeatures) -> Result<(), Rejection> {
     let names: BTreeSet<&str> = command.updates.iter().map(|update| update.feature.as_str()).collect();
-    check_count("features of an update, each named once", names.len(), command.updates.len(), MAX_FEATURES)?;
+    check_count(
+        "features in an update (each may be listed only once)",
+        names.len(),
+        command.updates.len(),
+        MAX_FEATURES,
+    )?;
     for update in &command.updates {
         check(image, update).map_err(|reason| Rejection::InvalidFeatureUpdate {
             feature: update.feature.chars().take(64).collect(),
@@ -44,14 +49,14 @@ fn check(image: &Image, update: &FeatureUpdate) -> Result<(), String> {
     let present = image.feature(feature);
     match change {
         FeatureChange::Upgrade if level < present => {
-            Err("Its version is lowered only by a safe or an unsafe downgrade.".to_owned())
+            Err("Lowering the version requires a safe or an unsafe downgrade.".to_owned())
         }
         FeatureChange::SafeDowngrade | FeatureChange::UnsafeDowngrade if level > present => {
-            Err("A downgrade does not lead to a newer version.".to_owned())
+            Err("A downgrade cannot raise the version.".to_owned())
         }
         // Each level of it brought something that releases before cannot read.
         _ if level < present && feature == AQUIFER_VERSION => Err(format!(
-            "The metadata may hold what version {level} cannot express, so that nothing leads back from {present}."
+            "The metadata may contain data that version {level} cannot represent, so a downgrade from version {present} is not supported."
         )),
         _ => Ok(()),
     }

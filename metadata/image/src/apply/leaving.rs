@@ -64,7 +64,7 @@ pub(super) fn unregister(image: &mut Image, command: &UnregisterBroker) -> Resul
     if let Some(broker) = image.broker(node) {
         let reason = match broker.leaving {
             Some(Leaving::Decommission) => left_of(image, node).into_iter().next(),
-            _ => Some("it was not drained for good".to_owned()),
+            _ => Some("it is not being decommissioned".to_owned()),
         };
         if let Some(reason) = reason {
             return Err(Rejection::BrokerInUse { node, reason });
@@ -84,17 +84,20 @@ pub(crate) fn left_of(image: &Image, node: NodeId) -> Vec<String> {
     }
     let dead: Vec<_> = left_by(image, node).map(|segment| segment.id.to_string()).collect();
     if !dead.is_empty() {
-        left.push(format!("its takeover is not over: WAL segments to be ended are {}", dead.join(", ")));
+        left.push(format!(
+            "its takeover is not complete: WAL segments {} have not been recovered yet",
+            dead.join(", ")
+        ));
     }
     for segment in image.segments().filter(|segment| segment.owner != node) {
         if segment.members.iter().any(|member| member.node == node) {
-            left.push(format!("WAL segment {} of broker {} has a copy on it", segment.id, segment.owner));
+            left.push(format!("it holds a copy of WAL segment {} of broker {}", segment.id, segment.owner));
         }
     }
     let parked = spool::needing(image, node);
     if parked > 0 {
         left.push(format!(
-            "its spool has {} that too few other brokers have, and the object store has not yet",
+            "its spool holds {} not yet uploaded to the object store or replicated to enough other brokers",
             Counted(parked, "object")
         ));
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::objects::{self, Standing};
+use super::objects::{self, CommitStatus};
 use super::{check_count, check_epoch};
 use crate::command::{KeptRecords, MarkCompacted, MergeRanges, MergedRange, Outcome, objects_read};
 use crate::entities::{Commit, RangeMeta};
@@ -18,7 +18,7 @@ pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome,
     check_epoch(image, node, broker_epoch)?;
     let fingerprint = objects::fingerprint(size_bytes, ranges.iter().flat_map(words));
     let standing = objects::standing(image, object, (node, broker_epoch), fingerprint)?;
-    let Standing::New { deadline_ms } = standing else { return Ok(Outcome::Done) };
+    let CommitStatus::New { deadline_ms } = standing else { return Ok(Outcome::Done) };
     check(command)?;
     objects::enter(image, object, deadline_ms, Commit { at_ms: now_ms, size_bytes, fingerprint });
     for range in ranges {
@@ -36,18 +36,18 @@ fn words(range: &MergedRange) -> impl Iterator<Item = u64> + use<> {
 }
 
 fn check(command: &MergeRanges) -> Result<(), Rejection> {
-    check_count("ranges of an object", command.ranges.len(), 0, MAX_RANGES_PER_OBJECT)?;
+    check_count("ranges in an object", command.ranges.len(), 0, MAX_RANGES_PER_OBJECT)?;
     let mut streams = BTreeSet::new();
     for &MergedRange { stream, first, end, kept, .. } in &command.ranges {
         let invalid = |reason| Rejection::InvalidRange { object: command.object, stream, reason };
         if !streams.insert(stream) {
-            return Err(invalid("the object has two ranges of it".to_owned()));
+            return Err(invalid("the object has two ranges for this stream".to_owned()));
         }
         let Some(KeptRecords { records, bytes, .. }) = kept else { continue };
         if records > end.saturating_sub(first) || bytes > command.size_bytes {
             let size = command.size_bytes;
             let reason = format!(
-                "{records} records of {bytes} bytes do not fit into {first} to {end} and an object of {size} bytes"
+                "{records} records of {bytes} bytes do not fit into offsets {first} to {end} and an object of {size} bytes"
             );
             return Err(invalid(reason));
         }
@@ -95,7 +95,7 @@ fn replace(image: &mut Image, command: &MergeRanges, merged: MergedRange) {
 
 pub(super) fn mark_compacted(image: &mut Image, command: &MarkCompacted) -> Result<Outcome, Rejection> {
     check_epoch(image, command.node, command.broker_epoch)?;
-    check_count("streams that are compacted", command.streams.len(), 0, MAX_TRIMS_PER_COMMAND)?;
+    check_count("streams to mark as compacted", command.streams.len(), 0, MAX_TRIMS_PER_COMMAND)?;
     for &(id, compacted) in &command.streams {
         if let Some(stream) = image.streams.get_mut(&id) {
             stream.compacted = stream.compacted.max(compacted.min(stream.end));

@@ -82,7 +82,7 @@ pub(super) fn cancel(image: &mut Image, key: (TopicId, i32)) {
 
 pub(super) fn hand_over(image: &mut Image, command: &HandOver) -> Result<Outcome, Rejection> {
     check_epoch(image, command.node, command.broker_epoch)?;
-    check_count("partitions handed over", command.partitions.len(), 0, MAX_MOVES_PER_COMMAND)?;
+    check_count("partitions to hand over", command.partitions.len(), 0, MAX_MOVES_PER_COMMAND)?;
     let mut kept = Vec::new();
     for asked in &command.partitions {
         match may_go(image, command.node, asked) {

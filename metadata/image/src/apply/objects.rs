@@ -48,14 +48,14 @@ pub(super) fn prepare(image: &mut Image, command: &PrepareObjects) -> Result<Out
 pub(super) fn commit(image: &mut Image, command: &CommitObject) -> Result<Outcome, Rejection> {
     check_epoch(image, command.node, command.broker_epoch)?;
     match check_commit(image, command, command.node)? {
-        Standing::Repeated => {}
-        Standing::New { deadline_ms } => carry_out(image, command, deadline_ms),
+        CommitStatus::Repeated => {}
+        CommitStatus::New { deadline_ms } => carry_out(image, command, deadline_ms),
     }
     Ok(Outcome::ObjectCommitted { gone: gone(image, command) })
 }
 
-/// What a valid commit is.
-pub(super) enum Standing {
+/// Whether a valid commit is new or a repetition.
+pub(super) enum CommitStatus {
     /// Carried out before.
     Repeated,
     /// To be carried out.
@@ -67,10 +67,10 @@ pub(super) fn check_commit(
     image: &Image,
     command: &CommitObject,
     leader: NodeId,
-) -> Result<Standing, Rejection> {
+) -> Result<CommitStatus, Rejection> {
     let by = (command.node, command.broker_epoch);
     let standing = standing(image, command.object, by, fingerprint_of(command))?;
-    if let Standing::New { .. } = standing {
+    if let CommitStatus::New { .. } = standing {
         check_ranges(image, command, leader)?;
     }
     Ok(standing)
@@ -82,12 +82,12 @@ pub(super) fn standing(
     object: ObjectId,
     by: (NodeId, BrokerEpoch),
     fingerprint: u64,
-) -> Result<Standing, Rejection> {
+) -> Result<CommitStatus, Rejection> {
     match image.object(object) {
         None => Err(Rejection::UnknownObject { object }),
         Some(&ObjectState::Prepared { node: owner, broker_epoch: owner_epoch, deadline_ms }) => {
             if (owner, owner_epoch) == by {
-                Ok(Standing::New { deadline_ms })
+                Ok(CommitStatus::New { deadline_ms })
             } else {
                 Err(Rejection::ForeignObject { object, owner, owner_epoch })
             }
@@ -98,7 +98,7 @@ pub(super) fn standing(
             | ObjectState::Marked { commit: Some(present), .. },
         ) => {
             if present.fingerprint == fingerprint {
-                Ok(Standing::Repeated)
+                Ok(CommitStatus::Repeated)
             } else {
                 Err(Rejection::CommitConflict { object })
             }
@@ -157,10 +157,10 @@ fn gone(image: &Image, command: &CommitObject) -> Vec<StreamId> {
 /// Every range makes sense in itself, and those of streams that exist continue them (invariant O).
 fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result<(), Rejection> {
     let (object, ranges) = (command.object, &command.ranges);
-    check_count("ranges of an object", ranges.len(), 0, MAX_RANGES_PER_OBJECT)?;
+    check_count("ranges in an object", ranges.len(), 0, MAX_RANGES_PER_OBJECT)?;
     if command.size_bytes > MAX_OBJECT_BYTES {
         let (given, most) = (command.size_bytes, MAX_OBJECT_BYTES);
-        let what = "bytes of an object".to_owned();
+        let what = "bytes in an object".to_owned();
         return Err(Rejection::OutOfLimits { what, given, least: 0, most });
     }
     let mut streams: Vec<StreamId> = ranges.iter().map(|range| range.stream).collect();
@@ -173,14 +173,14 @@ fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result
         let StreamRange { stream, first, end, records, bytes, .. } = *range;
         let invalid = |reason| Rejection::InvalidRange { object, stream, reason };
         if first >= end || end > MAX_OFFSET {
-            return Err(invalid(format!("{first} to {end} is not a range of offsets")));
+            return Err(invalid(format!("{first} to {end} is not a valid offset range")));
         }
         if records > end - first {
-            return Err(invalid(format!("{records} records have more offsets than {first} to {end}")));
+            return Err(invalid(format!("{records} records do not fit into offsets {first} to {end}")));
         }
         if bytes > command.size_bytes {
             let size = command.size_bytes;
-            return Err(invalid(format!("{bytes} bytes do not fit into an object of {size}")));
+            return Err(invalid(format!("{bytes} bytes do not fit into an object of {size} bytes")));
         }
         let Some(found) = image.stream(stream) else { continue };
         check_leads(image, leader, found)?;

@@ -8,7 +8,7 @@ use crate::limits::{MAX_CONFIGS_PER_RESOURCE, MAX_QUOTAS, MAX_SECURITY_CHANGES};
 use crate::rejection::Rejection;
 
 pub(super) fn alter(image: &mut Image, command: &AlterQuotas) -> Result<Outcome, Rejection> {
-    check_count("changes of quotas", command.changes.len(), 1, MAX_SECURITY_CHANGES)?;
+    check_count("quota changes", command.changes.len(), 1, MAX_SECURITY_CHANGES)?;
     let mut quotas = image.security.quotas.clone();
     for QuotaChange { entity, values: changes } in &command.changes {
         let mut values = quotas.get(entity).cloned().unwrap_or_default();

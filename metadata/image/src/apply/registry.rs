@@ -45,7 +45,7 @@ pub(super) fn bootstrap(image: &mut Image, command: &Bootstrap) -> Result<Outcom
 pub(super) fn register_broker(image: &mut Image, command: &RegisterBroker) -> Result<Outcome, Rejection> {
     let node = command.node;
     if node > NodeId::MAX {
-        let reason = format!("a node id is at most {}", NodeId::MAX);
+        let reason = format!("a node id must not exceed {}", NodeId::MAX);
         return Err(Rejection::InvalidRegistration { node, reason });
     }
     if command.endpoints.iter().all(Supported::is_named_by) {
@@ -186,11 +186,11 @@ fn keep_configs(image: &mut Image, resource: &ConfigResource, configs: Configs) 
 /// A config's name and value can be kept.
 pub(super) fn check_config(name: &str, value: Option<&str>) -> Result<(), Rejection> {
     let reason = if name.is_empty() {
-        "a config needs a name".to_owned()
+        "the config name must not be empty".to_owned()
     } else if name.len() > MAX_CONFIG_NAME_BYTES {
-        format!("the name has {} bytes, at most {MAX_CONFIG_NAME_BYTES} are allowed", name.len())
+        format!("the name has {} bytes, but the maximum is {MAX_CONFIG_NAME_BYTES}", name.len())
     } else if let Some(value) = value.filter(|value| value.len() > MAX_CONFIG_VALUE_BYTES) {
-        format!("the value has {} bytes, at most {MAX_CONFIG_VALUE_BYTES} are allowed", value.len())
+        format!("the value has {} bytes, but the maximum is {MAX_CONFIG_VALUE_BYTES}", value.len())
     } else {
         return Ok(());
     };

@@ -18,7 +18,7 @@ use crate::security::{Acl, AclFilter, ScramKeys};
 
 pub(super) fn alter_acls(image: &mut Image, command: &AlterAcls) -> Result<Outcome, Rejection> {
     let changes = command.add.len() + command.remove.len();
-    check_count("changes of ACLs", changes, 1, MAX_SECURITY_CHANGES)?;
+    check_count("ACL changes", changes, 1, MAX_SECURITY_CHANGES)?;
     let mut acls = image.security.acls.clone();
     let by_filter = meant(&acls, &command.remove)?;
     for acl in by_filter.iter().flatten() {
@@ -50,7 +50,7 @@ fn meant(acls: &OrdSet<Acl>, filters: &[AclFilter]) -> Result<Vec<Vec<Acl>>, Rej
 }
 
 pub(super) fn alter_scram(image: &mut Image, command: &AlterScram) -> Result<Outcome, Rejection> {
-    check_count("changes of credentials", command.changes.len(), 1, MAX_SECURITY_CHANGES)?;
+    check_count("credential changes", command.changes.len(), 1, MAX_SECURITY_CHANGES)?;
     let (scram, unknown) = altered(image, &command.changes)?;
     image.security.scram = scram;
     image.changed.security = image.applied;
@@ -80,7 +80,7 @@ pub(super) fn altered(image: &Image, changes: &[ScramChange]) -> Result<(Scram, 
 }
 
 pub(super) fn alter_tokens(image: &mut Image, command: &AlterTokens) -> Result<Outcome, Rejection> {
-    check_count("changes of delegation tokens", command.changes.len(), 1, MAX_SECURITY_CHANGES)?;
+    check_count("delegation token changes", command.changes.len(), 1, MAX_SECURITY_CHANGES)?;
     let mut tokens = image.security.tokens.clone();
     for change in &command.changes {
         match change {

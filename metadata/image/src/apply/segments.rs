@@ -15,7 +15,7 @@ pub(super) fn open(image: &mut Image, command: &OpenSegment) -> Result<Outcome, 
     check_epoch(image, command.node, command.broker_epoch)?;
     check_members(image, command.node, &command.members, command.needed)?;
     let OpenSegment { node, broker_epoch, disk, ref members, needed } = *command;
-    let segment = insert(image, Opening { node, broker_epoch, disk, members, needed, continues: None });
+    let segment = insert(image, NewSegment { node, broker_epoch, disk, members, needed, continues: None });
     Ok(Outcome::SegmentOpened { segment })
 }
 
@@ -30,26 +30,28 @@ pub(super) fn roll(image: &mut Image, command: &RollSegment) -> Result<Outcome, 
     let segment = owned(image, id, node)?.ok_or(Rejection::UnknownSegment { segment: id })?;
     let reason = match segment.state {
         SegmentState::Open if segment.broker_epoch != broker_epoch => {
-            "an earlier process of its owner wrote it".to_owned()
+            "the segment was written by a previous process of its owner".to_owned()
         }
         SegmentState::Open => {
             let segment = image.segments.get_mut(&id).expect("just looked up");
             Arc::make_mut(segment).state = SegmentState::Closed { end_lsn };
-            let segment = insert(image, Opening { node, broker_epoch, disk, members, needed, continues });
+            let segment = insert(image, NewSegment { node, broker_epoch, disk, members, needed, continues });
             return Ok(Outcome::SegmentOpened { segment });
         }
-        SegmentState::Closed { end_lsn } => format!("it is closed at LSN {end_lsn}"),
+        SegmentState::Closed { end_lsn } => format!("the segment is already closed at LSN {end_lsn}"),
         SegmentState::Sealing { at } => sealed(at),
     };
     Err(Rejection::SegmentEndDecided { segment: id, end_lsn, reason })
 }
 
 fn sealed(at: LogIndex) -> String {
-    format!("its owner was fenced by entry {at}, the recoverers decide its end")
+    format!(
+        "its owner was fenced at metadata log entry {at}, so the takeover determines where the segment ends"
+    )
 }
 
 /// A segment that is about to be opened.
-struct Opening<'a> {
+struct NewSegment<'a> {
     node: NodeId,
     broker_epoch: BrokerEpoch,
     disk: DiskId,
@@ -58,8 +60,8 @@ struct Opening<'a> {
     continues: Option<(SegmentId, u64)>,
 }
 
-fn insert(image: &mut Image, opening: Opening<'_>) -> SegmentId {
-    let Opening { node, broker_epoch, disk, members, needed, continues } = opening;
+fn insert(image: &mut Image, opening: NewSegment<'_>) -> SegmentId {
+    let NewSegment { node, broker_epoch, disk, members, needed, continues } = opening;
     let (id, state) = (SegmentId::from(image.applied), SegmentState::Open);
     let (owner, members) = (node, members.to_vec());
     let segment = Segment { id, owner, broker_epoch, disk, members, state, needed, continues };
@@ -75,7 +77,7 @@ fn check_members(
     needed: u32,
 ) -> Result<(), Rejection> {
     check_count("mirrors of a WAL segment", members.len(), 0, MAX_SEGMENT_MEMBERS)?;
-    check_count("copies for an acknowledgement", needed as usize, 0, members.len() + 1)?;
+    check_count("copies required for an acknowledgement", needed as usize, 0, members.len() + 1)?;
     for (at, member) in members.iter().enumerate() {
         if image.broker(member.node).is_none() {
             return Err(Rejection::UnknownBroker { node: member.node });
@@ -100,7 +102,7 @@ pub(super) fn close(image: &mut Image, command: &CloseSegment) -> Result<Outcome
         }
         SegmentState::Closed { end_lsn: decided } if decided == end_lsn => Ok(Outcome::Done),
         SegmentState::Closed { end_lsn: decided } => {
-            let reason = format!("it is closed at LSN {decided}");
+            let reason = format!("the segment is already closed at LSN {decided}");
             Err(Rejection::SegmentEndDecided { segment: id, end_lsn, reason })
         }
         SegmentState::Sealing { at } => {

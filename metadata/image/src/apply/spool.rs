@@ -14,7 +14,7 @@ use crate::rejection::Rejection;
 pub(super) fn park(image: &mut Image, command: &ParkObject) -> Result<Outcome, Rejection> {
     let ParkObject { node, broker_epoch, object, size_bytes, ref holders, seen } = *command;
     check_epoch(image, node, broker_epoch)?;
-    check_count("holders of an object", holders.len(), 1, MAX_SEGMENT_MEMBERS + 1)?;
+    check_count("spool replicas of an object", holders.len(), 1, MAX_SEGMENT_MEMBERS + 1)?;
     if let Some(&node) = holders.iter().find(|holder| image.broker(**holder).is_none()) {
         return Err(Rejection::UnknownBroker { node });
     }
@@ -41,7 +41,7 @@ pub(super) fn park(image: &mut Image, command: &ParkObject) -> Result<Outcome, R
 
 pub(super) fn drop_copies(image: &mut Image, command: &DropCopies) -> Result<Outcome, Rejection> {
     check_epoch(image, command.node, command.broker_epoch)?;
-    check_count("copies to drop", command.objects.len(), 0, MAX_OBJECTS_PER_COMMAND)?;
+    check_count("spool replicas to drop", command.objects.len(), 0, MAX_OBJECTS_PER_COMMAND)?;
     for object in &command.objects {
         if let Some(parked) = image.parked.get_mut(object).filter(|parked| parked.changed_at <= command.seen)
         {

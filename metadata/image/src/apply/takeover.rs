@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use aquifer_types::{NodeId, TopicId};
 
-use super::objects::{self, Standing};
+use super::objects::{self, CommitStatus};
 use super::{check_count, check_epoch};
 use crate::command::{CommitObject, Outcome, RecoveredObject, SegmentEnd, TakeOver};
 use crate::entities::{Segment, SegmentState};
@@ -57,8 +57,8 @@ fn done_before(image: &Image, command: &TakeOver, commits: &[CommitObject]) -> R
         return Ok(gone && !command.segments.is_empty());
     }
     for commit in commits {
-        if !matches!(objects::check_commit(image, commit, command.owner), Ok(Standing::Repeated)) {
-            return Err(conflict(command, "another recoverer was faster".to_owned()));
+        if !matches!(objects::check_commit(image, commit, command.owner), Ok(CommitStatus::Repeated)) {
+            return Err(conflict(command, "another broker completed the takeover first".to_owned()));
         }
     }
     Ok(true)
@@ -77,7 +77,10 @@ fn check_segments(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
     let named: BTreeSet<_> = command.segments.iter().map(|end| end.segment).collect();
     let left: BTreeSet<_> = left_by(image, command.owner).map(|segment| segment.id).collect();
     if named != left || named.len() != command.segments.len() {
-        return Err(conflict(command, format!("it names the segments {named:?}, left are {left:?}")));
+        return Err(conflict(
+            command,
+            format!("the request lists segments {named:?}, but the remaining segments are {left:?}"),
+        ));
     }
     for &SegmentEnd { segment: id, sealed_at, end_lsn } in &command.segments {
         let segment = image.segment(id).expect("the sets are equal");
@@ -88,10 +91,13 @@ fn check_segments(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
         };
         if !fits {
             let state = segment.state;
-            return Err(conflict(command, format!("segment {id} is {state:?} by now")));
+            return Err(conflict(command, format!("segment {id} is now in state {state:?}")));
         }
         if segment.continues.is_some_and(|(_, base)| end_lsn < base) {
-            return Err(conflict(command, format!("segment {id} cannot end before it begins, at {end_lsn}")));
+            return Err(conflict(
+                command,
+                format!("segment {id} cannot end at LSN {end_lsn}, which is before its start"),
+            ));
         }
     }
     Ok(())
@@ -101,8 +107,8 @@ fn check_segments(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
 fn check_commits(image: &Image, command: &TakeOver, commits: &[CommitObject]) -> Result<Vec<i64>, Rejection> {
     let (mut streams, mut ids, mut deadlines) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for commit in commits {
-        let Standing::New { deadline_ms } = objects::check_commit(image, commit, command.owner)? else {
-            return Err(conflict(command, format!("object {} is committed already", commit.object)));
+        let CommitStatus::New { deadline_ms } = objects::check_commit(image, commit, command.owner)? else {
+            return Err(conflict(command, format!("object {} is already committed", commit.object)));
         };
         deadlines.push(deadline_ms);
         let once =
@@ -110,7 +116,7 @@ fn check_commits(image: &Image, command: &TakeOver, commits: &[CommitObject]) ->
         if !once {
             return Err(conflict(
                 command,
-                format!("object {} or a stream of it is named twice", commit.object),
+                format!("object {} or one of its streams is listed twice", commit.object),
             ));
         }
     }
@@ -124,13 +130,19 @@ fn check_commits(image: &Image, command: &TakeOver, commits: &[CommitObject]) ->
 fn check_leaders(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
     let live = image.broker(command.owner).is_some_and(|owner| owner.fenced.is_none());
     if live && !command.leaders.is_empty() {
-        return Err(conflict(command, "the broker came back and leads on".to_owned()));
+        return Err(conflict(
+            command,
+            "the broker has rejoined the cluster and remains the leader".to_owned(),
+        ));
     }
     let mut moved = BTreeSet::new();
     for &(topic, partition, leader) in &command.leaders {
         let led = image.partition(topic, partition).and_then(|partition| partition.leader);
         if led != Some(command.owner) || !moved.insert((topic, partition)) {
-            return Err(conflict(command, format!("{topic}-{partition} is led by {led:?}, or named twice")));
+            return Err(conflict(
+                command,
+                format!("{topic}-{partition} is led by {led:?}, or is listed twice"),
+            ));
         }
         if image.broker(leader).is_none_or(|broker| broker.fenced.is_some()) {
             return Err(conflict(command, format!("broker {leader} cannot lead {topic}-{partition}")));
@@ -141,7 +153,7 @@ fn check_leaders(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
     match local {
         Some(segment) if !command.leaders.is_empty() => Err(conflict(
             command,
-            format!("segment {} has no mirrors: only its owner can end it", segment.id),
+            format!("segment {} has no mirrors, so only its owner can close it", segment.id),
         )),
         _ => Ok(()),
     }

@@ -66,11 +66,14 @@ pub(super) fn create_partitions(image: &mut Image, command: &CreatePartitions) -
     let invalid = |reason| Rejection::InvalidPartitions { topic: topic.name.to_string(), reason };
     if command.total <= present {
         let total = command.total;
-        return Err(invalid(format!("it has {present} partitions, which cannot become {total}")));
+        return Err(invalid(format!(
+            "the topic has {present} partitions, and the count cannot be changed to {total}"
+        )));
     }
     if usize::try_from(command.total - present) != Ok(added) {
         let total = command.total;
-        let reason = format!("{added} leaders were given to grow from {present} to {total} partitions");
+        let reason =
+            format!("{added} leaders were specified for an increase from {present} to {total} partitions");
         return Err(invalid(reason));
     }
     check_partition_count(&topic.name, added.saturating_add(usize::try_from(present).unwrap_or(usize::MAX)))?;
@@ -83,7 +86,9 @@ fn check_partition_count(topic: &str, count: usize) -> Result<(), Rejection> {
     if (1..=MAX_PARTITIONS_PER_TOPIC).contains(&count) {
         return Ok(());
     }
-    let reason = format!("{count} partitions were asked for, 1 to {MAX_PARTITIONS_PER_TOPIC} can be had");
+    let reason = format!(
+        "{count} partitions were requested, but the count must be between 1 and {MAX_PARTITIONS_PER_TOPIC}"
+    );
     Err(Rejection::InvalidPartitions { topic: topic.to_owned(), reason })
 }
 

@@ -116,7 +116,7 @@ fn a_registration_needs_an_endpoint_and_a_node_id_that_kafka_can_carry() {
     let mute = RegisterBroker { endpoints: Vec::new(), ..register(NODE, 2) };
     assert!(matches!(cluster.refused(mute), Rejection::InvalidRegistration { node: NODE, .. }));
     let huge = cluster.refused(register(NodeId(u32::MAX), 1));
-    assert!(huge.to_string().ends_with("a node id is at most 2147483647"), "{huge}");
+    assert!(huge.to_string().ends_with("a node id must not exceed 2147483647"), "{huge}");
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn a_broker_whose_release_is_too_old_is_told_so_in_words_that_it_knows() {
     let rejection = cluster.refused(register_first_release(OTHER, 2));
     assert!(matches!(rejection, Rejection::InvalidRegistration { node: OTHER, .. }), "{rejection:?}");
     let newest = Level::NEWEST.0;
-    let expected = format!("supports aquifer.version 1 to 1, and the cluster is at {newest}");
+    let expected = format!("supports aquifer.version 1 to 1, but the cluster is at level {newest}");
     assert!(rejection.to_string().contains(&expected), "{rejection}");
 }
 
@@ -84,9 +84,9 @@ fn an_update_is_checked_as_kafka_checks_it() {
     let cases = [
         ((AQUIFER_VERSION, -1, Upgrade), "cannot be less than 0"),
         ((AQUIFER_VERSION, newest + 1, Upgrade), "Broker 1 only supports versions 1 to"),
-        ((AQUIFER_VERSION, 1, Upgrade), "only by a safe or an unsafe downgrade"),
-        ((AQUIFER_VERSION, 1, SafeDowngrade), "nothing leads back"),
-        ((AQUIFER_VERSION, 1, UnsafeDowngrade), "nothing leads back"),
+        ((AQUIFER_VERSION, 1, Upgrade), "requires a safe or an unsafe downgrade"),
+        ((AQUIFER_VERSION, 1, SafeDowngrade), "cannot represent, so a downgrade"),
+        ((AQUIFER_VERSION, 1, UnsafeDowngrade), "cannot represent, so a downgrade"),
         (("no.such.feature", 1, Upgrade), "Broker 1 does not support this feature."),
         (("metadata.version", 31, Upgrade), "Broker 1 only supports versions 30 to 30."),
     ];
@@ -157,5 +157,5 @@ fn a_silent_controller_is_taken_for_what_its_broker_registered() {
     let here = || Some(Supported::here());
     assert_eq!(refusal(2, [None, here()]), None);
     let reason = refusal(2, [here(), None]).expect("refused");
-    assert!(reason.contains("Controller 9 does not say what it supports"), "{reason}");
+    assert!(reason.contains("Controller 9 did not report its supported features"), "{reason}");
 }

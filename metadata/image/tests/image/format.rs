@@ -366,7 +366,7 @@ fn a_later_format_is_refused_with_the_remedy() {
     bytes[1] = newest + 1;
     let error = decode_snapshot(&bytes).unwrap_err();
     assert_eq!(error, DecodeError::UnknownVersion { kind: "snapshot", found: newest + 1, newest });
-    assert!(error.to_string().contains("written by a later release"), "{error}");
+    assert!(error.to_string().contains("the later release of aquifer that wrote it"), "{error}");
 }
 
 #[test]
@@ -401,5 +401,5 @@ fn a_snapshot_that_contradicts_itself_is_refused() {
     let crc = crc32c::crc32c(&bytes[6..]);
     bytes[2..6].copy_from_slice(&crc.to_be_bytes());
     let error = decode_snapshot(&bytes).unwrap_err();
-    assert!(error.to_string().contains("stream 1 was never given out"), "{error}");
+    assert!(error.to_string().contains("stream id 1 was never allocated"), "{error}");
 }

@@ -111,12 +111,12 @@ fn a_node_is_forgotten_when_nothing_of_it_is_left() {
             "{rejection}"
         );
     };
-    in_use(&mut cluster, "not drained for good");
+    in_use(&mut cluster, "not being decommissioned");
     cluster.ok(DrainBroker { node: NODE, for_good: true });
     in_use(&mut cluster, "leads 2 partitions");
     cluster.ok(move_all(&cluster, OTHER));
     hand_over(&mut cluster);
-    in_use(&mut cluster, "has a copy on it");
+    in_use(&mut cluster, "holds a copy of WAL segment");
     cluster.ok(CloseSegment { segment: copied, node: OTHER, broker_epoch: cluster.epoch(OTHER), end_lsn: 9 });
     cluster.ok(ReleaseSegment { segment: copied, node: OTHER, broker_epoch: cluster.epoch(OTHER) });
     let epoch = cluster.epoch(NODE);
@@ -151,7 +151,10 @@ fn a_dead_brokers_mirrored_segments_keep_it_in_memory() {
     cluster.ok(OpenSegment { node: OTHER, broker_epoch, disk, members, needed: 0 });
     cluster.ok(FenceBroker { node: OTHER, broker_epoch });
     let left = cluster.image.left_of(OTHER);
-    assert!(left.iter().any(|reason| reason.contains("its takeover is not over: WAL segments")), "{left:?}");
+    assert!(
+        left.iter().any(|reason| reason.contains("its takeover is not complete: WAL segments")),
+        "{left:?}"
+    );
     assert!(left.iter().any(|reason| reason == "it leads 1 partition"), "{left:?}");
 }
 

@@ -79,7 +79,7 @@ fn only_the_leader_commits_and_trims() {
     };
     let rejection = cluster.refused(commit);
     assert_eq!(rejection, expected);
-    assert!(rejection.to_string().ends_with("partition 2); broker 2 does"), "{rejection}");
+    assert!(rejection.to_string().ends_with("partition 2); the leader is broker 2"), "{rejection}");
     let trim = cluster.trim(theirs, 1);
     assert_eq!(cluster.refused(trim), expected);
 }

@@ -50,7 +50,8 @@ fn a_segments_end_is_decided_once() {
     }
     let other = close(&cluster, segment, 71);
     let rejection = cluster.refused(other);
-    let text = format!("WAL segment {segment} cannot be closed at LSN 71: it is closed at LSN 70");
+    let text =
+        format!("WAL segment {segment} cannot be closed at LSN 71: the segment is already closed at LSN 70");
     assert_eq!(rejection.to_string(), text);
 }
 

@@ -105,7 +105,7 @@ fn a_holder_is_forgotten_only_once_others_have_its_objects() {
     let forget = UnregisterBroker { node: THIRD };
 
     let (mut cluster, object) = leaving(&[THIRD, NODE]);
-    assert!(cluster.refused(forget.clone()).to_string().contains("its spool has 1 object"));
+    assert!(cluster.refused(forget.clone()).to_string().contains("its spool holds 1 object"));
     cluster.ok(park(&cluster, THIRD, object, &[OTHER]));
     cluster.ok(forget.clone());
     assert_eq!(holders(&cluster, object), Some(vec![NODE, OTHER]));

@@ -78,7 +78,10 @@ fn partitions_are_added_behind_the_present_ones() {
     assert_eq!(cluster.partition("t", 3).leader, Some(OTHER));
 
     let shrink = cluster.refused(grow(5, &[]));
-    assert_eq!(shrink.to_string(), "topic `t`: it has 5 partitions, which cannot become 5");
+    assert_eq!(
+        shrink.to_string(),
+        "topic `t`: the topic has 5 partitions, and the count cannot be changed to 5"
+    );
     assert!(matches!(cluster.refused(grow(9, &[NODE])), Rejection::InvalidPartitions { .. }));
     let unknown = CreatePartitions { id: TopicId::ZERO, total: 1, leaders: vec![NODE] };
     assert_eq!(cluster.refused(unknown), Rejection::UnknownTopicId { id: TopicId::ZERO });

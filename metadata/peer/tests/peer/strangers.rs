@@ -29,13 +29,13 @@ async fn node(node: u32, files: TlsFiles) -> Node {
 async fn a_node_does_not_start_with_a_certificate_that_is_not_its_own() {
     let authority = Authority::new();
     let error = bind(2, authority.node(1)).await.err().expect("refused").to_string();
-    assert!(error.contains("the certificate is node 1's, but this is node 2"), "{error}");
+    assert!(error.contains("the certificate belongs to node 1, but this is node 2"), "{error}");
     let client = authority.sign("client", &[]);
     let error = bind(2, client).await.err().expect("refused").to_string();
-    assert!(error.contains("names no node"), "{error}");
+    assert!(error.contains("contains no node id"), "{error}");
     let both = authority.sign("both", &[node_uri(NodeId(1)), node_uri(NodeId(2))]);
     let error = bind(2, both).await.err().expect("refused").to_string();
-    assert!(error.contains("names several nodes"), "{error}");
+    assert!(error.contains("contains more than one node id"), "{error}");
 }
 
 #[tokio::test]

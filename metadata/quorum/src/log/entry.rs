@@ -26,7 +26,9 @@ const MEMBERSHIP: u8 = 2;
 /// Why an entry cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EntryError {
-    #[error("format {found} is of a later release, this one reads up to {FORMAT}")]
+    #[error(
+        "format version {found} was written by a later release; this release supports versions up to {FORMAT}"
+    )]
     LaterFormat { found: u8 },
     #[error("{0}")]
     Damaged(String),
@@ -66,10 +68,10 @@ pub(super) fn decode(index: u64, bytes: Vec<u8>) -> Result<Entry, EntryError> {
         |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes of the header"));
     let crc = u32::from_be_bytes(bytes[2..6].try_into().expect("four bytes of the header"));
     if crc32c::crc32c(&bytes[6..]) != crc {
-        return Err(damaged("fails its checksum"));
+        return Err(damaged("has a checksum mismatch"));
     }
     if number(22) != index {
-        return Err(damaged(&format!("says that it is entry {}", number(22))));
+        return Err(damaged(&format!("identifies itself as entry {}", number(22))));
     }
     let leader =
         <TypeConfig as openraft::RaftTypeConfig>::LeaderId::new(number(6), number(14)).to_committed();
@@ -80,13 +82,12 @@ pub(super) fn decode(index: u64, bytes: Vec<u8>) -> Result<Entry, EntryError> {
         BLANK => EntryPayload::Blank,
         COMMAND => EntryPayload::Normal(
             Proposal::decode(body)
-                .map_err(|error| damaged(&format!("holds a command that cannot be read: {error}")))?,
+                .map_err(|error| damaged(&format!("contains a command that cannot be decoded: {error}")))?,
         ),
-        MEMBERSHIP => EntryPayload::Membership(
-            rmp_serde::from_slice(&body)
-                .map_err(|error| damaged(&format!("holds a membership that cannot be read: {error}")))?,
-        ),
-        other => return Err(damaged(&format!("is of unknown kind {other}"))),
+        MEMBERSHIP => EntryPayload::Membership(rmp_serde::from_slice(&body).map_err(|error| {
+            damaged(&format!("contains a quorum membership that cannot be decoded: {error}"))
+        })?),
+        other => return Err(damaged(&format!("has the unknown type {other}"))),
     };
     Ok(Entry::new(log_id, payload))
 }

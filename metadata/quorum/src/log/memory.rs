@@ -158,7 +158,7 @@ impl Opening {
 
     fn writable(&self) -> io::Result<MutexGuard<'_, Disk>> {
         let disk = self.opened()?;
-        if disk.broken { Err(io::Error::other("the storage takes no more writes")) } else { Ok(disk) }
+        if disk.broken { Err(io::Error::other("the storage no longer accepts writes")) } else { Ok(disk) }
     }
 }
 

@@ -101,7 +101,11 @@ impl LogBackend for SledLog {
                 Some((last, bytes)) if *last == index => bytes.extend_from_slice(&value),
                 // A piece that is missing in the middle is found by the entry's own checksum.
                 _ if number == 0 => entries.push((index, value.to_vec())),
-                _ => return Err(damaged(format!("entry {index} begins with piece {number}"))),
+                _ => {
+                    return Err(damaged(format!(
+                        "entry {index} is incomplete: its first stored chunk is number {number}"
+                    )));
+                }
             }
         }
         Ok(entries)
@@ -201,7 +205,7 @@ fn parse_key(key: &[u8]) -> io::Result<(u64, u16)> {
         let number = u16::from_be_bytes(key[9..].try_into().ok()?);
         (key[0] == ENTRY).then_some((index, number))
     };
-    parse().ok_or_else(|| damaged(format!("a key of {} bytes that no release wrote", key.len())))
+    parse().ok_or_else(|| damaged(format!("found a key with an invalid length of {} bytes", key.len())))
 }
 
 fn state_key(key: StateKey) -> [u8; 2] {

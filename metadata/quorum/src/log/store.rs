@@ -118,7 +118,7 @@ impl RaftLog {
             .sync
             .send(waiter)
             .await
-            .map_err(|_| io::Error::other("the metadata log's sync task has ended"))
+            .map_err(|_| io::Error::other("the metadata log's sync task has stopped"))
     }
 
     fn read(&self, range: impl RangeBounds<u64>) -> io::Result<Vec<Entry>> {
@@ -230,7 +230,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         }
         let (sender, synced) = oneshot::channel();
         self.queue(Waiter::Vote(sender)).await?;
-        synced.await.map_err(|_| io::Error::other("the metadata log's sync task has ended"))?
+        synced.await.map_err(|_| io::Error::other("the metadata log's sync task has stopped"))?
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {

@@ -12,12 +12,12 @@ use super::backend::{LogBackend, StateKey, WriteBatch};
 #[derive(Clone)]
 pub(crate) struct Watched {
     backend: Arc<dyn LogBackend>,
-    under_way: Arc<Mutex<UnderWay>>,
+    under_way: Arc<Mutex<PendingIo>>,
 }
 
-/// Since when. There is one of each at a time.
+/// The start times of the disk operations in progress, at most one of each kind.
 #[derive(Default)]
-struct UnderWay {
+struct PendingIo {
     write: Option<Instant>,
     sync: Option<Instant>,
 }
@@ -29,11 +29,11 @@ impl Watched {
 
     /// For how long a change has been under way.
     pub(crate) fn silence(&self) -> Duration {
-        let UnderWay { write, sync } = *self.under_way();
+        let PendingIo { write, sync } = *self.under_way();
         write.into_iter().chain(sync).min().map_or(Duration::ZERO, |began| began.elapsed())
     }
 
-    fn under_way(&self) -> MutexGuard<'_, UnderWay> {
+    fn under_way(&self) -> MutexGuard<'_, PendingIo> {
         // Two times that do not depend on each other.
         self.under_way.lock()
     }

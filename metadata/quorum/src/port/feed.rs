@@ -65,7 +65,7 @@ async fn answer(
     let chunk = match tokio::time::timeout(HOLD, quorum.pull(after)).await {
         // Somebody else may know more.
         Err(_) if quorum.silence() >= HOLD => {
-            return Err(Declined("it does not hear of any leader of the quorum".to_owned()));
+            return Err(Declined("this controller has no contact with a quorum leader".to_owned()));
         }
         // It hears of its leader and takes nothing from it.
         Err(_) if let Err(full) = quorum.check_space() => return Err(Declined(full.to_string())),

@@ -21,9 +21,9 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// Rounds between two notices that something is still waited for.
 const NOTICE_ROUNDS: u32 = 25;
 
-/// What a controller says of itself.
+/// Whether a controller already belongs to a cluster, as it reports to the others.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Standing {
+pub(super) enum FormationStatus {
     /// Its directory is empty, and it does not know of a cluster.
     Blank,
     /// It is or was part of a cluster.
@@ -38,7 +38,7 @@ pub(super) enum Standing {
 pub(super) async fn standing(quorum: WeakQuorum) -> Result<Bytes, Declined> {
     let quorum = super::network::upgrade(&quorum)?;
     let (cluster, members) = (quorum.image().cluster_id(), quorum.members());
-    Ok(encode(&Standing::Member { cluster, members }, &Bytes::new()))
+    Ok(encode(&FormationStatus::Member { cluster, members }, &Bytes::new()))
 }
 
 /// Decides what a controller with an empty directory does: found the cluster, or join it.
@@ -53,15 +53,20 @@ pub async fn agree_on_formation(
     address: &str,
     servers: &[String],
 ) -> Formation {
-    listener.serve(&FORMATION, |_: Caller, _: Bytes| async { Ok(encode(&Standing::Blank, &Bytes::new())) });
+    listener.serve(&FORMATION, |_: Caller, _: Bytes| async {
+        Ok(encode(&FormationStatus::Blank, &Bytes::new()))
+    });
     let mut round = 0;
     loop {
         let standings = join_all(servers.iter().map(|server| ask(peers, server))).await;
         let found = standings.iter().flatten();
-        if found.clone().any(|(_, standing)| matches!(standing, Standing::Member { cluster: Some(_), .. })) {
+        if found
+            .clone()
+            .any(|(_, standing)| matches!(standing, FormationStatus::Member { cluster: Some(_), .. }))
+        {
             return Formation::Join;
         }
-        let blank = found.clone().all(|(_, standing)| matches!(standing, Standing::Blank));
+        let blank = found.clone().all(|(_, standing)| matches!(standing, FormationStatus::Blank));
         let lowest = found.map(|(node, _)| *node).min();
         let everybody = standings.iter().all(Option::is_some);
         if everybody && blank && lowest.is_none_or(|lowest| lowest >= peers.node()) {
@@ -75,11 +80,11 @@ pub async fn agree_on_formation(
                 .map(|(server, _)| server)
                 .collect();
             if missing.is_empty() {
-                tracing::info!(founder = ?lowest, "waiting for the cluster to be founded");
+                tracing::info!(founder = ?lowest, "waiting for the cluster to be bootstrapped");
             } else {
                 tracing::info!(
                     ?missing,
-                    "waiting for controllers that must be asked whether there is a cluster"
+                    "waiting for the other controllers to report whether a cluster already exists"
                 );
             }
         }
@@ -88,7 +93,7 @@ pub async fn agree_on_formation(
     }
 }
 
-async fn ask(peers: &Peers, server: &str) -> Option<(NodeId, Standing)> {
+async fn ask(peers: &Peers, server: &str) -> Option<(NodeId, FormationStatus)> {
     let node = peers.discover(server, ASK_LIMIT).await.ok()?;
     let answer = peers.call(node, &FORMATION, Bytes::new(), ASK_LIMIT).await.ok()?;
     Some((node, decode(answer).ok()?.0))

@@ -58,7 +58,7 @@ async fn join(
         left_before &= quorum.image().is_decommissioned(me.node);
         let is_voter = quorum.is_voter() && quorum.members().contains(me);
         if is_voter && !was_voter {
-            tracing::info!(node = %me.node, voters = ?quorum.status().voters, "a voter of the metadata quorum");
+            tracing::info!(node = %me.node, voters = ?quorum.status().voters, "this controller is a voter of the metadata quorum");
         }
         was_voter = is_voter;
         if is_voter && quorum.silence() < SILENCE {
@@ -70,9 +70,11 @@ async fn join(
         for target in targets(quorum, peers, servers, hint.take()).await {
             let answer = ask(quorum, network, &target, me).await;
             let text = match &answer {
-                Ok(Ok(())) => "it is a voter".to_owned(),
-                Ok(Err(NotJoined::Leads(None))) => "it hears of no leader".to_owned(),
-                Ok(Err(NotJoined::Leads(Some(leader)))) => format!("node {} leads", leader.node),
+                Ok(Ok(())) => "this controller is a voter".to_owned(),
+                Ok(Err(NotJoined::Leads(None))) => "no contact with a quorum leader".to_owned(),
+                Ok(Err(NotJoined::Leads(Some(leader)))) => {
+                    format!("the quorum leader is node {}", leader.node)
+                }
                 Ok(Err(NotJoined::Refused(reason))) => reason.to_string(),
                 Err(error) => error.to_string(),
             };
@@ -97,11 +99,11 @@ async fn join(
                 true => tracing::warn!(
                     silent_s,
                     answers,
-                    "no leader of the metadata quorum is heard, or no majority by its leader: asking for a place in it"
+                    "no contact with a leader of the metadata quorum, or the leader has no majority; requesting to rejoin the quorum"
                 ),
                 false => tracing::warn!(
                     answers,
-                    "this controller is no voter of the metadata quorum, or a change of the voters is half done: asking for its vote"
+                    "this controller is not a voter of the metadata quorum, or a change of the voters is incomplete; requesting to become a voter"
                 ),
             }
         }
@@ -142,6 +144,6 @@ async fn ask(
     };
     match answer? {
         Response::Join(answer) => Ok(answer),
-        _ => Err(CallError::NoAnswer("an answer of another kind".to_owned())),
+        _ => Err(CallError::NoAnswer("unexpected response type".to_owned())),
     }
 }

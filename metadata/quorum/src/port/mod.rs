@@ -107,14 +107,14 @@ fn encode(head: &impl Serialize, body: &Bytes) -> Bytes {
 
 fn decode<T: DeserializeOwned>(mut bytes: Bytes) -> Result<(T, Bytes), String> {
     if bytes.len() < 4 {
-        return Err(format!("a message of {} bytes", bytes.len()));
+        return Err(format!("a message of {} bytes is too short", bytes.len()));
     }
     let length = bytes.get_u32() as usize;
     if length > bytes.len() {
-        return Err(format!("a message whose head has {length} of {} bytes", bytes.len()));
+        return Err(format!("invalid header length {length} in a message of {} bytes", bytes.len()));
     }
     let head = bytes.split_to(length);
     let head =
-        rmp_serde::from_slice(&head).map_err(|error| format!("a message that cannot be read: {error}"))?;
+        rmp_serde::from_slice(&head).map_err(|error| format!("could not decode a message: {error}"))?;
     Ok((head, bytes))
 }

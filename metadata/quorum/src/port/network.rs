@@ -102,7 +102,9 @@ async fn answer(quorum: WeakQuorum, request: Bytes) -> Result<Bytes, Declined> {
     let (Envelope { directory, mut request }, body) = decode(request).map_err(Declined)?;
     if let Some(wanted) = directory.filter(|wanted| *wanted != quorum.directory()) {
         let (node, found) = (quorum.node(), quorum.directory());
-        return Err(Declined(format!("node {node} has directory {found:08x} now, not {wanted:08x}")));
+        return Err(Declined(format!(
+            "node {node} now has metadata directory id {found:08x}, not {wanted:08x}"
+        )));
     }
     if let Request::Snapshot { image, .. } = &mut request {
         *image = body;
@@ -116,5 +118,5 @@ async fn answer(quorum: WeakQuorum, request: Bytes) -> Result<Bytes, Declined> {
 }
 
 pub(super) fn upgrade(quorum: &WeakQuorum) -> Result<Quorum, Declined> {
-    quorum.upgrade().ok_or_else(|| Declined("the member has stopped".to_owned()))
+    quorum.upgrade().ok_or_else(|| Declined("the quorum member has stopped".to_owned()))
 }

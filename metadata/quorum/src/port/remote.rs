@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
 use super::feed::{FeedReply, FeedRequest, HOLD};
-use super::formation::Standing;
+use super::formation::FormationStatus;
 use super::network::upgrade;
 use super::{DESCRIBE, FEED, FORMATION, PROPOSE, READ_INDEX, decode, encode};
 use crate::describe::Described;
@@ -81,7 +81,7 @@ impl RemoteQuorum {
             if introduced.is_none_or(|at| at.elapsed() >= ASK_FOR_OTHERS)
                 && self.introduce(node).await.is_none()
             {
-                self.give_up(node, "it does not name the other controllers").await;
+                self.give_up(node, "the controller did not return the list of controllers").await;
                 continue;
             }
             let answer = self.inner.peers.call(node, &FEED, request.clone(), HOLD + FEED_LIMIT).await;
@@ -162,7 +162,7 @@ impl RemoteQuorum {
         channel: &'static Channel,
     ) -> (Option<NodeId>, Result<T, ReadIndexError>) {
         let Some(node) = self.controller().await else {
-            return (None, Err(ReadIndexError("no controller answers".to_owned())));
+            return (None, Err(ReadIndexError("no controller is responding".to_owned())));
         };
         let answer = self.inner.peers.call(node, channel, Bytes::new(), LEADER_LIMIT).await;
         let answer = answer.map_err(|error| error.to_string()).and_then(decode);
@@ -215,7 +215,9 @@ impl RemoteQuorum {
     /// Asks a controller for the others, and stays with it if it answers.
     async fn introduce(&self, node: NodeId) -> Option<()> {
         let answer = self.inner.peers.call(node, &FORMATION, Bytes::new(), DISCOVER_LIMIT).await.ok()?;
-        let (Standing::Member { cluster: Some(_), members }, _) = decode(answer).ok()? else { return None };
+        let (FormationStatus::Member { cluster: Some(_), members }, _) = decode(answer).ok()? else {
+            return None;
+        };
         for member in &members {
             self.inner.peers.set_address(member.node, &member.address);
         }
@@ -227,7 +229,7 @@ impl RemoteQuorum {
     }
 
     async fn give_up(&self, node: NodeId, reason: &str) {
-        tracing::info!(controller = %node, reason, "another controller is asked");
+        tracing::info!(controller = %node, reason, "switching to another controller");
         self.leave(node);
         sleep(ASK_AGAIN).await;
     }

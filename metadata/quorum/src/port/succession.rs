@@ -52,7 +52,7 @@ async fn watch(quorum: &Quorum, peers: &Peers) {
         // A process that is there again is nothing that is certain: its former self may have been succeeded long ago.
         if peers.probe(leader.node, &leader.address, PROBE_LIMIT).await == Probe::Refused {
             ended = Some(term);
-            tracing::info!(leader = %leader.node, term, "the process of the metadata quorum's leader has ended");
+            tracing::info!(leader = %leader.node, term, "the process of the metadata quorum leader has exited");
             succeed(quorum, peers, &leader, term).await;
         }
     }

@@ -54,7 +54,7 @@ async fn a_disk_that_fills_up_refuses_changes_until_there_is_room_again() {
     fs::write(&filler, vec![0; 50 << 20]).unwrap();
     let error = quorum.propose(set("a", "2")).await.unwrap_err();
     assert!(matches!(error, ProposeError::DiskFull { .. }), "{error}");
-    assert!(error.to_string().contains("changes are refused until space is freed"), "{error}");
+    assert!(error.to_string().contains("changes are rejected until space is freed"), "{error}");
     assert!(quorum.status().free_bytes.unwrap() < DISK_RESERVE_BYTES);
     assert_eq!(get(&quorum, "a").as_deref(), Some("1"));
 

@@ -89,5 +89,8 @@ async fn a_member_that_cannot_follow_any_more_stops_and_says_why() {
     assert!(proposed.is_err(), "{proposed:?}");
     until("it has stopped", || member.status().failure.is_some()).await;
     let failure = member.status().failure.unwrap();
-    assert!(failure.contains(&format!("the cluster is at {beyond}; start one that supports")), "{failure}");
+    assert!(
+        failure.contains(&format!("the cluster is at level {beyond}; run a release that supports")),
+        "{failure}"
+    );
 }

@@ -186,10 +186,10 @@ async fn a_member_whose_disk_fails_stops_its_node_and_says_why() {
     assert_eq!(error.effect(), Effect::Unknown, "{error}");
     tasks.stopping().cancelled().await;
     let failure = tasks.failure().expect("a failed disk stops the node").to_string();
-    assert!(failure.contains("takes no more writes"), "{failure}");
+    assert!(failure.contains("no longer accepts writes"), "{failure}");
     let error = quorum.propose(set("a", "3")).await.unwrap_err();
     assert!(
-        matches!(&error, ProposeError::Stopped { reason, .. } if reason.contains("no more writes")),
+        matches!(&error, ProposeError::Stopped { reason, .. } if reason.contains("no longer accepts writes")),
         "{error}"
     );
     quorum.shutdown().await;

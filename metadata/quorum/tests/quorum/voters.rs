@@ -206,7 +206,7 @@ async fn a_member_whose_disk_falls_silent_ends_and_the_others_go_on() {
         let _ = others[0].propose(set("x", "1")).await;
         timeout(PATIENCE, nodes[silent].stopping().cancelled()).await.expect("the member ends");
         let failure = nodes[silent].failure().expect("it stops its node").to_string();
-        assert!(failure.contains("has not done a write for 20s"), "{failure}");
+        assert!(failure.contains("a disk write has not completed for 20s"), "{failure}");
         until("a leader", || others.iter().any(|member| member.role() == Role::Leader)).await;
         commit(&leader_of(&others).await, set("x", "2")).await;
         assert!(nodes.iter().enumerate().all(|(at, node)| at == silent || node.failure().is_none()));

@@ -20,14 +20,14 @@ use tracing::warn;
 use url::Url;
 
 use super::{Backend, Orphan, Page, Read, Session};
-use crate::error::{ErrorKind, Failure};
+use crate::error::{AttemptError, ErrorKind};
 use crate::key::STAGING;
 use crate::metrics::Metrics;
 use crate::options::HdfsOptions;
 use crate::store::ObjectInfo;
 use client::{Clients, Connected};
 use failure::failure;
-use replication::{MINIMUM_FROM, REDUCED_FROM, Reduced};
+use replication::{MINIMUM_FROM, REDUCED_FROM, ReducedReplication};
 
 /// The NameNode's default lower limit of a block size, and the step in which we size blocks.
 const MIB: u64 = 1 << 20;
@@ -106,7 +106,7 @@ impl Files {
         staged: &str,
         failed_transfers: u32,
         bytes: u64,
-    ) -> Result<(FileWriter, Option<Reduced>), HdfsError> {
+    ) -> Result<(FileWriter, Option<ReducedReplication>), HdfsError> {
         let reduced = match failed_transfers {
             ..REDUCED_FROM => None,
             _ => {
@@ -135,7 +135,12 @@ impl Files {
     }
 
     /// Gives the closed file its name, unless that is taken.
-    async fn publish(&self, staged: &str, key: &str, reduced: Option<Reduced>) -> Result<(), Failure> {
+    async fn publish(
+        &self,
+        staged: &str,
+        key: &str,
+        reduced: Option<ReducedReplication>,
+    ) -> Result<(), AttemptError> {
         let (hdfs, path) = (self.clients.get(), self.path(key));
         let rename = || hdfs.answer(hdfs.client.rename(staged, &path, false));
         match rename().await {
@@ -156,24 +161,31 @@ impl Files {
     }
 
     /// Asks for the full number of copies again; the NameNode makes them when it has the DataNodes.
-    async fn restore_copies(&self, hdfs: &Connected, path: &str, Reduced { written, full }: Reduced) {
+    async fn restore_copies(
+        &self,
+        hdfs: &Connected,
+        path: &str,
+        ReducedReplication { written, full }: ReducedReplication,
+    ) {
         self.metrics.reduced_write();
         match hdfs.answer(hdfs.client.set_replication(path, full)).await {
             Ok(_) => warn!(
                 path,
-                written, full, "written with fewer copies after attempts that failed; asked for all"
+                written,
+                full,
+                "wrote a file with reduced replication after failed attempts; requested full replication"
             ),
             Err(error) => warn!(
                 path,
                 written,
                 full,
                 error = failure(&error).detail,
-                "written with fewer copies after attempts that failed; ask for all: hdfs dfs -setrep",
+                "wrote a file with reduced replication after failed attempts and could not request full replication; run `hdfs dfs -setrep` on the file",
             ),
         }
     }
 
-    async fn remove(&self, path: &str) -> Result<(), Failure> {
+    async fn remove(&self, path: &str) -> Result<(), AttemptError> {
         let hdfs = self.clients.get();
         match hdfs.answer(hdfs.client.delete(path, false)).await.map_err(|error| failure(&error)) {
             Err(failure) if failure.kind != ErrorKind::NotFound => Err(failure),
@@ -181,7 +193,7 @@ impl Files {
         }
     }
 
-    async fn files_below(&self, directory: &str) -> Result<Vec<FileStatus>, Failure> {
+    async fn files_below(&self, directory: &str) -> Result<Vec<FileStatus>, AttemptError> {
         let hdfs = self.clients.get();
         let (entries, mut files) = (hdfs.client.list_status_iter(directory, true), Vec::new());
         loop {
@@ -211,7 +223,7 @@ fn info(key: String, status: &FileStatus) -> ObjectInfo {
 }
 
 /// Nothing is visible under the key before the rename, so whatever failed earlier had no effect.
-fn before_rename(error: &HdfsError) -> Failure {
+fn before_rename(error: &HdfsError) -> AttemptError {
     let mut failure = failure(error).of_read();
     if failure.kind == ErrorKind::NotFound || failure.kind == ErrorKind::AlreadyExists {
         // Of the staged file, not of the key: somebody swept it, or the lease was lost.
@@ -221,20 +233,20 @@ fn before_rename(error: &HdfsError) -> Failure {
 }
 
 /// The same for the transfer of a file's data. The NameNode takes part in it, and its rejections say nothing about DataNodes.
-fn in_transfer(error: &HdfsError) -> Failure {
+fn in_transfer(error: &HdfsError) -> AttemptError {
     let in_transfer = !matches!(error, HdfsError::RPCError(..) | HdfsError::FatalRPCError(..));
-    Failure { in_transfer, ..before_rename(error) }
+    AttemptError { in_transfer, ..before_rename(error) }
 }
 
 #[async_trait]
 impl Backend for HdfsBackend {
-    async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), Failure> {
+    async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError> {
         let (files, staged) = (&self.files, self.staged(key));
         let hdfs = files.clients.get();
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         // A taken key is cheaper to find before the data is sent than after.
         match hdfs.answer(hdfs.client.get_file_info(&files.path(key))).await {
-            Ok(_) => return Err(Failure::none(ErrorKind::AlreadyExists, "")),
+            Ok(_) => return Err(AttemptError::none(ErrorKind::AlreadyExists, "")),
             Err(HdfsError::FileNotFound(_)) => {}
             Err(error) => return Err(before_rename(&error)),
         }
@@ -257,7 +269,12 @@ impl Backend for HdfsBackend {
         written
     }
 
-    async fn begin(&self, key: &str, expected_bytes: u64, attempt: u32) -> Result<Arc<dyn Session>, Failure> {
+    async fn begin(
+        &self,
+        key: &str,
+        expected_bytes: u64,
+        attempt: u32,
+    ) -> Result<Arc<dyn Session>, AttemptError> {
         let (files, staged) = (Arc::clone(&self.files), self.staged(key));
         let hdfs = files.clients.get();
         let attempt = attempt.max(files.failed_streams.load(Ordering::Relaxed));
@@ -277,7 +294,7 @@ impl Backend for HdfsBackend {
         }))
     }
 
-    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, Failure> {
+    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         let hdfs = self.files.clients.get();
         let reader = hdfs.answer(hdfs.client.read(&self.files.path(key))).await;
         let reader = reader.map_err(|error| failure(&error).of_read())?;
@@ -287,27 +304,29 @@ impl Backend for HdfsBackend {
         if range.end > object_size {
             return Ok(Read { bytes: Bytes::new(), object_size });
         }
-        let too_large = |_| Failure::none(ErrorKind::Invalid, "the range does not fit into memory");
+        let too_large = |_| AttemptError::none(ErrorKind::Invalid, "the range does not fit into memory");
         let start = usize::try_from(range.start).map_err(too_large)?;
         let length = usize::try_from(range.end - range.start).map_err(too_large)?;
         let bytes = reader.read_range(start, length).await.map_err(|error| failure(&error).of_read())?;
         Ok(Read { bytes, object_size })
     }
 
-    async fn head(&self, key: &str) -> Result<ObjectInfo, Failure> {
+    async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
         let hdfs = self.files.clients.get();
         match hdfs.answer(hdfs.client.get_file_info(&self.files.path(key))).await {
-            Ok(status) if status.isdir => Err(Failure::none(ErrorKind::NotFound, "it is a directory")),
+            Ok(status) if status.isdir => {
+                Err(AttemptError::none(ErrorKind::NotFound, "the path is a directory"))
+            }
             Ok(status) => Ok(info(key.to_owned(), &status)),
             Err(error) => Err(failure(&error).of_read()),
         }
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Failure> {
+    async fn delete(&self, key: &str) -> Result<(), AttemptError> {
         self.files.remove(&self.files.path(key)).await
     }
 
-    async fn list(&self, prefix: &str, _after: Option<&str>) -> Result<Page, Failure> {
+    async fn list(&self, prefix: &str, _after: Option<&str>) -> Result<Page, AttemptError> {
         let directory = if prefix.is_empty() { self.files.root.clone() } else { self.files.path(prefix) };
         let directory = if directory.is_empty() { "/" } else { &directory };
         let statuses = self.files.files_below(directory).await?;
@@ -319,7 +338,7 @@ impl Backend for HdfsBackend {
         Ok(Page { objects, more: false })
     }
 
-    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, Failure> {
+    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, AttemptError> {
         let statuses = self.files.files_below(&self.files.staging()).await?;
         let old = statuses.into_iter().filter(|status| info(String::new(), status).modified_ms < before_ms);
         Ok(old
@@ -332,11 +351,11 @@ impl Backend for HdfsBackend {
             .collect())
     }
 
-    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), Failure> {
+    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), AttemptError> {
         self.files.remove(&orphan.handle).await
     }
 
-    async fn remove_empty_folder(&self, folder: &str) -> Result<(), Failure> {
+    async fn remove_empty_folder(&self, folder: &str) -> Result<(), AttemptError> {
         let hdfs = self.files.clients.get();
         match hdfs.answer(hdfs.client.delete(&self.files.path(folder), false)).await {
             Ok(_) | Err(HdfsError::FileNotFound(_)) => Ok(()),
@@ -358,7 +377,7 @@ struct HdfsSession {
     _hdfs: Arc<Connected>,
     staged: String,
     key: String,
-    reduced: Option<Reduced>,
+    reduced: Option<ReducedReplication>,
     /// The NameNode ended the upload, so it does not count as a failed transfer.
     rejected: AtomicBool,
     /// Taken while a part is written; it stays away if that fails or is given up, because a writer that
@@ -368,7 +387,7 @@ struct HdfsSession {
 }
 
 impl HdfsSession {
-    fn failed(&self, error: &HdfsError) -> Failure {
+    fn failed(&self, error: &HdfsError) -> AttemptError {
         let failure = in_transfer(error);
         self.rejected.store(!failure.in_transfer, Ordering::Relaxed);
         failure
@@ -403,9 +422,10 @@ impl Session for HdfsSession {
         1
     }
 
-    async fn part(&self, _index: u32, pieces: &[Bytes]) -> Result<(), Failure> {
-        let mut writer =
-            self.take().ok_or_else(|| Failure::none(ErrorKind::Invalid, "this upload has failed before"))?;
+    async fn part(&self, _index: u32, pieces: &[Bytes]) -> Result<(), AttemptError> {
+        let mut writer = self
+            .take()
+            .ok_or_else(|| AttemptError::none(ErrorKind::Invalid, "this upload has already failed"))?;
         for piece in pieces {
             Box::pin(writer.write_bytes(piece.clone())).await.map_err(|error| self.failed(&error))?;
         }
@@ -413,7 +433,7 @@ impl Session for HdfsSession {
         Ok(())
     }
 
-    async fn complete(&self) -> Result<(), Failure> {
+    async fn complete(&self) -> Result<(), AttemptError> {
         if let Some(mut writer) = self.take() {
             Box::pin(writer.close()).await.map_err(|error| self.failed(&error))?;
             self.closed.store(true, Ordering::Release);
@@ -424,15 +444,15 @@ impl Session for HdfsSession {
         // On a second attempt only the rename may be missing. A file whose close failed or was given up is
         // not published: it may be short, and no attempt can bring back what was streamed.
         if !self.closed.load(Ordering::Acquire) {
-            return Err(Failure::none(
+            return Err(AttemptError::none(
                 ErrorKind::Invalid,
-                "the file could not be closed: start the upload again",
+                "could not close the file; restart the upload",
             ));
         }
         self.files.publish(&self.staged, &self.key, self.reduced).await
     }
 
-    async fn abort(&self) -> Result<(), Failure> {
+    async fn abort(&self) -> Result<(), AttemptError> {
         drop(self.take());
         self.files.remove(&self.staged).await
     }

@@ -10,7 +10,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore, PutPayload};
 
 use super::{Page, Read};
-use crate::error::{ErrorKind, Failure};
+use crate::error::{AttemptError, ErrorKind};
 use crate::store::ObjectInfo;
 
 /// Keys per page of a listing: what S3 returns at once.
@@ -44,72 +44,76 @@ pub(crate) struct HttpFailure {
 }
 
 /// Translates an error; its effect is what a write's would be.
-pub(crate) fn failure(error: &object_store::Error) -> Failure {
+pub(crate) fn failure(error: &object_store::Error) -> AttemptError {
     use object_store::Error;
     let detail = deepest(error);
     match error {
-        Error::NotFound { .. } => Failure::none(ErrorKind::NotFound, detail),
+        Error::NotFound { .. } => AttemptError::none(ErrorKind::NotFound, detail),
         Error::AlreadyExists { .. } | Error::Precondition { .. } | Error::NotModified { .. } => {
-            Failure::none(ErrorKind::AlreadyExists, "")
+            AttemptError::none(ErrorKind::AlreadyExists, "")
         }
         Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
-            Failure::none(ErrorKind::Denied, detail)
+            AttemptError::none(ErrorKind::Denied, detail)
         }
         Error::InvalidPath { .. }
         | Error::NotSupported { .. }
         | Error::NotImplemented { .. }
-        | Error::UnknownConfigurationKey { .. } => Failure::none(ErrorKind::Invalid, detail),
+        | Error::UnknownConfigurationKey { .. } => AttemptError::none(ErrorKind::Invalid, detail),
         _ => find::<HttpFailure>(error)
             .map(http_failure)
             .or_else(|| find::<HttpError>(error).map(|http| transport_failure(http, &detail)))
             .or_else(|| find::<io::Error>(error).map(|io| io_failure(io, &detail)))
-            .unwrap_or_else(|| Failure::unknown(ErrorKind::Unavailable, detail)),
+            .unwrap_or_else(|| AttemptError::unknown(ErrorKind::Unavailable, detail)),
     }
 }
 
 /// Translates an error of a request that did not go through `object_store`.
-pub(crate) fn http_error(error: &HttpError) -> Failure {
+pub(crate) fn http_error(error: &HttpError) -> AttemptError {
     match find::<HttpFailure>(error) {
         Some(http) => http_failure(http),
         None => transport_failure(error, &deepest(error)),
     }
 }
 
-fn http_failure(http: &HttpFailure) -> Failure {
+fn http_failure(http: &HttpFailure) -> AttemptError {
     match (http.status, http.code.as_str()) {
         // MinIO's words for an object with too few drives, or one that is locked: others can be had.
         (503, "SlowDownRead" | "SlowDownWrite" | "RequestTimeout") => {
-            Failure::unknown(ErrorKind::Unavailable, http.to_string())
+            AttemptError::unknown(ErrorKind::Unavailable, http.to_string())
         }
         // It starts, or a part of it does.
-        (503, code) if code.starts_with("XMinio") => Failure::none(ErrorKind::Unavailable, http.to_string()),
+        (503, code) if code.starts_with("XMinio") => {
+            AttemptError::none(ErrorKind::Unavailable, http.to_string())
+        }
         // A store that says "slow down" has refused; AWS uses 503 for nothing else.
-        (429 | 503, _) | (_, "SlowDown") => Failure::none(ErrorKind::Throttled, http.to_string()),
+        (429 | 503, _) | (_, "SlowDown") => AttemptError::none(ErrorKind::Throttled, http.to_string()),
         (507, _) | (_, "XMinioStorageFull" | "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => {
-            Failure::none(ErrorKind::Full, http.to_string())
+            AttemptError::none(ErrorKind::Full, http.to_string())
         }
         (401 | 403, _) | (400, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired") => {
-            Failure::none(ErrorKind::Denied, http.to_string())
+            AttemptError::none(ErrorKind::Denied, http.to_string())
         }
-        (416, _) => Failure::none(ErrorKind::Truncated, http.to_string()),
+        (416, _) => AttemptError::none(ErrorKind::Truncated, http.to_string()),
         // The request was cut off, or damaged on its way.
         (400, "RequestTimeout" | "IncompleteBody" | "BadDigest" | "XAmzContentSHA256Mismatch") => {
-            Failure::none(ErrorKind::Unavailable, http.to_string())
+            AttemptError::none(ErrorKind::Unavailable, http.to_string())
         }
         // 409 under a conditional request: another one for this key is on its way. The next try will see.
         // 499: the store, or a proxy, takes us for gone.
-        (408 | 409 | 425 | 499, _) => Failure::unknown(ErrorKind::Unavailable, http.to_string()),
-        (400..500, _) => Failure::none(ErrorKind::Invalid, http.to_string()),
-        _ => Failure::unknown(ErrorKind::Unavailable, http.to_string()),
+        (408 | 409 | 425 | 499, _) => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()),
+        (400..500, _) => AttemptError::none(ErrorKind::Invalid, http.to_string()),
+        _ => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()),
     }
 }
 
-fn transport_failure(http: &HttpError, detail: &str) -> Failure {
+fn transport_failure(http: &HttpError, detail: &str) -> AttemptError {
     match http.kind() {
-        HttpErrorKind::Connect if is_untrusted(http) => Failure::none(ErrorKind::Untrusted, detail),
-        HttpErrorKind::Connect => Failure::none(ErrorKind::Unavailable, format!("cannot connect: {detail}")),
-        HttpErrorKind::Timeout => Failure::unknown(ErrorKind::Timeout, detail),
-        _ => Failure::unknown(ErrorKind::Unavailable, detail),
+        HttpErrorKind::Connect if is_untrusted(http) => AttemptError::none(ErrorKind::Untrusted, detail),
+        HttpErrorKind::Connect => {
+            AttemptError::none(ErrorKind::Unavailable, format!("cannot connect: {detail}"))
+        }
+        HttpErrorKind::Timeout => AttemptError::unknown(ErrorKind::Timeout, detail),
+        _ => AttemptError::unknown(ErrorKind::Unavailable, detail),
     }
 }
 
@@ -126,17 +130,17 @@ fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
 }
 
 /// A failure of the local file system.
-pub(crate) fn io_failure(error: &io::Error, detail: &str) -> Failure {
+pub(crate) fn io_failure(error: &io::Error, detail: &str) -> AttemptError {
     match error.kind() {
-        io::ErrorKind::NotFound => Failure::none(ErrorKind::NotFound, detail),
-        io::ErrorKind::AlreadyExists => Failure::none(ErrorKind::AlreadyExists, ""),
+        io::ErrorKind::NotFound => AttemptError::none(ErrorKind::NotFound, detail),
+        io::ErrorKind::AlreadyExists => AttemptError::none(ErrorKind::AlreadyExists, ""),
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            Failure::none(ErrorKind::Denied, detail)
+            AttemptError::none(ErrorKind::Denied, detail)
         }
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge => {
-            Failure::none(ErrorKind::Full, detail)
+            AttemptError::none(ErrorKind::Full, detail)
         }
-        _ => Failure::unknown(ErrorKind::Unavailable, detail),
+        _ => AttemptError::unknown(ErrorKind::Unavailable, detail),
     }
 }
 
@@ -158,7 +162,7 @@ pub(crate) async fn read(
     store: &dyn ObjectStore,
     key: &str,
     range: Option<std::ops::Range<u64>>,
-) -> Result<Read, Failure> {
+) -> Result<Read, AttemptError> {
     let options = GetOptions { range: range.clone().map(GetRange::Bounded), ..GetOptions::default() };
     let result = match store.get_opts(&path(key), options).await {
         Ok(result) => result,
@@ -180,12 +184,12 @@ pub(crate) async fn read(
     Ok(Read { bytes, object_size })
 }
 
-pub(crate) async fn head(store: &dyn ObjectStore, key: &str) -> Result<ObjectInfo, Failure> {
+pub(crate) async fn head(store: &dyn ObjectStore, key: &str) -> Result<ObjectInfo, AttemptError> {
     let options = GetOptions { head: true, ..GetOptions::default() };
     store.get_opts(&path(key), options).await.map(|result| info(result.meta)).map_err(|error| failure(&error))
 }
 
-pub(crate) async fn delete(store: &dyn ObjectStore, key: &str) -> Result<(), Failure> {
+pub(crate) async fn delete(store: &dyn ObjectStore, key: &str) -> Result<(), AttemptError> {
     let location = path(key);
     let mut results = store.delete_stream(futures::stream::iter([Ok(location)]).boxed());
     match results.next().await {
@@ -201,7 +205,7 @@ pub(crate) async fn list(
     store: &dyn ObjectStore,
     prefix: &str,
     after: Option<&str>,
-) -> Result<Page, Failure> {
+) -> Result<Page, AttemptError> {
     let prefix = (!prefix.is_empty()).then(|| path(prefix));
     let objects = match after {
         Some(after) => store.list_with_offset(prefix.as_ref(), &path(after)),

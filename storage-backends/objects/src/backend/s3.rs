@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use url::Url;
 
 use super::{Backend, Orphan, Page, Read, Session, object};
-use crate::error::{ErrorKind, Failure};
+use crate::error::{AttemptError, ErrorKind};
 use crate::options::S3Options;
 use crate::store::ObjectInfo;
 use access::Access;
@@ -101,8 +101,8 @@ impl S3Backend {
         mut request: HttpRequest,
         path: &str,
         query: &[(&str, String)],
-    ) -> Result<HttpResponse, Failure> {
-        let invalid = |error: String| Failure::none(ErrorKind::Invalid, error);
+    ) -> Result<HttpResponse, AttemptError> {
+        let invalid = |error: String| AttemptError::none(ErrorKind::Invalid, error);
         let url = format!("{}{path}", self.bucket_url);
         let mut url = Url::parse(&url).map_err(|error| invalid(format!("{url}: {error}")))?;
         if !query.is_empty() {
@@ -118,7 +118,7 @@ impl S3Backend {
     }
 
     /// Uploads of keys below `prefix` that nobody has finished.
-    async fn unfinished(&self, prefix: &str) -> Result<Vec<UnfinishedUpload>, Failure> {
+    async fn unfinished(&self, prefix: &str) -> Result<Vec<UnfinishedUpload>, AttemptError> {
         let (mut uploads, mut listing) = (Vec::new(), Listing::begin(prefix));
         while let Some(query) = listing.next_page() {
             let response = self.send(HttpRequest::new(HttpRequestBody::empty()), "", &query).await?;
@@ -149,31 +149,31 @@ impl std::fmt::Debug for S3Backend {
 
 #[async_trait]
 impl Backend for S3Backend {
-    async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), Failure> {
+    async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         let path = object::path(&self.full(key));
         let put = self.bucket.put_opts(&path, object::payload(parts), PutMode::Create.into());
         put.await.map(drop).map_err(|error| object::failure(&error))
     }
 
-    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, Failure> {
+    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
         let path = object::path(&self.full(key));
         let id = self.bucket.create_multipart(&path).await.map_err(|error| object::failure(&error))?;
         Ok(Arc::new(S3Session { bucket: Arc::clone(&self.bucket), path, id, parts: Mutex::default() }))
     }
 
-    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, Failure> {
+    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         object::read(&*self.bucket, &self.full(key), range).await
     }
 
-    async fn head(&self, key: &str) -> Result<ObjectInfo, Failure> {
+    async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
         object::head(&*self.bucket, &self.full(key)).await
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Failure> {
+    async fn delete(&self, key: &str) -> Result<(), AttemptError> {
         object::delete(&*self.bucket, &self.full(key)).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, Failure> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, AttemptError> {
         let after = after.map(|after| self.full(after));
         let page =
             object::list(&*self.bucket, self.full(prefix).trim_end_matches('/'), after.as_deref()).await?;
@@ -185,7 +185,7 @@ impl Backend for S3Backend {
 
     /// MinIO knows a key and the empty prefix, and nothing in between: what our own prefix does not show is
     /// looked for among all of the bucket.
-    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, Failure> {
+    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, AttemptError> {
         let prefix = key.map_or_else(|| self.prefix.clone(), |key| self.full(key));
         let mut uploads = self.unfinished(&prefix).await?;
         if uploads.is_empty() && key.is_none() && !prefix.is_empty() {
@@ -203,23 +203,23 @@ impl Backend for S3Backend {
             .collect())
     }
 
-    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), Failure> {
+    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), AttemptError> {
         abort(&self.bucket, &object::path(&self.full(&orphan.key)), &orphan.handle).await
     }
 
-    fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, Failure>>> {
+    fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, AttemptError>>> {
         Some(Box::pin(async {
             let request = HttpRequest::new(HttpRequestBody::empty());
             let response = self.send(request, "", &[("versioning", String::new())]).await?;
             if !response.status().is_success() {
-                return Err(Failure::none(ErrorKind::NotFound, response.status().to_string()));
+                return Err(AttemptError::none(ErrorKind::NotFound, response.status().to_string()));
             }
             let page = response.into_body().bytes().await.map_err(|error| object::http_error(&error))?;
             Ok(element(&String::from_utf8_lossy(&page), "Status") == Some("Enabled"))
         }))
     }
 
-    async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, Failure> {
+    async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, AttemptError> {
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         *request.method_mut() = "DELETE".parse().expect("a method");
         request
@@ -230,7 +230,11 @@ impl Backend for S3Backend {
     }
 }
 
-async fn abort(bucket: &AmazonS3, path: &object_store::path::Path, id: &MultipartId) -> Result<(), Failure> {
+async fn abort(
+    bucket: &AmazonS3,
+    path: &object_store::path::Path,
+    id: &MultipartId,
+) -> Result<(), AttemptError> {
     match bucket.abort_multipart(path, id).await.map_err(|error| object::failure(&error)) {
         Err(failure) if failure.kind != ErrorKind::NotFound => Err(failure),
         _ => Ok(()),
@@ -251,7 +255,7 @@ impl Session for S3Session {
         PARALLEL_PARTS
     }
 
-    async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), Failure> {
+    async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), AttemptError> {
         let part = object::payload(pieces);
         let part = self.bucket.put_part(&self.path, &self.id, index as usize, part).await;
         let part = part.map_err(|error| object::failure(&error))?;
@@ -259,13 +263,13 @@ impl Session for S3Session {
         Ok(())
     }
 
-    async fn complete(&self) -> Result<(), Failure> {
+    async fn complete(&self) -> Result<(), AttemptError> {
         let parts = self.parts.lock().values().cloned().collect();
         let completed = self.bucket.complete_multipart(&self.path, &self.id, parts).await;
         completed.map(drop).map_err(|error| object::failure(&error))
     }
 
-    async fn abort(&self) -> Result<(), Failure> {
+    async fn abort(&self) -> Result<(), AttemptError> {
         abort(&self.bucket, &self.path, &self.id).await
     }
 }

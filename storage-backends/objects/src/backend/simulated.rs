@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use tokio::time::sleep_until;
 
 use super::{Backend, Orphan, Page, Read, Session};
-use crate::error::{ErrorKind, Failure};
-use crate::simulated::{Fate, SimulatedStore, Write};
+use crate::error::{AttemptError, ErrorKind};
+use crate::simulated::{SimulatedOutcome, SimulatedStore, Write};
 use crate::store::ObjectInfo;
 
 /// Objects in one page of a listing, as with S3.
@@ -31,22 +31,22 @@ impl SimulatedBackend {
     }
 
     /// A request that only reads: waits as long as the answer takes.
-    async fn ask(&self) -> Result<(), Failure> {
+    async fn ask(&self) -> Result<(), AttemptError> {
         match self.store.request(self.process) {
-            Fate::Refused(kind) => Err(Failure::none(kind, "simulated refusal")),
-            Fate::Silent => pending().await,
-            Fate::Arrives { at, answered } => {
+            SimulatedOutcome::Refused(kind) => Err(AttemptError::none(kind, "simulated refusal")),
+            SimulatedOutcome::Silent => pending().await,
+            SimulatedOutcome::Arrives { at, answered } => {
                 sleep_until(at).await;
                 if answered { Ok(()) } else { pending().await }
             }
         }
     }
 
-    async fn write(&self, write: Write) -> Result<(), Failure> {
+    async fn write(&self, write: Write) -> Result<(), AttemptError> {
         match self.store.request(self.process) {
-            Fate::Refused(kind) => Err(Failure::none(kind, "simulated refusal")),
-            Fate::Silent => pending().await,
-            Fate::Arrives { at, answered } => {
+            SimulatedOutcome::Refused(kind) => Err(AttemptError::none(kind, "simulated refusal")),
+            SimulatedOutcome::Silent => pending().await,
+            SimulatedOutcome::Arrives { at, answered } => {
                 // From here on it happens, whether or not somebody waits for it.
                 let result = self.store.issue(at, write);
                 sleep_until(at).await;
@@ -60,25 +60,25 @@ impl SimulatedBackend {
     }
 }
 
-fn not_found(key: &str) -> Failure {
-    Failure::none(ErrorKind::NotFound, format!("no object {key}"))
+fn not_found(key: &str) -> AttemptError {
+    AttemptError::none(ErrorKind::NotFound, format!("no object {key}"))
 }
 
 #[async_trait]
 impl Backend for SimulatedBackend {
-    async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), Failure> {
+    async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         let mut bytes = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
         parts.iter().for_each(|part| bytes.extend_from_slice(part));
         self.write(Write::Put { key: key.to_owned(), bytes: bytes.freeze() }).await
     }
 
-    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, Failure> {
+    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
         self.ask().await?;
         let backend = Self::new(self.store.clone(), self.process);
         Ok(Arc::new(SimulatedSession { backend, key: key.to_owned(), parts: Mutex::default() }))
     }
 
-    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, Failure> {
+    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         self.ask().await?;
         let (bytes, _) = self.store.object(key).ok_or_else(|| not_found(key))?;
         let object_size = bytes.len() as u64;
@@ -87,17 +87,17 @@ impl Backend for SimulatedBackend {
         Ok(Read { bytes: bytes.slice(start..end), object_size })
     }
 
-    async fn head(&self, key: &str) -> Result<ObjectInfo, Failure> {
+    async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
         self.ask().await?;
         let (bytes, modified_ms) = self.store.object(key).ok_or_else(|| not_found(key))?;
         Ok(ObjectInfo { key: key.to_owned(), size: bytes.len() as u64, modified_ms })
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Failure> {
+    async fn delete(&self, key: &str) -> Result<(), AttemptError> {
         self.write(Write::Delete { key: key.to_owned() }).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, Failure> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, AttemptError> {
         self.ask().await?;
         let mut objects = self.store.list(prefix, after);
         let more = objects.len() > PAGE;
@@ -105,11 +105,11 @@ impl Backend for SimulatedBackend {
         Ok(Page { objects, more })
     }
 
-    async fn orphans(&self, _key: Option<&str>, _before_ms: i64) -> Result<Vec<Orphan>, Failure> {
+    async fn orphans(&self, _key: Option<&str>, _before_ms: i64) -> Result<Vec<Orphan>, AttemptError> {
         self.ask().await.map(|()| Vec::new())
     }
 
-    async fn remove_orphan(&self, _orphan: &Orphan) -> Result<(), Failure> {
+    async fn remove_orphan(&self, _orphan: &Orphan) -> Result<(), AttemptError> {
         self.ask().await
     }
 }
@@ -128,18 +128,18 @@ impl Session for SimulatedSession {
         2
     }
 
-    async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), Failure> {
+    async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), AttemptError> {
         self.backend.ask().await?;
         self.parts.lock().insert(index, pieces.to_vec());
         Ok(())
     }
 
-    async fn complete(&self) -> Result<(), Failure> {
+    async fn complete(&self) -> Result<(), AttemptError> {
         let parts: Vec<Bytes> = self.parts.lock().values().flatten().cloned().collect();
         self.backend.put_new(&self.key, &parts, 0).await
     }
 
-    async fn abort(&self) -> Result<(), Failure> {
+    async fn abort(&self) -> Result<(), AttemptError> {
         self.parts.lock().clear();
         Ok(())
     }

@@ -42,7 +42,7 @@ async fn minio_is_usable_and_ignores_the_condition_of_a_delete() {
     assert!(
         matches!(outcome(&report, "conditional delete"), Outcome::Limited(why) if why.contains("ignored"))
     );
-    assert_eq!(*outcome(&report, "left-overs"), Outcome::Works);
+    assert_eq!(*outcome(&report, "incomplete uploads"), Outcome::Works);
     assert_eq!(*outcome(&report, "streaming upload"), Outcome::Works);
 }
 
@@ -53,7 +53,7 @@ async fn hdfs_is_usable() {
     let options = StoreOptions { hdfs: hdfs_options, ..options() };
     let report = report(&format!("hdfs://{}/aquifer", hdfs.address()), &options).await;
     assert!(report.usable(), "{report}");
-    assert_eq!(*outcome(&report, "left-overs"), Outcome::Works);
+    assert_eq!(*outcome(&report, "incomplete uploads"), Outcome::Works);
 }
 
 #[tokio::test]

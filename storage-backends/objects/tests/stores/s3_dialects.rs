@@ -68,7 +68,10 @@ fn limit<'a>(report: &'a ProbeReport, name: &str) -> Option<&'a str> {
 #[tokio::test]
 async fn a_store_without_a_conditional_put_is_usable() {
     let report = report((200, "<VersioningConfiguration/>")).await;
-    assert!(limit(&report, "create once").is_some_and(|limit| limit.contains("If-None-Match")), "{report}");
+    assert!(
+        limit(&report, "conditional create").is_some_and(|limit| limit.contains("If-None-Match")),
+        "{report}"
+    );
     assert_eq!(limit(&report, "frees the space"), None);
 }
 

@@ -196,11 +196,11 @@ impl RecoveredFrames {
             && first > 0
             && frame.header.end_before() > trimmed
         {
-            copy.damage = Some(format!("frame {} and those before it are missing", first - 1));
+            copy.damage = Some(format!("frame {} and all earlier frames are missing", first - 1));
         }
         for (place, frame) in self.frames.range(first..).map(|(_, found)| found) {
             if frame.header.sequence > first && frame.header.previous_checksum != copy.checksum {
-                let reason = format!("frame {} does not follow the one before it", frame.header.sequence);
+                let reason = format!("frame {} does not follow the previous frame", frame.header.sequence);
                 copy.damage = Some(reason);
             }
             copy.push(frame, *place);
@@ -225,13 +225,13 @@ mod tests {
         let frames = [fourth.clone(), Frame::empty(3, 5, 4, fourth.checksum)];
         assert_eq!(found(&frames).copy(false, false).damage, None, "the log was trimmed");
         let damage = found(&frames).copy(false, true).damage;
-        assert_eq!(damage.as_deref(), Some("frame 2 and those before it are missing"));
+        assert_eq!(damage.as_deref(), Some("frame 2 and all earlier frames are missing"));
     }
 
     #[test]
     fn a_frame_that_does_not_follow_the_one_before_is_damage() {
         let frames = [Frame::empty(3, 5, 0, 0), Frame::empty(3, 5, 1, 7)];
         let damage = found(&frames).copy(false, false).damage;
-        assert_eq!(damage.as_deref(), Some("frame 1 does not follow the one before it"));
+        assert_eq!(damage.as_deref(), Some("frame 1 does not follow the previous frame"));
     }
 }

@@ -3,7 +3,7 @@ use std::ops::Range;
 
 use super::copy::{Copy, RecoveredFrames, Seal};
 use super::entry::{Entry, Frame};
-use super::{MirrorStoreConfig, Refusal};
+use super::{MirrorError, MirrorStoreConfig};
 use crate::{Absence, Lsn, Recovered, Verdict};
 
 /// All copies of a mirror, and the entries of its log that they need. Pure: the log is passed to its methods.
@@ -53,7 +53,11 @@ impl CopyTable {
             let mut copy = found.copy(doubtful, lost);
             copy.trim();
             if let Some(damage) = &copy.damage {
-                tracing::error!(segment, damage, "a mirrored copy is damaged: it abstains from recovery");
+                tracing::error!(
+                    segment,
+                    damage,
+                    "a mirrored WAL segment is damaged; this copy will not be used for recovery"
+                );
             }
             table.copies.insert(segment, copy);
         }
@@ -80,12 +84,12 @@ impl CopyTable {
     }
 
     /// Opens a copy for an owner that begins a segment. The owner's older copies take no more frames.
-    pub(crate) fn begin(&mut self, owner: u32, segment: u64) -> Result<(), Refusal> {
+    pub(crate) fn begin(&mut self, owner: u32, segment: u64) -> Result<(), MirrorError> {
         if let Some(&epoch) = self.fenced.get(&owner).filter(|epoch| **epoch > segment) {
-            return Err(Refusal::Sealed { segment, epoch });
+            return Err(MirrorError::Sealed { segment, epoch });
         }
         if self.copies.contains_key(&segment) {
-            return Err(Refusal::NotOpen { segment });
+            return Err(MirrorError::NotOpen { segment });
         }
         for copy in self.copies.range_mut(..segment).map(|(_, copy)| copy) {
             copy.open &= copy.owner != owner;
@@ -93,7 +97,7 @@ impl CopyTable {
         let (window, limit) = (self.config.window_bytes(), self.config.grantable_bytes());
         let taken = self.granted_bytes();
         if taken + window > limit {
-            return Err(Refusal::NoRoom { segment, owner, taken, limit });
+            return Err(MirrorError::NoRoom { segment, owner, taken, limit });
         }
         let copy = Copy::new(owner, true, false);
         copy.grant(window);
@@ -113,32 +117,32 @@ impl CopyTable {
         &mut self,
         segment: u64,
         frame: &Frame,
-        append: impl FnOnce(Entry, &Copy) -> Result<Lsn, Refusal>,
-    ) -> Result<(), Refusal> {
+        append: impl FnOnce(Entry, &Copy) -> Result<Lsn, MirrorError>,
+    ) -> Result<(), MirrorError> {
         let limit = self.config.window_bytes();
-        let Some(copy) = self.copies.get_mut(&segment) else { return Err(Refusal::NotOpen { segment }) };
+        let Some(copy) = self.copies.get_mut(&segment) else { return Err(MirrorError::NotOpen { segment }) };
         if let Some(Seal { epoch, .. }) = copy.seal {
-            return Err(Refusal::Sealed { segment, epoch });
+            return Err(MirrorError::Sealed { segment, epoch });
         }
         if !copy.open {
-            return Err(Refusal::NotOpen { segment });
+            return Err(MirrorError::NotOpen { segment });
         }
         let header = &frame.header;
         if header.sequence != copy.next {
             let (expected, found) = (copy.next, header.sequence);
-            return Err(Refusal::NotNext { segment, expected, found });
+            return Err(MirrorError::NotNext { segment, expected, found });
         }
-        let damaged = |reason: &str| Err(Refusal::Damaged { segment, reason: reason.to_owned() });
+        let damaged = |reason: &str| Err(MirrorError::Damaged { segment, reason: reason.to_owned() });
         if (header.segment, header.epoch) != (segment, segment) || header.identity.owner != copy.owner {
-            return damaged("it belongs to another segment or owner");
+            return damaged("the frame belongs to another segment or owner");
         }
         if header.sequence > 0 && header.previous_checksum != copy.checksum {
-            return damaged("it does not follow the frame before it");
+            return damaged("the frame does not follow the previous frame");
         }
         let granted = copy.progress.borrow().granted_bytes;
         let taken = copy.received_bytes() + frame.bytes.len() as u64;
         if taken > granted {
-            return Err(Refusal::NoRoom { segment, owner: copy.owner, taken, limit: granted });
+            return Err(MirrorError::NoRoom { segment, owner: copy.owner, taken, limit: granted });
         }
         let place = append(Entry::Frame { segment, frame: frame.clone() }, copy)?;
         copy.push(frame, place);
@@ -157,11 +161,11 @@ impl CopyTable {
         owner: u32,
         segment: u64,
         epoch: u64,
-        append: impl FnOnce(Entry) -> Result<Lsn, Refusal>,
-    ) -> Result<Lsn, Refusal> {
+        append: impl FnOnce(Entry) -> Result<Lsn, MirrorError>,
+    ) -> Result<Lsn, MirrorError> {
         let copy = self.copies.entry(segment).or_insert_with(|| Copy::new(owner, false, self.doubtful));
         if let Some(Seal { epoch: promised, .. }) = copy.seal.filter(|seal| seal.epoch > epoch) {
-            return Err(Refusal::OldEpoch { segment, promised, asked: epoch });
+            return Err(MirrorError::OldEpoch { segment, promised, asked: epoch });
         }
         copy.open = false;
         // A recovery that waits for other copies asks again and again.
@@ -178,13 +182,13 @@ impl CopyTable {
     }
 
     /// A sealed copy, unless it is damaged.
-    pub(crate) fn sealed(&self, segment: u64) -> Result<&Copy, Refusal> {
+    pub(crate) fn sealed(&self, segment: u64) -> Result<&Copy, MirrorError> {
         match self.copies.get(&segment) {
             Some(Copy { damage: Some(reason), .. }) => {
-                Err(Refusal::Abstains { segment, reason: reason.clone() })
+                Err(MirrorError::Abstains { segment, reason: reason.clone() })
             }
             Some(copy) if copy.seal.is_some() => Ok(copy),
-            _ => Err(Refusal::Abstains { segment, reason: "it was not sealed".to_owned() }),
+            _ => Err(MirrorError::Abstains { segment, reason: "the copy was not sealed".to_owned() }),
         }
     }
 
@@ -300,7 +304,7 @@ mod tests {
             assert_eq!(seal(20).expect("promised"), Lsn(1), "its promise is durable once that place is");
         }
         assert_eq!(seal(21).expect("promised"), Lsn(2), "a newer recovery has a promise of its own");
-        assert!(matches!(seal(20), Err(Refusal::OldEpoch { promised: 21, asked: 20, .. })));
+        assert!(matches!(seal(20), Err(MirrorError::OldEpoch { promised: 21, asked: 20, .. })));
         assert_eq!(logged, 2);
     }
 }

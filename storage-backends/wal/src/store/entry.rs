@@ -34,11 +34,11 @@ impl Frame {
     /// Checks all bytes of a frame.
     pub(crate) fn check(bytes: Bytes) -> Result<Self, String> {
         if bytes.len() < aquifer_disk::BLOCK {
-            return Err("it is shorter than a block".to_owned());
+            return Err("the frame is shorter than one block".to_owned());
         }
         let (header, checksum) = Header::open(&bytes).map_err(|fault| fault.to_string())?;
         if header.frame_length() != bytes.len() {
-            return Err("its length is not what its header says".to_owned());
+            return Err("the frame's length does not match its header".to_owned());
         }
         let fragments = header.check_body(bytes.clone()).map_err(|fault| fault.to_string())?;
         let whole = fragments.iter().filter(|fragment| fragment.last()).count() as u64;
@@ -89,7 +89,7 @@ impl Entry {
             return Ok(Self::Frame { segment, frame });
         }
         let seal: [u8; SEAL_BYTES] =
-            record.payload[..].try_into().map_err(|_| format!("entry {lsn}: not a seal"))?;
+            record.payload[..].try_into().map_err(|_| format!("entry {lsn}: not a valid seal entry"))?;
         let (epoch, owner) = seal.split_first_chunk().expect("eight of twelve bytes");
         let owner = u32::from_le_bytes(owner.try_into().expect("the other four"));
         Ok(Self::Seal { segment, owner, epoch: u64::from_le_bytes(*epoch) })

@@ -14,7 +14,7 @@
 mod copy;
 mod copy_table;
 mod entry;
-mod refusal;
+mod error;
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,7 @@ use tokio::sync::{Notify, watch};
 use self::copy_table::CopyTable;
 use self::entry::Entry;
 pub(crate) use self::entry::Frame;
-pub use self::refusal::Refusal;
+pub use self::error::MirrorError;
 use crate::{Identity, Lsn, OpenError, SealedTail, Usage, Wal, WalConfig, WalDead};
 
 /// Above this filling of the log, in percent, old entries are written again at the end.
@@ -141,7 +141,7 @@ impl MirrorStore {
         let mut opened = crate::open(config.wal.clone(), disk, identity).await?;
         let recovered = std::mem::take(&mut opened.recovered);
         let copies = CopyTable::recover(config, recovered).map_err(OpenError::Mirror)?;
-        tracing::info!(copies = copies.copies(), "opened the store of mirrored segments");
+        tracing::info!(copies = copies.copies(), "opened the WAL mirror storage");
         let copies = Arc::new(Mutex::new(copies));
         let for_sink = copies.clone();
         let run = opened.newest_segment() + 1;
@@ -168,7 +168,7 @@ impl MirrorStore {
     ///
     /// # Errors
     /// The owner is fenced, the segment is known already, or there is no space for another one.
-    pub fn begin(&self, of: CopyOf) -> Result<MirrorCopy, Refusal> {
+    pub fn begin(&self, of: CopyOf) -> Result<MirrorCopy, MirrorError> {
         self.check_disk(of.disk)?;
         self.copy_table().begin(of.owner, of.segment)?;
         Ok(MirrorCopy { store: self.clone(), of })
@@ -178,7 +178,7 @@ impl MirrorStore {
     ///
     /// # Errors
     /// The copy is damaged, or was sealed for a later epoch.
-    pub async fn seal(&self, of: CopyOf, epoch: u64) -> Result<SealedTail, Refusal> {
+    pub async fn seal(&self, of: CopyOf, epoch: u64) -> Result<SealedTail, MirrorError> {
         self.check_disk(of.disk)?;
         let place =
             self.copy_table().seal(of.owner, of.segment, epoch, |entry| self.log(&entry, Tag::Seal))?;
@@ -190,7 +190,7 @@ impl MirrorStore {
     ///
     /// # Errors
     /// The copy is not sealed, or is damaged.
-    pub fn read(&self, of: CopyOf, from: usize, max_bytes: usize) -> Result<Vec<Bytes>, Refusal> {
+    pub fn read(&self, of: CopyOf, from: usize, max_bytes: usize) -> Result<Vec<Bytes>, MirrorError> {
         self.check_disk(of.disk)?;
         Ok(self.copy_table().sealed(of.segment)?.read(from, max_bytes))
     }
@@ -224,24 +224,24 @@ impl MirrorStore {
         self.0.wal.close().await
     }
 
-    fn check_disk(&self, asked: u128) -> Result<(), Refusal> {
+    fn check_disk(&self, asked: u128) -> Result<(), MirrorError> {
         let present = self.disk();
-        if asked == present { Ok(()) } else { Err(Refusal::OtherDisk { asked, present }) }
+        if asked == present { Ok(()) } else { Err(MirrorError::OtherDisk { asked, present }) }
     }
 
-    fn log(&self, entry: &Entry, tag: Tag) -> Result<Lsn, Refusal> {
+    fn log(&self, entry: &Entry, tag: Tag) -> Result<Lsn, MirrorError> {
         self.0.wal.append(entry.record(), tag).map_err(|error| match error {
-            crate::AppendError::Dead(dead) => Refusal::Dead(dead),
-            other => Refusal::Log(other.to_string()),
+            crate::AppendError::Dead(dead) => MirrorError::Dead(dead),
+            other => MirrorError::Log(other.to_string()),
         })
     }
 
-    fn append(&self, of: CopyOf, frame: Bytes) -> Result<(), Refusal> {
+    fn append(&self, of: CopyOf, frame: Bytes) -> Result<(), MirrorError> {
         let segment = of.segment;
-        let frame = Frame::check(frame).map_err(|reason| Refusal::Damaged { segment, reason })?;
+        let frame = Frame::check(frame).map_err(|reason| MirrorError::Damaged { segment, reason })?;
         if frame.header.identity.cluster != self.0.identity.cluster {
             let reason = "it comes from another cluster".to_owned();
-            return Err(Refusal::Damaged { segment, reason });
+            return Err(MirrorError::Damaged { segment, reason });
         }
         let (usage, bytes) = (self.0.wal.usage(), frame.bytes.len() as u64);
         let reserved = self.0.reserved_bytes;
@@ -255,7 +255,7 @@ impl MirrorStore {
             self.0.nearly_full.notify_one();
         }
         if full {
-            return Err(Refusal::Full { used: usage.used_bytes, capacity: usage.capacity_bytes });
+            return Err(MirrorError::Full { used: usage.used_bytes, capacity: usage.capacity_bytes });
         }
         self.copy_table().accept(segment, &frame, |entry, copy| {
             let tag = Tag::Frame { progress: copy.progress.clone(), frames: frame.header.sequence + 1 };
@@ -333,7 +333,7 @@ impl MirrorCopy {
     ///
     /// # Errors
     /// The frame was not taken. The link to the owner must end.
-    pub fn append(&self, frame: Bytes) -> Result<(), Refusal> {
+    pub fn append(&self, frame: Bytes) -> Result<(), MirrorError> {
         self.store.append(self.of, frame)
     }
 

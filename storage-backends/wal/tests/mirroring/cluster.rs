@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_runtime::TaskGroup;
 use aquifer_wal::{
-    CopyOf, Ensemble, Identity, Lsn, Member, MirrorStore, MirrorStoreConfig, OpenError, Record, Refusal,
+    CopyOf, Ensemble, Identity, Lsn, Member, MirrorError, MirrorStore, MirrorStoreConfig, OpenError, Record,
     SealedTail, Undecided, Wal, WalConfig, choose, open, records,
 };
 
@@ -186,7 +186,9 @@ impl Cluster {
                 let of = CopyOf { segment, owner: IDENTITY.owner, disk: member.disk };
                 match store.seal(of, epoch).await {
                     Ok(tail) => answers.push((*member, tail)),
-                    Err(Refusal::OtherDisk { .. } | Refusal::Dead(_) | Refusal::Abstains { .. }) => {}
+                    Err(
+                        MirrorError::OtherDisk { .. } | MirrorError::Dead(_) | MirrorError::Abstains { .. },
+                    ) => {}
                     Err(other) => panic!("{other}"),
                 }
             }

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use aquifer_wal::{CopyOf, Lsn, MirrorStore, Refusal, open};
+use aquifer_wal::{CopyOf, Lsn, MirrorError, MirrorStore, open};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::{Cluster, Host, small};
@@ -65,7 +65,7 @@ async fn a_log_ends_when_its_disk_falls_silent_and_others_have_copies() {
     cluster.append(100);
     let silent = Instant::now();
     let died = cluster.wal.died().await;
-    assert!(died.to_string().contains("its disk has not done a write"), "{died}");
+    assert!(died.to_string().contains("a disk write has not completed"), "{died}");
     assert_eq!(silent.elapsed().as_secs(), 10);
 }
 
@@ -275,10 +275,10 @@ async fn a_sealed_copy_never_grows() {
     cluster.hosts[0].start(0).await.expect("starts");
     let store = cluster.hosts[0].store.clone().expect("up");
     assert_eq!(store.seal(of, 60).await.expect("sealed").end, Lsn(1));
-    assert!(matches!(store.seal(of, 55).await, Err(Refusal::OldEpoch { promised: 60, .. })));
-    assert!(matches!(store.begin(of), Err(Refusal::Sealed { .. })));
+    assert!(matches!(store.seal(of, 55).await, Err(MirrorError::OldEpoch { promised: 60, .. })));
+    assert!(matches!(store.begin(of), Err(MirrorError::Sealed { .. })));
     let elsewhere = CopyOf { disk: 5, ..of };
-    assert!(matches!(store.seal(elsewhere, 70).await, Err(Refusal::OtherDisk { .. })));
+    assert!(matches!(store.seal(elsewhere, 70).await, Err(MirrorError::OtherDisk { .. })));
 }
 
 /// Trims what is committed, as uploads do, until all is.

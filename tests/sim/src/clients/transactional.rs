@@ -289,7 +289,7 @@ async fn append(
         let _ = timeout(HOLD_LIMIT, process.partitions.appendable(topic, index)).await;
     }
     let partition = process.partitions.get_for_append(topic, index).map_err(Refusal::Lookup)?;
-    let mut admitted = process.partitions.moment();
+    let mut admitted = process.partitions.verification_guard();
     if !partition.has_transaction(identity.id, identity.epoch) {
         let asked = process.transactions.admit(id, identity, partitions, joins).await;
         admitted = asked.map_err(Refusal::Coordinator)?;

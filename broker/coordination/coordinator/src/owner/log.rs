@@ -6,7 +6,9 @@ use std::{
     sync::Arc,
 };
 
-use aquifer_partition::{AppendError, AppendRequest, Appended, CommitTicket, Moment, Partition, Unsettled};
+use aquifer_partition::{
+    AppendError, AppendRequest, Appended, CommitTicket, Partition, Unsettled, VerificationGuard,
+};
 use aquifer_record::{BatchBuilder, Compression, EndMarker, NO_SEQUENCE, NewRecord};
 use tokio::sync::oneshot;
 
@@ -135,7 +137,11 @@ impl<R> Log<R> {
         Ok(())
     }
 
-    fn append_batch(&mut self, batch: BatchBuilder, admitted: Option<Moment>) -> Result<(), AppendError> {
+    fn append_batch(
+        &mut self,
+        batch: BatchBuilder,
+        admitted: Option<VerificationGuard>,
+    ) -> Result<(), AppendError> {
         let request = AppendRequest { admitted: admitted.map(Into::into), ..AppendRequest::coordinator() };
         let appended = self.partition.append(batch.build(), &request)?;
         self.expect_durable(appended);

@@ -1,7 +1,7 @@
 //! Offsets that are committed as part of a transaction.
 
 use aquifer_coordinator::TransactionalProducer;
-use aquifer_partition::Moment;
+use aquifer_partition::VerificationGuard;
 use aquifer_record::EndMarker;
 
 use super::{
@@ -21,7 +21,7 @@ fn in_transaction(request: CommitRequest) -> CommitRequest {
 }
 
 fn in_transaction_of(id: i64, request: CommitRequest) -> CommitRequest {
-    let producer = TransactionalProducer { id, epoch: 0, admitted: Moment::default() };
+    let producer = TransactionalProducer { id, epoch: 0, admitted: VerificationGuard::default() };
     CommitRequest { transaction: Some(producer), ..request }
 }
 

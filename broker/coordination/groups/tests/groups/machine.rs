@@ -12,7 +12,9 @@ use aquifer_image::{
     SecurityProtocol,
 };
 use aquifer_objects::{Store, StoreOptions};
-use aquifer_partition::{AppendRequest, Moment, Partition, Partitions, PartitionsConfig, ReadRequest};
+use aquifer_partition::{
+    AppendRequest, Partition, Partitions, PartitionsConfig, ReadRequest, VerificationGuard,
+};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord, Records};
 use aquifer_runtime::{Clock, Random, TaskGroup};
@@ -187,8 +189,8 @@ impl Node {
     }
 
     /// The present moment, among the markers that this node writes.
-    pub(crate) fn moment(&self) -> Moment {
-        self.partitions.moment()
+    pub(crate) fn verification_guard(&self) -> VerificationGuard {
+        self.partitions.verification_guard()
     }
 
     pub(crate) fn partition_of(&self, group_id: &str) -> Arc<Partition> {

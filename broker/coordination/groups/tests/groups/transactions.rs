@@ -2,7 +2,7 @@
 
 use aquifer_coordinator::{OffsetsLog, Refusal, TransactionalProducer};
 use aquifer_groups::{CommitRequest, GroupConfig, GroupError};
-use aquifer_partition::Moment;
+use aquifer_partition::VerificationGuard;
 use aquifer_record::EndMarker;
 
 use crate::{
@@ -15,7 +15,7 @@ const PRODUCER: i64 = 7;
 async fn commit_in_transaction(
     node: &Node,
     epoch: i16,
-    admitted: Moment,
+    admitted: VerificationGuard,
     offset: i64,
 ) -> Result<(), GroupError> {
     let transaction = Some(TransactionalProducer { id: PRODUCER, epoch, admitted });
@@ -33,7 +33,7 @@ async fn end(node: &Node, producer_epoch: i16, commit: bool) -> Result<(), Refus
 async fn a_marker_that_is_refused_commits_no_offset() {
     let machine = Machine::new(16).await;
     let node = machine.start(GroupConfig::default()).await;
-    commit_in_transaction(&node, 1, node.moment(), 5).await.expect("taken");
+    commit_in_transaction(&node, 1, node.verification_guard(), 5).await.expect("taken");
     node.stop().await;
     // Whoever has read the log does not know whether a checkpoint came behind the offset: it is written again before the marker.
     let node = machine.start(GroupConfig::default()).await;
@@ -50,20 +50,20 @@ async fn a_marker_that_is_refused_commits_no_offset() {
 async fn offsets_that_come_behind_the_end_of_their_transaction_begin_none() {
     let machine = Machine::new(17).await;
     let node = machine.start(GroupConfig::default()).await;
-    let admitted = node.moment();
+    let admitted = node.verification_guard();
     end(&node, 0, false).await.expect("written");
     let late = commit_in_transaction(&node, 0, admitted, 5).await;
     assert_eq!(late, Err(GroupError::CoordinatorNotAvailable), "the client asks again, and is told then");
     let partition = node.partition_of(GROUP);
     assert_eq!(partition.last_stable_offset(), partition.high_watermark(), "nothing is open");
-    commit_in_transaction(&node, 0, node.moment(), 6).await.expect("it belongs to the next one");
+    commit_in_transaction(&node, 0, node.verification_guard(), 6).await.expect("it belongs to the next one");
     drop(partition);
     node.stop().await;
     // Whoever leads since cannot know what was written before.
     let node = machine.start(GroupConfig::default()).await;
     end(&node, 0, false).await.expect("written");
-    let earlier = commit_in_transaction(&node, 0, Moment::default(), 7).await;
+    let earlier = commit_in_transaction(&node, 0, VerificationGuard::default(), 7).await;
     assert_eq!(earlier, Err(GroupError::CoordinatorNotAvailable));
-    commit_in_transaction(&node, 0, node.moment(), 8).await.expect("the coordinator goes on");
+    commit_in_transaction(&node, 0, node.verification_guard(), 8).await.expect("the coordinator goes on");
     node.stop().await;
 }

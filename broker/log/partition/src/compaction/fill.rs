@@ -10,7 +10,7 @@ use crate::partition::{describe, kafka_offset};
 /// Covers the offsets of batches that are left out: by the batch before them, or by a filler without records. A fetch skips
 /// both: see [`crate::gaps`].
 #[derive(Clone, Debug)]
-pub(super) struct Fill {
+pub(super) struct GapFiller {
     /// The last batch that stays. It may become longer.
     last: Option<Batch>,
     /// End of the last batch that stays.
@@ -19,7 +19,7 @@ pub(super) struct Fill {
     gap: Option<(u64, i32)>,
 }
 
-impl Fill {
+impl GapFiller {
     /// For batches from `first` on.
     pub(super) fn new(first: u64) -> Self {
         Self { last: None, end: first, gap: None }
@@ -69,7 +69,7 @@ impl Fill {
 
 /// Batches without records that cover these offsets, for [`aquifer_stream::Streams`] to put in the place of lost ones.
 pub fn filler(offsets: Range<u64>) -> Vec<Batch> {
-    let (mut fill, mut batches) = (Fill::new(offsets.start), Vec::new());
+    let (mut fill, mut batches) = (GapFiller::new(offsets.start), Vec::new());
     // Their leader epoch is not known. The first one begins no new epoch in a replay.
     fill.leave_out(offsets.end, 0);
     fill.finish(&mut batches);

@@ -8,7 +8,7 @@ use aquifer_record::{
 };
 use aquifer_stream::Batch;
 
-use super::fill::{Fill, batch_of};
+use super::fill::{GapFiller, batch_of};
 use super::keys::Keys;
 use crate::aborted::AbortedTransaction;
 use crate::partition::kafka_offset;
@@ -67,7 +67,11 @@ pub(super) struct Output {
 
 impl Filter {
     /// Passes batches, which come in order.
-    pub(super) fn pass(&mut self, batches: Vec<Batch>, fill: &mut Fill) -> Result<Output, (u64, BatchError)> {
+    pub(super) fn pass(
+        &mut self,
+        batches: Vec<Batch>,
+        fill: &mut GapFiller,
+    ) -> Result<Output, (u64, BatchError)> {
         let mut output = Output { batches: Vec::new(), left_out: 0, is_changed: false };
         for batch in batches {
             let unreadable = |error| (batch.first, error);
@@ -75,7 +79,10 @@ impl Filter {
             match self.retained(&batch, &header).map_err(unreadable)? {
                 Retained::Whole => fill.keep(batch, &mut output.batches),
                 Retained::Part(part) => {
-                    let malformed = BatchError::Malformed { index: 0, what: "it changed its size" };
+                    let malformed = BatchError::Malformed {
+                        index: 0,
+                        what: "the size of the compacted batch does not match its header",
+                    };
                     let part = batch_of(batch.first, part).ok_or((batch.first, malformed))?;
                     output.left_out += u64::from(batch.records.saturating_sub(part.records));
                     output.is_changed = true;

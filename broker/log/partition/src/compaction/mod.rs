@@ -12,7 +12,7 @@
 //! Kafka leaves its active segment.
 
 mod active;
-mod dirt;
+mod dirty_range;
 mod fill;
 mod filter;
 mod gauges;
@@ -39,13 +39,13 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 pub(crate) use self::active::ActiveSegment;
-use self::dirt::Dirt;
+use self::dirty_range::DirtyRange;
 pub use self::fill::filler;
 use self::gauges::Gauges;
 pub use self::gauges::{CompactionStats, Uncompacted};
 pub use self::options::CompactionConfig;
 use self::pace::Pace;
-use self::pass::{CompactionError, Done, Tools};
+use self::pass::{CompactionContext, CompactionError, CompactionOutcome};
 use crate::config::ConfigSources;
 use crate::partition::{Partition, kafka_offset};
 use crate::partitions::Inner;
@@ -64,7 +64,7 @@ const LEAST_KEYS_BYTES: u64 = 1 << 20;
 pub(crate) struct Compaction {
     /// One round at a time.
     rounds: tokio::sync::Mutex<()>,
-    failures: Mutex<HashMap<(TopicId, i32), Failure>>,
+    failures: Mutex<HashMap<(TopicId, i32), FailedCompaction>>,
     /// Partitions that have no records of aborted transactions before an offset, and since when.
     without_aborted: Mutex<VecDeque<(Instant, Weak<Partition>, i64)>>,
     pace: Pace,
@@ -72,7 +72,7 @@ pub(crate) struct Compaction {
 }
 
 #[derive(Debug)]
-struct Failure {
+struct FailedCompaction {
     at: Instant,
     partition: Uncompacted,
 }
@@ -92,7 +92,7 @@ pub(crate) fn start(inner: &Arc<Inner>) {
             if config.enable && level < Level::TRANSACTIONS && !std::mem::replace(&mut is_told, true) {
                 let needed = Level::TRANSACTIONS.0;
                 info!(
-                    "compacted topics keep all records: log compaction needs {AQUIFER_VERSION}={needed}, the cluster is at {}; raise it with `kafka-features.sh upgrade`",
+                    "compacted topics are not being compacted: log compaction requires {AQUIFER_VERSION}={needed}, but the cluster is at level {}; raise the level with `kafka-features.sh upgrade`",
                     level.0
                 );
             }
@@ -128,14 +128,14 @@ impl Inner {
         }
         self.upload_overdue().await;
         let due = self.due();
-        let tools = Tools {
+        let context = CompactionContext {
             streams: &self.streams,
             pace: &self.compaction.pace,
             gauges: &self.compaction.gauges,
             keys_bytes: (config.keys_bytes / config.threads as u64).max(LEAST_KEYS_BYTES),
             bytes_per_second: config.bytes_per_second,
         };
-        let compactions = due.into_iter().map(|(partition, _)| self.compact(&tools, partition));
+        let compactions = due.into_iter().map(|(partition, _)| self.compact(&context, partition));
         let done = futures::stream::iter(compactions).buffer_unordered(config.threads);
         let done = done.fold(0, async |done, is_done| done + usize::from(is_done)).await;
         self.compaction.gauges.round_ended(self.shared.clock.wall_ms());
@@ -147,22 +147,25 @@ impl Inner {
         let now_ms = self.shared.clock.wall_ms();
         let overdue = self.open().iter().filter(|partition| partition.roll(now_ms)).count();
         if overdue > 0 && !matches!(timeout(UPLOAD_WAIT, self.streams.flush()).await, Ok(Ok(()))) {
-            debug!(partitions = overdue, "records that are overdue for compaction are not uploaded yet");
+            debug!(
+                partitions = overdue,
+                "records that are overdue for compaction have not been uploaded yet"
+            );
         }
     }
 
     /// The partitions that are due, the dirtiest first.
-    fn due(&self) -> Vec<(Arc<Partition>, Dirt)> {
+    fn due(&self) -> Vec<(Arc<Partition>, DirtyRange)> {
         let (image, now_ms) = (self.metadata.image(), self.shared.clock.wall_ms());
         let (mut due, mut dirtiest) = (Vec::new(), 0.0_f64);
         let mut failures = self.compaction.failures();
         for partition in self.open() {
-            let Some(dirt) = partition.dirt(&image, now_ms) else { continue };
-            dirtiest = dirtiest.max(dirt.ratio);
+            let Some(dirty) = partition.dirty_range(&image, now_ms) else { continue };
+            dirtiest = dirtiest.max(dirty.ratio);
             let key = (partition.id().topic_id, partition.id().index);
             let failed = failures.get(&key).is_some_and(|failure| failure.at.elapsed() < PAUSE_AFTER_FAILURE);
-            if dirt.is_due && !failed {
-                due.push((partition, dirt));
+            if dirty.is_due && !failed {
+                due.push((partition, dirty));
             }
         }
         failures.retain(|key, _| self.opened(*key).is_some_and(|partition| partition.config().compact));
@@ -172,35 +175,35 @@ impl Inner {
         due
     }
 
-    async fn compact(&self, tools: &Tools<'_>, partition: Arc<Partition>) -> bool {
+    async fn compact(&self, context: &CompactionContext<'_>, partition: Arc<Partition>) -> bool {
         // The configuration may have changed while other partitions were compacted.
-        let dirt = partition.dirt(&self.metadata.image(), self.shared.clock.wall_ms());
-        let Some(dirt) = dirt.filter(|dirt| dirt.is_due) else { return false };
+        let dirty = partition.dirty_range(&self.metadata.image(), self.shared.clock.wall_ms());
+        let Some(dirty) = dirty.filter(|dirty| dirty.is_due) else { return false };
         let (topic, index) = (partition.id().topic.clone(), partition.id().index);
         let began = Instant::now();
-        let compacted = Box::pin(pass::compact(&partition, &dirt, tools)).await;
+        let compacted = Box::pin(pass::compact(&partition, &dirty, context)).await;
         let mut failures = self.compaction.failures();
         let key = (partition.id().topic_id, index);
         match compacted {
-            Ok(Done { left_out, end }) => {
+            Ok(CompactionOutcome { left_out, end }) => {
                 failures.remove(&key);
                 let emptied = (Instant::now(), Arc::downgrade(&partition), kafka_offset(end));
                 self.compaction.without_aborted().push_back(emptied);
                 let took_ms = began.elapsed().as_millis();
-                debug!(%topic, partition = index, left_out, took_ms, "compacted");
+                debug!(%topic, partition = index, left_out, took_ms, "compacted a partition");
                 true
             }
             // It is another broker's now, or nobody's.
             Err(_) if partition.is_closed() => false,
             Err(reason @ CompactionError::Reconfigured) => {
-                info!(%topic, partition = index, %reason, "compaction stopped");
+                info!(%topic, partition = index, %reason, "stopped compacting the partition");
                 false
             }
             Err(error) => {
-                warn!(%topic, partition = index, %error, "this partition cannot be compacted now, and keeps all of its records");
+                warn!(%topic, partition = index, %error, "could not compact the partition; all of its records are retained");
                 self.compaction.gauges.failed();
                 let partition = Uncompacted { topic, index, reason: error.to_string() };
-                failures.insert(key, Failure { at: Instant::now(), partition });
+                failures.insert(key, FailedCompaction { at: Instant::now(), partition });
                 false
             }
         }
@@ -222,7 +225,7 @@ impl Compaction {
         }
     }
 
-    fn failures(&self) -> MutexGuard<'_, HashMap<(TopicId, i32), Failure>> {
+    fn failures(&self) -> MutexGuard<'_, HashMap<(TopicId, i32), FailedCompaction>> {
         self.failures.lock()
     }
 

@@ -6,23 +6,23 @@ options! {
     /// Log compaction. All of it can change while the broker runs, so it is read when it is used.
     #[derive(Clone, Debug)]
     pub struct CompactionConfig {
-        /// Whether topics with `cleanup.policy=compact` are compacted. Without it they keep every record.
+        /// Whether topics with `cleanup.policy=compact` are compacted. If disabled, these topics retain every record.
         pub enable: bool = kafka("log.cleaner.enable", Kind::Bool).default("true"),
-        /// How many partitions of a broker are compacted at a time.
+        /// The number of partitions that a broker compacts concurrently.
         pub threads: usize =
             kafka("log.cleaner.threads", NATURAL).default("1").update(Update::ClusterWide),
-        /// Memory for the keys of the partitions that are being compacted, taken as it is needed: 25 to 50 bytes for each key. With more
-        /// new keys than fit, a partition is read several times.
+        /// The maximum memory for the keys of the partitions that are being compacted. It is allocated on demand, 25 to 50 bytes
+        /// per key. If a partition has more new keys than fit, compaction reads it in several passes.
         pub keys_bytes: u64 = kafka("log.cleaner.dedupe.buffer.size", Kind::Bytes { min: 0, max: i64::MAX })
             .default("134217728")
             .update(Update::ClusterWide),
-        /// How many bytes compaction reads and writes in a second at most. Whatever is set, it rests as long as it works, and waits while
-        /// uploads are behind.
+        /// The maximum number of bytes per second that compaction reads and writes. Regardless of this limit, compaction is
+        /// active at most half of the time, and pauses while uploads to the object store are lagging.
         pub bytes_per_second: f64 =
             kafka("log.cleaner.io.max.bytes.per.second", Kind::Double { min: f64::MIN, max: f64::MAX })
                 .default("1.7976931348623157E308")
                 .update(Update::ClusterWide),
-        /// How often a broker looks for partitions to compact.
+        /// How often a broker checks for partitions to compact.
         pub interval: Duration =
             kafka("log.cleaner.backoff.ms", long(0)).default("15000").update(Update::ClusterWide),
     }

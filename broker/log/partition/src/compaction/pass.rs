@@ -8,8 +8,8 @@ use aquifer_runtime::{Unfinished, blocking};
 use aquifer_stream::{Batch, ReadError, Rewrite, RewriteError, Scan, Streams};
 use tokio::time::Instant;
 
-use super::dirt::Dirt;
-use super::fill::Fill;
+use super::dirty_range::DirtyRange;
+use super::fill::GapFiller;
 use super::filter::{Aborts, Filter, Output};
 use super::gauges::Gauges;
 use super::keys::Keys;
@@ -23,9 +23,9 @@ const HELD_BYTES: u64 = 16 << 20;
 /// How often ranges are read again that were merged meanwhile.
 const TRIES: usize = 5;
 
-/// What a compaction works with.
+/// The resources and limits of a compaction pass.
 #[derive(Debug)]
-pub(super) struct Tools<'a> {
+pub(super) struct CompactionContext<'a> {
     pub(super) streams: &'a Streams,
     pub(super) pace: &'a Pace,
     pub(super) gauges: &'a Gauges,
@@ -38,27 +38,27 @@ pub(super) struct Tools<'a> {
 /// Why a partition was not compacted. All of its records are still there.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CompactionError {
-    #[error("its records cannot be read: {0}")]
+    #[error("could not read the partition's records: {0}")]
     Read(#[from] ReadError),
-    #[error("the batch at offset {offset} cannot be read: {error}")]
+    #[error("could not read the batch at offset {offset}: {error}")]
     Batch { offset: u64, error: BatchError },
-    #[error("its checkpoint cannot be read: {0}")]
+    #[error("could not read the partition's checkpoint: {0}")]
     Checkpoint(#[from] OpenError),
     #[error(transparent)]
     Rewrite(#[from] RewriteError),
-    #[error("its objects were replaced {TRIES} times while they were read")]
+    #[error("the partition's objects were replaced {TRIES} times while compaction was reading them")]
     Replaced,
     #[error(transparent)]
     Unfinished(#[from] Unfinished),
-    #[error("this broker does not lead it any more")]
+    #[error("this broker is no longer the leader of the partition")]
     Closed,
     #[error("the topic's configuration no longer allows this compaction")]
     Reconfigured,
 }
 
-/// What a compaction did.
+/// The result of a compaction pass.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Done {
+pub(super) struct CompactionOutcome {
     /// How many records are gone.
     pub(super) left_out: u64,
     /// Everything before this offset is compacted.
@@ -68,16 +68,16 @@ pub(super) struct Done {
 /// Compacts what is dirty.
 pub(super) async fn compact(
     partition: &Partition,
-    dirt: &Dirt,
-    tools: &Tools<'_>,
-) -> Result<Done, CompactionError> {
+    dirty: &DirtyRange,
+    context: &CompactionContext<'_>,
+) -> Result<CompactionOutcome, CompactionError> {
     let (cut, stored_aborts) = stored_checkpoint(partition).await?;
     // What follows the checkpoint is replayed when the partition is opened, and has to be as it was written.
-    let to = dirt.to.min(cut);
-    let (mut from, mut left_out) = (dirt.from, 0);
+    let to = dirty.to.min(cut);
+    let (mut from, mut left_out) = (dirty.from, 0);
     // Several passes, if there are more keys than fit into memory.
     while from < to {
-        let (keys, end) = Box::pin(read_keys(partition, dirt, from, to, tools)).await?;
+        let (keys, end) = Box::pin(read_keys(partition, dirty, from, to, context)).await?;
         let now_ms = partition.now_ms();
         let mut filter = Filter {
             keys: Arc::new(keys),
@@ -92,14 +92,14 @@ pub(super) async fn compact(
         let mut next = partition.stream().start();
         while next < end {
             let (ranges_end, gone) =
-                Box::pin(rewrite(partition, dirt, &mut filter, next, end, tools)).await?;
+                Box::pin(rewrite(partition, dirty, &mut filter, next, end, context)).await?;
             (next, left_out) = (ranges_end, left_out + gone);
         }
         partition.stream().mark_compacted(end).await?;
         from = end;
     }
-    tools.gauges.compacted(left_out);
-    Ok(Done { left_out, end: from })
+    context.gauges.compacted(left_out);
+    Ok(CompactionOutcome { left_out, end: from })
 }
 
 /// The offset of the newest stored checkpoint, and its aborted transactions. Before that offset, later checkpoints list no others.
@@ -114,18 +114,18 @@ async fn stored_checkpoint(partition: &Partition) -> Result<(u64, Aborts), Compa
 /// The newest offsets of the keys from `from` on, and how far they go: to `to`, or to the first key for which there is no room.
 async fn read_keys(
     partition: &Partition,
-    dirt: &Dirt,
+    dirty: &DirtyRange,
     from: u64,
     to: u64,
-    tools: &Tools<'_>,
+    context: &CompactionContext<'_>,
 ) -> Result<(Keys, u64), CompactionError> {
-    let mut keys = Keys::new(dirt.records, tools.keys_bytes);
+    let mut keys = Keys::new(dirty.records, context.keys_bytes);
     let (mut next, mut failed) = (from, 0);
     while next < to {
         let Some(mut scan) = partition.stream().scan(next, to) else { break };
         let aborts = aborts(partition, &scan);
         loop {
-            let batches = match portion(partition, dirt, &mut scan, tools).await {
+            let batches = match portion(partition, dirty, &mut scan, context).await {
                 Ok(Some(batches)) => batches,
                 Ok(None) => break,
                 // What was noted of these ranges is noted once more.
@@ -146,7 +146,7 @@ async fn read_keys(
             if let Some(full_at) = full_at {
                 return Ok((keys, full_at));
             }
-            tools.pace.rest(began.elapsed()).await;
+            context.pace.rest(began.elapsed()).await;
         }
     }
     Ok((keys, to))
@@ -187,16 +187,16 @@ fn note(
 /// Rewrites the ranges from `next` on that may become one. Gives their end, and how many records are gone.
 async fn rewrite(
     partition: &Partition,
-    dirt: &Dirt,
+    dirty: &DirtyRange,
     filter: &mut Filter,
     next: u64,
     end: u64,
-    tools: &Tools<'_>,
+    context: &CompactionContext<'_>,
 ) -> Result<(u64, u64), CompactionError> {
     for _ in 0..TRIES {
         let Some(scan) = partition.stream().scan(next, end) else { return Ok((end, 0)) };
         let ranges_end = scan.end();
-        match Box::pin(try_rewrite(partition, dirt, filter.clone(), scan, tools)).await {
+        match Box::pin(try_rewrite(partition, dirty, filter.clone(), scan, context)).await {
             Ok(Some((after, gone))) => {
                 *filter = after;
                 return Ok((ranges_end, gone));
@@ -212,16 +212,16 @@ async fn rewrite(
 /// The same once. `None` if the ranges lie in other objects by now.
 async fn try_rewrite(
     partition: &Partition,
-    dirt: &Dirt,
+    dirty: &DirtyRange,
     mut filter: Filter,
     mut scan: Scan,
-    tools: &Tools<'_>,
+    context: &CompactionContext<'_>,
 ) -> Result<Option<(Filter, u64)>, CompactionError> {
     filter.aborts = aborts(partition, &scan);
-    let mut fill = Fill::new(scan.first());
+    let mut fill = GapFiller::new(scan.first());
     let (mut held, mut held_bytes) = (Vec::new(), 0);
     let (mut new, mut is_changed, mut gone) = (None, false, 0);
-    while let Some(batches) = portion(partition, dirt, &mut scan, tools).await? {
+    while let Some(batches) = portion(partition, dirty, &mut scan, context).await? {
         let began = Instant::now();
         let passed = blocking(move || {
             let output = filter.pass(batches, &mut fill);
@@ -234,12 +234,12 @@ async fn try_rewrite(
         (is_changed, gone) = (is_changed || is_part_changed, gone + left_out);
         held_bytes += bytes(&batches);
         held.extend(batches);
-        tools.pace.rest(began.elapsed()).await;
+        context.pace.rest(began.elapsed()).await;
         if new.is_none() && held_bytes > HELD_BYTES {
             new = Some(scan.rewrite().await?);
         }
         if let Some(new) = &mut new {
-            write(new, std::mem::take(&mut held), tools).await?;
+            write(new, std::mem::take(&mut held), context).await?;
         }
     }
     if new.is_none() && !is_changed {
@@ -250,20 +250,24 @@ async fn try_rewrite(
         Some(new) => new,
         None => scan.rewrite().await?,
     };
-    write(&mut new, held, tools).await?;
-    if new.commit_if(|| check_allowed(partition, dirt).is_ok()).await? {
+    write(&mut new, held, context).await?;
+    if new.commit_if(|| check_allowed(partition, dirty).is_ok()).await? {
         return Ok(Some((filter, gone)));
     }
-    check_allowed(partition, dirt).map(|()| None)
+    check_allowed(partition, dirty).map(|()| None)
 }
 
-async fn write(new: &mut Rewrite, batches: Vec<Batch>, tools: &Tools<'_>) -> Result<(), CompactionError> {
+async fn write(
+    new: &mut Rewrite,
+    batches: Vec<Batch>,
+    context: &CompactionContext<'_>,
+) -> Result<(), CompactionError> {
     let bytes = bytes(&batches);
-    tools.pace.take(bytes, tools.bytes_per_second).await;
+    context.pace.take(bytes, context.bytes_per_second).await;
     for batch in batches {
         new.add(batch).await?;
     }
-    tools.gauges.written(bytes);
+    context.gauges.written(bytes);
     Ok(())
 }
 
@@ -274,26 +278,26 @@ fn bytes(batches: &[Batch]) -> u64 {
 /// The next batches, once there is time for them.
 async fn portion(
     partition: &Partition,
-    dirt: &Dirt,
+    dirty: &DirtyRange,
     scan: &mut Scan,
-    tools: &Tools<'_>,
+    context: &CompactionContext<'_>,
 ) -> Result<Option<Vec<Batch>>, CompactionError> {
-    tools.pace.give_way(tools.streams).await;
-    check_allowed(partition, dirt)?;
+    context.pace.give_way(context.streams).await;
+    check_allowed(partition, dirty)?;
     let Some(batches) = scan.next().await? else { return Ok(None) };
     let bytes = bytes(&batches);
-    tools.gauges.read(bytes);
-    tools.pace.take(bytes, tools.bytes_per_second).await;
+    context.gauges.read(bytes);
+    context.pace.take(bytes, context.bytes_per_second).await;
     Ok(Some(batches))
 }
 
 /// Fails if the partition has moved, or if its configuration now protects records that this compaction would remove.
-fn check_allowed(partition: &Partition, dirt: &Dirt) -> Result<(), CompactionError> {
+fn check_allowed(partition: &Partition, dirty: &DirtyRange) -> Result<(), CompactionError> {
     if partition.is_closed() {
         return Err(CompactionError::Closed);
     }
     let config = partition.config();
-    let is_allowed = config.compact && config.compaction.min_lag_ms <= dirt.min_lag_ms;
+    let is_allowed = config.compact && config.compaction.min_lag_ms <= dirty.min_lag_ms;
     if is_allowed { Ok(()) } else { Err(CompactionError::Reconfigured) }
 }
 

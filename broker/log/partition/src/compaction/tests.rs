@@ -7,7 +7,7 @@ use aquifer_record::{BatchBuilder, Compression, NewRecord, Records, patch_offset
 use aquifer_stream::Batch;
 use proptest::prelude::*;
 
-use super::fill::{Fill, batch_of};
+use super::fill::{GapFiller, batch_of};
 use super::filter::{Aborts, Filter};
 use super::keys::Keys;
 
@@ -62,7 +62,7 @@ fn pass(log: Vec<Batch>, end: u64, now_ms: i64, portion: usize) -> (Vec<Batch>, 
         stored_aborts: Aborts::default(),
         undecided: HashSet::new(),
     };
-    let mut fill = Fill::new(log.first().map_or(0, |batch| batch.first));
+    let mut fill = GapFiller::new(log.first().map_or(0, |batch| batch.first));
     let (mut after, mut is_changed) = (Vec::new(), false);
     for part in log.chunks(portion) {
         let output = filter.pass(part.to_vec(), &mut fill).expect("readable");

@@ -65,7 +65,7 @@ pub(crate) fn timed(compression: Compression, timestamps: &[i64]) -> BytesMut {
 
 /// The same for a batch that the coordinator has just said belongs to a transaction.
 pub(crate) fn admitted(partitions: &Partitions) -> AppendRequest {
-    AppendRequest { admitted: Some(partitions.moment().into()), ..request() }
+    AppendRequest { admitted: Some(partitions.verification_guard().into()), ..request() }
 }
 
 /// Appends such a batch, and waits until it is durable.

@@ -1,7 +1,9 @@
 //! Transactions: what read_committed readers see, and what survives.
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
-use aquifer_partition::{AppendError, AppendRequest, EndError, Moment, OffsetSpec, Partition, ReadRequest};
+use aquifer_partition::{
+    AppendError, AppendRequest, EndError, OffsetSpec, Partition, ReadRequest, VerificationGuard,
+};
 use aquifer_record::EndMarker;
 use aquifer_runtime::Random;
 
@@ -140,7 +142,7 @@ async fn a_batch_that_comes_after_the_end_of_its_transaction_begins_none() {
 
 /// A request from before the partitions of `node` were opened.
 fn admitted_before(_: &Node) -> AppendRequest {
-    AppendRequest { admitted: Some(Moment::default().into()), ..request() }
+    AppendRequest { admitted: Some(VerificationGuard::default().into()), ..request() }
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use futures::future::Shared as SharedFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::Place;
+use super::RangeLocation;
 use super::lru::Lru;
 use crate::ReadError;
 use crate::format::{Block, IndexEntry, ObjectIndex, StreamKind};
@@ -109,7 +109,7 @@ pub(super) fn cached_block(
 /// The block of this number. If it is neither cached nor being fetched, it is fetched with up to `window` bytes of those behind it.
 pub(super) async fn block(
     shared: &Arc<Shared>,
-    place: &Place,
+    place: &RangeLocation,
     index: &Arc<ObjectIndex>,
     number: usize,
     window: u64,
@@ -141,7 +141,7 @@ pub(super) async fn block(
 /// Fetches in a task of its own, which goes on when one of the readers that share it goes away.
 fn start_fetch(
     shared: &Arc<Shared>,
-    place: &Place,
+    place: &RangeLocation,
     index: &Arc<ObjectIndex>,
     blocks: std::ops::Range<usize>,
 ) -> Fetch {
@@ -194,7 +194,7 @@ fn run_from(
 /// Fetches a run, and once more if a block of it is damaged, as that may have happened in transit.
 pub(super) async fn read_run(
     shared: &Shared,
-    place: &Place,
+    place: &RangeLocation,
     index: &ObjectIndex,
     blocks: std::ops::Range<usize>,
 ) -> Result<Arc<Run>, ReadError> {
@@ -218,7 +218,7 @@ pub(super) async fn read_run(
 
 async fn fetch_run(
     shared: &Shared,
-    place: &Place,
+    place: &RangeLocation,
     index: &ObjectIndex,
     blocks: std::ops::Range<usize>,
 ) -> Result<Run, ReadError> {
@@ -236,7 +236,7 @@ async fn fetch_run(
         let decoded = decode(&bytes.slice(from..from + entry.size as usize), entry);
         run.blocks.push(decoded.map_err(|reason| {
             // The error names the damaged block's own stream.
-            let place = Place { stream: StreamId(entry.stream), ..*place };
+            let place = RangeLocation { stream: StreamId(entry.stream), ..*place };
             place.damaged(Some((number, entry.first, entry.end)), reason)
         }));
     }
@@ -251,5 +251,7 @@ pub(super) fn decode(bytes: &Bytes, entry: &IndexEntry) -> Result<Block, String>
         return Ok(block);
     }
     let (_, stream, first, end) = found;
-    Err(format!("the block holds offsets {first}..{end} of stream {stream}, the index says otherwise"))
+    Err(format!(
+        "the block contains offsets {first}..{end} of stream {stream}, which does not match the index"
+    ))
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::lru::Lru;
-use super::{ColdReader, Place};
+use super::{ColdReader, RangeLocation};
 use crate::ReadError;
 use crate::format::{FOOTER_BYTES, Footer, ObjectIndex};
 use crate::shared::Shared;
@@ -51,7 +51,10 @@ impl IndexCache {
 }
 
 /// The index of the object at `place`, compared with the metadata.
-pub(super) async fn index(shared: &Arc<Shared>, place: &Place) -> Result<Arc<ObjectIndex>, ReadError> {
+pub(super) async fn index(
+    shared: &Arc<Shared>,
+    place: &RangeLocation,
+) -> Result<Arc<ObjectIndex>, ReadError> {
     let object = place.object;
     let fetch = {
         let mut state = shared.cold.indexes.0.lock();
@@ -68,7 +71,7 @@ pub(super) async fn index(shared: &Arc<Shared>, place: &Place) -> Result<Arc<Obj
 }
 
 /// Fetches in a task of its own, which goes on when one of the readers that share it goes away.
-fn start_fetch(shared: &Arc<Shared>, place: &Place) -> Fetch {
+fn start_fetch(shared: &Arc<Shared>, place: &RangeLocation) -> Fetch {
     let (answer, fetch) = oneshot::channel();
     let (task, place) = (Arc::clone(shared), *place);
     shared.tasks.spawn("index-fetch", OnEnd::Continue, async move {
@@ -95,24 +98,24 @@ fn start_fetch(shared: &Arc<Shared>, place: &Place) -> Fetch {
 }
 
 /// Gives the index back if it has the offsets that the metadata names for `place`.
-pub(super) fn holds(place: &Place, index: Arc<ObjectIndex>) -> Result<Arc<ObjectIndex>, ReadError> {
+pub(super) fn holds(place: &RangeLocation, index: Arc<ObjectIndex>) -> Result<Arc<ObjectIndex>, ReadError> {
     let blocks = &index.entries[index.blocks_of(place.stream.get())];
     let held = blocks.first().zip(blocks.last()).map(|(first, last)| (first.first, last.end));
     if held == Some((place.first, place.end)) {
         return Ok(index);
     }
     let reason = match held {
-        Some((first, end)) => format!("its index has offsets {first}..{end} of the stream"),
-        None => "its index does not have the stream".to_owned(),
+        Some((first, end)) => format!("the object's index lists offsets {first}..{end} for the stream"),
+        None => "the object's index does not list the stream".to_owned(),
     };
     Err(place.damaged(None, reason))
 }
 
 impl ColdReader {
-    async fn read_index(&self, place: &Place) -> Result<ObjectIndex, ReadError> {
+    async fn read_index(&self, place: &RangeLocation) -> Result<ObjectIndex, ReadError> {
         let object_bytes = place.object_bytes;
         if object_bytes < FOOTER_BYTES as u64 {
-            return Err(place.damaged(None, format!("{object_bytes} bytes cannot be an object")));
+            return Err(place.damaged(None, format!("{object_bytes} bytes is too small for a valid object")));
         }
         // An excerpt may have nothing in front of the index.
         let from = object_bytes.saturating_sub(match self.has_excerpt(place) {
@@ -124,10 +127,12 @@ impl ColdReader {
         let wrong = |damage: crate::format::IndexDamage| place.damaged(None, damage.to_string());
         let footer = Footer::decode(&tail, object_bytes).map_err(wrong)?;
         if footer.object != place.object.get() {
-            return Err(place.damaged(None, format!("it says that it is object {}", footer.object)));
+            return Err(
+                place.damaged(None, format!("the object identifies itself as object {}", footer.object))
+            );
         }
         if footer.cluster != *self.cluster.get().as_bytes() {
-            return Err(place.damaged(None, "it belongs to another cluster".to_owned()));
+            return Err(place.damaged(None, "the object belongs to another cluster".to_owned()));
         }
         let index_end = footer.index_position + footer.index_bytes;
         let index = if footer.index_position >= from {

@@ -70,7 +70,7 @@ pub(crate) struct Counters {
 
 /// A range of a stream in an object.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Place {
+pub(crate) struct RangeLocation {
     pub(crate) stream: StreamId,
     pub(crate) object: ObjectId,
     pub(crate) object_bytes: u64,
@@ -80,15 +80,15 @@ pub(crate) struct Place {
     pub(crate) is_state: bool,
 }
 
-impl Place {
+impl RangeLocation {
     /// `None` if the image has no such committed object.
-    pub(crate) fn of(image: &Image, range: CommittedRange) -> Option<Place> {
+    pub(crate) fn of(image: &Image, range: CommittedRange) -> Option<RangeLocation> {
         let (ObjectState::Committed { commit, .. } | ObjectState::Marked { commit: Some(commit), .. }) =
             image.object(range.object)?
         else {
             return None;
         };
-        Some(Place {
+        Some(RangeLocation {
             stream: range.stream,
             object: range.object,
             object_bytes: commit.size_bytes,
@@ -119,7 +119,7 @@ impl Place {
                 first: self.first,
                 end: self.end,
             },
-            ErrorKind::Truncated => self.damaged(None, format!("it is truncated: {}", error.detail)),
+            ErrorKind::Truncated => self.damaged(None, format!("the object is truncated: {}", error.detail)),
             _ => ReadError::Store { stream: self.stream, reason: error.to_string() },
         }
     }
@@ -180,7 +180,7 @@ impl ColdReader {
         };
         if is_damage {
             self.counters.damaged.fetch_add(1, Ordering::Relaxed);
-            tracing::error!(%error, "an object cannot be read");
+            tracing::error!(%error, "could not read an object");
         }
         error
     }

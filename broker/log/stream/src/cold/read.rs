@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::blocks::{block, cached_block};
 use super::indexes::index;
-use super::{Place, read_ahead};
+use super::{RangeLocation, read_ahead};
 use crate::format::{Block, ObjectIndex};
 use crate::stream::StreamInner;
 use crate::{Batch, ReadError, ReadRequest};
@@ -25,7 +25,7 @@ impl StreamInner {
             // The image has the range of every evicted batch, as batches are evicted only after their commit was applied here.
             let image = self.shared.metadata.image();
             let range = image.range_at(self.data, request.offset);
-            let place = range.and_then(|range| Place::of(&image, range));
+            let place = range.and_then(|range| RangeLocation::of(&image, range));
             let Some(place) = place else {
                 let (start, end) =
                     image.stream(self.data).map_or((0, 0), |stream| (stream.start, stream.end));
@@ -63,7 +63,7 @@ impl StreamInner {
     async fn read_place(
         self: &Arc<Self>,
         request: &ReadRequest,
-        place: &Place,
+        place: &RangeLocation,
     ) -> Result<Vec<Batch>, ReadError> {
         let shared = &self.shared;
         let share = shared.cold.readers.share(self.data);
@@ -71,10 +71,10 @@ impl StreamInner {
         let window = window.min(share);
         let index = index(shared, place).await?;
         let Some(mut number) = index.block_at(self.data.get(), request.offset) else {
-            let reason = format!("its index lacks offset {}", request.offset);
+            let reason = format!("the object's index does not contain offset {}", request.offset);
             return Err(place.damaged(None, reason));
         };
-        let mut taker = Taker::new(request, self.committed_end());
+        let mut taker = BatchCollector::new(request, self.committed_end());
         let mut current = block(shared, place, &index, number, window).await?;
         while taker.take(&current)
             && index.entries.get(number + 1).is_some_and(|e| e.stream == self.data.get())
@@ -97,7 +97,7 @@ impl StreamInner {
     }
 
     /// Begins to fetch what a reader that goes on from `next` will ask for.
-    fn read_ahead(self: &Arc<Self>, place: &Place, index: &Arc<ObjectIndex>, next: u64, window: u64) {
+    fn read_ahead(self: &Arc<Self>, place: &RangeLocation, index: &Arc<ObjectIndex>, next: u64, window: u64) {
         let shared = &self.shared;
         let mut wanted = None;
         let mut ahead = 0;
@@ -117,7 +117,8 @@ impl StreamInner {
         if wanted.is_none() {
             // The object ends within the window: continue with the next one.
             let image = shared.metadata.image();
-            let following = image.range_at(self.data, place.end).and_then(|range| Place::of(&image, range));
+            let following =
+                image.range_at(self.data, place.end).and_then(|range| RangeLocation::of(&image, range));
             wanted = following.map(|following| (following, place.end));
         }
         let Some((place, offset)) = wanted else { return };
@@ -133,7 +134,7 @@ impl StreamInner {
         });
     }
 
-    async fn fetch_ahead(&self, place: &Place, offset: u64, window: u64) -> Result<(), ReadError> {
+    async fn fetch_ahead(&self, place: &RangeLocation, offset: u64, window: u64) -> Result<(), ReadError> {
         let index = index(&self.shared, place).await?;
         if let Some(number) = index.block_at(self.data.get(), offset)
             && !self.shared.cold.blocks.is_expected(place.object, number)
@@ -146,7 +147,7 @@ impl StreamInner {
     /// The block that holds `offset` of a range.
     pub(super) async fn block_of(
         &self,
-        place: &Place,
+        place: &RangeLocation,
         index: &Arc<ObjectIndex>,
         number: usize,
     ) -> Result<Block, ReadError> {
@@ -158,7 +159,7 @@ impl StreamInner {
         let image = self.shared.metadata.image();
         let Some(range) = image.last_range(meta) else { return Ok(None) };
         let hole = ReadError::Hole { stream: meta, offset: range.first, start: range.first, end: range.end };
-        let place = Place::of(&image, range).ok_or_else(|| hole.clone())?;
+        let place = RangeLocation::of(&image, range).ok_or_else(|| hole.clone())?;
         let index = index(&self.shared, &place).await?;
         let number = index.block_at(meta.get(), range.end - 1).ok_or(hole)?;
         // The blocks behind it are other partitions' checkpoints, which a starting broker asks for next.
@@ -173,17 +174,17 @@ impl StreamInner {
 }
 
 /// Collects batches until a request's limits are reached.
-struct Taker<'a> {
+struct BatchCollector<'a> {
     request: &'a ReadRequest,
     limit: u64,
     room: usize,
     taken: Vec<Batch>,
 }
 
-impl<'a> Taker<'a> {
+impl<'a> BatchCollector<'a> {
     fn new(request: &'a ReadRequest, committed_end: u64) -> Self {
         let limit = request.limit.min(committed_end);
-        Taker { request, limit, room: request.max_bytes, taken: Vec::new() }
+        BatchCollector { request, limit, room: request.max_bytes, taken: Vec::new() }
     }
 
     /// Adds the block's batches that the request asks for. Gives whether it takes more.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use aquifer_image::{CommittedRange, Image};
 
-use super::Place;
+use super::RangeLocation;
 use super::blocks::read_run;
 use super::indexes::index;
 use super::whole::reads;
@@ -21,13 +21,13 @@ pub struct Scan {
     /// At least one.
     pub(crate) ranges: Vec<CommittedRange>,
     /// What is not begun yet.
-    places: VecDeque<Place>,
+    places: VecDeque<RangeLocation>,
     current: Option<Current>,
 }
 
 /// The range that is being read.
 struct Current {
-    place: Place,
+    place: RangeLocation,
     index: Arc<ObjectIndex>,
     /// Blocks that are read together.
     reads: VecDeque<Range<usize>>,
@@ -42,7 +42,7 @@ impl fmt::Debug for Scan {
 impl Scan {
     pub(crate) fn new(shared: &Arc<Shared>, image: &Image, ranges: Vec<CommittedRange>) -> Self {
         let place = |range: &CommittedRange| {
-            Place::of(image, *range).expect("an image has the objects of its ranges")
+            RangeLocation::of(image, *range).expect("an image has the objects of its ranges")
         };
         let places = ranges.iter().map(place).collect();
         Self { shared: Arc::clone(shared), ranges, places, current: None }

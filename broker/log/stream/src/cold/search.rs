@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aquifer_image::CommittedRange;
 
-use super::Place;
+use super::RangeLocation;
 use super::indexes::index;
 use crate::format::IndexEntry;
 use crate::stream::{Evicted, StreamInner};
@@ -82,16 +82,16 @@ impl StreamInner {
         &self,
         image: &aquifer_image::Image,
         range: CommittedRange,
-    ) -> Result<Place, ReadError> {
+    ) -> Result<RangeLocation, ReadError> {
         let hole =
             ReadError::Hole { stream: self.data, offset: range.first, start: self.start(), end: range.end };
-        Place::of(image, range).ok_or(hole)
+        RangeLocation::of(image, range).ok_or(hole)
     }
 
     /// The first batch of a range that ends after `start` and whose largest timestamp is `wanted`.
     async fn first_in(
         &self,
-        place: &Place,
+        place: &RangeLocation,
         start: u64,
         wanted: impl Fn(i64) -> bool,
     ) -> Result<Option<Batch>, ReadError> {
@@ -111,7 +111,7 @@ impl StreamInner {
     }
 
     /// The batch with the largest timestamp in a range, of those that end after `start`. Of equal ones, the first.
-    async fn largest_in(&self, place: &Place, start: u64) -> Result<Option<Batch>, ReadError> {
+    async fn largest_in(&self, place: &RangeLocation, start: u64) -> Result<Option<Batch>, ReadError> {
         let index = index(&self.shared, place).await?;
         let blocks = index.blocks_of(self.data.get());
         // The index entry of the block that contains `start` may name a timestamp of a batch before it. So blocks are read until no other

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::blocks::decode;
 use super::indexes::index;
-use super::{ColdReader, Place};
+use super::{ColdReader, RangeLocation};
 use crate::format::{Footer, IndexEntry, ObjectIndex, StreamKind};
 use crate::shared::{Shared, object_key};
 use crate::{ReadError, excerpts, marker};
@@ -24,7 +24,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 impl ColdReader {
     /// Reads a range of the object at `place`.
-    pub(super) async fn get(&self, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {
+    pub(super) async fn get(&self, place: &RangeLocation, range: Range<u64>) -> Result<Bytes, ReadError> {
         let bytes = match &self.spool {
             Some(spool) => self.get_with(spool, place, range).await?,
             None => self.get_stored(place, range).await?,
@@ -34,11 +34,11 @@ impl ColdReader {
     }
 
     /// Whether brokers should have the range at `place` in an excerpt.
-    pub(super) fn has_excerpt(&self, place: &Place) -> bool {
+    pub(super) fn has_excerpt(&self, place: &RangeLocation) -> bool {
         place.is_state && self.spool.as_ref().is_some_and(|spool| spool.keeps_excerpt(place.object))
     }
 
-    async fn get_stored(&self, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {
+    async fn get_stored(&self, place: &RangeLocation, range: Range<u64>) -> Result<Bytes, ReadError> {
         let error = match self.store.get_range(&object_key(place.object), range).await {
             Ok(bytes) => return Ok(bytes),
             Err(error) => place.store_error(error),
@@ -49,14 +49,21 @@ impl ColdReader {
             && image.is_stored(place.object)
             && !marker::is_current(&self.store, &image).await.unwrap_or(false)
         {
-            let reason =
-                format!("'{}' is not verified as the cluster's current store, and {error}", self.store.url());
+            let reason = format!(
+                "'{}' has not been verified as the cluster's current object store, and {error}",
+                self.store.url()
+            );
             return Err(ReadError::Store { stream: place.stream, reason });
         }
         Err(error)
     }
 
-    async fn get_with(&self, spool: &Spool, place: &Place, range: Range<u64>) -> Result<Bytes, ReadError> {
+    async fn get_with(
+        &self,
+        spool: &Spool,
+        place: &RangeLocation,
+        range: Range<u64>,
+    ) -> Result<Bytes, ReadError> {
         let read = || spool.read(place.object, range.clone());
         let is_parked = || self.metadata.image().parked(place.object).is_some();
         if is_parked() {
@@ -64,7 +71,7 @@ impl ColdReader {
                 Ok(bytes) => return Ok(bytes),
                 Err(said) if is_parked() => {
                     let reason = format!(
-                        "object {} is not in the store yet, and no spool gives it: {said}",
+                        "object {} has not been uploaded yet, and no spool replica could be read: {said}",
                         place.object
                     );
                     return Err(ReadError::Store { stream: place.stream, reason });
@@ -105,7 +112,7 @@ impl ColdReader {
 pub(crate) async fn read_excerpt(
     shared: &Arc<Shared>,
     image: &Image,
-    place: &Place,
+    place: &RangeLocation,
 ) -> Result<Excerpt, ReadError> {
     let (cold, index) = (&shared.cold, index(shared, place).await?);
     let mut excerpt = Excerpt::default();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aquifer_types::StreamId;
 
-use super::Place;
+use super::RangeLocation;
 use super::blocks::read_run;
 use super::indexes::{holds, index};
 use super::read_ahead::WIDEST_WINDOW;
@@ -16,7 +16,7 @@ use crate::{Batch, ReadError};
 /// All batches of some ranges of one object, in the object's order.
 pub(crate) async fn read_whole(
     shared: &Arc<Shared>,
-    places: &[Place],
+    places: &[RangeLocation],
 ) -> Result<Vec<(StreamId, Batch)>, ReadError> {
     let Some(first) = places.first() else { return Ok(Vec::new()) };
     let index = index(shared, first).await?;

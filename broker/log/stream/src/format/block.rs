@@ -28,7 +28,7 @@ pub struct Block {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BlockDamage {
     /// Fewer bytes than the header promises, or no whole header.
-    #[error("{found} bytes where the block has {expected}")]
+    #[error("the block has {found} bytes, expected {expected}")]
     Length {
         /// Bytes that the block should have.
         expected: u64,
@@ -36,13 +36,13 @@ pub enum BlockDamage {
         found: u64,
     },
     /// The magic number is not there.
-    #[error("no block starts here (magic {0:#010x})")]
+    #[error("invalid block magic number {0:#010x}")]
     Magic(u32),
     /// Written by another release.
-    #[error("block format version {0}; this release reads {FORMAT_VERSION}")]
+    #[error("unsupported block format version {0}; this release supports version {FORMAT_VERSION}")]
     Version(u16),
     /// The checksum differs.
-    #[error("CRC32C is {found:#010x}, the block says {expected:#010x}")]
+    #[error("block checksum mismatch: computed CRC32C {found:#010x}, expected {expected:#010x}")]
     Checksum {
         /// What the block says.
         expected: u32,
@@ -227,7 +227,7 @@ fn directory(bytes: &Bytes, header: &Header) -> Result<Vec<Batch>, BlockDamage> 
     // The block's length was checked to hold `batch_count` entries, so it fits a usize.
     let count = header.batch_count as usize;
     if count == 0 {
-        return Err(wrong("it has no batches"));
+        return Err(wrong("the block contains no batches"));
     }
     let mut cursor = Cursor(&bytes[BLOCK_HEADER_BYTES..]);
     let mut position = BLOCK_HEADER_BYTES + count * DIRECTORY_ENTRY_BYTES;
@@ -236,15 +236,16 @@ fn directory(bytes: &Bytes, header: &Header) -> Result<Vec<Batch>, BlockDamage> 
     let (mut records, mut newest) = (0_u64, i64::MIN);
     for _ in 0..count {
         let entry = (|| Some((cursor.u64()?, cursor.u64()?, cursor.i64()?, cursor.u64()?)))();
-        let (end, batch_records, max_timestamp_ms, length) = entry.ok_or(wrong("the directory is short"))?;
+        let (end, batch_records, max_timestamp_ms, length) =
+            entry.ok_or(wrong("the batch directory is truncated"))?;
         if end <= first {
-            return Err(wrong("a batch ends before it begins"));
+            return Err(wrong("a batch's end offset is not greater than its first offset"));
         }
         let length = usize::try_from(length).map_err(|_| wrong("a batch is too long"))?;
         let until = position
             .checked_add(length)
             .filter(|until| *until <= bytes.len())
-            .ok_or(wrong("the batches are longer than the block"))?;
+            .ok_or(wrong("the batches exceed the length of the block"))?;
         let batch_records = u32::try_from(batch_records).map_err(|_| wrong("too many records in a batch"))?;
         batches.push(Batch {
             first,
@@ -258,10 +259,10 @@ fn directory(bytes: &Bytes, header: &Header) -> Result<Vec<Batch>, BlockDamage> 
         (first, position) = (end, until);
     }
     if first != header.end || position != bytes.len() {
-        return Err(wrong("header and directory disagree about the end"));
+        return Err(wrong("the block header and the batch directory have different end offsets"));
     }
     if records != header.records || newest != header.max_timestamp_ms {
-        return Err(wrong("header and directory disagree about the records"));
+        return Err(wrong("the block header and the batch directory have different record counts"));
     }
     Ok(batches)
 }

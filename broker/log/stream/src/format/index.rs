@@ -74,7 +74,7 @@ pub struct ObjectIndex {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IndexDamage {
     /// Too few bytes.
-    #[error("{found} bytes where at least {expected} are needed")]
+    #[error("found {found} bytes, expected at least {expected}")]
     Length {
         /// Bytes needed.
         expected: u64,
@@ -82,7 +82,7 @@ pub enum IndexDamage {
         found: u64,
     },
     /// The magic number is not there: the object is truncated, or not ours.
-    #[error("the {part} is not there (magic {found:#010x})")]
+    #[error("invalid magic number {found:#010x} in the {part}")]
     Magic {
         /// Which part.
         part: &'static str,
@@ -90,10 +90,10 @@ pub enum IndexDamage {
         found: u32,
     },
     /// Written by another release.
-    #[error("object format version {0}; this release reads {FORMAT_VERSION}")]
+    #[error("unsupported object format version {0}; this release supports version {FORMAT_VERSION}")]
     Version(u16),
     /// The checksum differs.
-    #[error("CRC32C of the {part} is {found:#010x}, it says {expected:#010x}")]
+    #[error("checksum mismatch in the {part}: computed CRC32C {found:#010x}, expected {expected:#010x}")]
     Checksum {
         /// Which part.
         part: &'static str,
@@ -103,7 +103,7 @@ pub enum IndexDamage {
         found: u32,
     },
     /// The object has another length than its footer says.
-    #[error("the object has {found} bytes, its footer says {expected}")]
+    #[error("the object has {found} bytes, but its footer specifies {expected}")]
     ObjectLength {
         /// What the footer says.
         expected: u64,
@@ -111,7 +111,7 @@ pub enum IndexDamage {
         found: u64,
     },
     /// The content contradicts itself or what was asked for.
-    #[error("inconsistent: {0}")]
+    #[error("inconsistent index: {0}")]
     Inconsistent(&'static str),
 }
 
@@ -170,7 +170,7 @@ impl Footer {
         }
         let end = footer.index_position.checked_add(footer.index_bytes);
         if end != object_bytes.checked_sub(FOOTER_BYTES as u64) {
-            return Err(IndexDamage::Inconsistent("the index does not lie before the footer"));
+            return Err(IndexDamage::Inconsistent("the index does not end where the footer begins"));
         }
         Ok(footer)
     }
@@ -243,7 +243,7 @@ impl ObjectIndex {
         })();
         let (origin, sections) = parsed.ok_or_else(|| short.clone())?;
         if (origin.object, origin.cluster) != (footer.object, footer.cluster) {
-            return Err(IndexDamage::Inconsistent("index and footer name different objects"));
+            return Err(IndexDamage::Inconsistent("the index and the footer have different object ids"));
         }
         let mut entries = Vec::new();
         for _ in 0..sections {
@@ -283,9 +283,9 @@ impl ObjectIndex {
 fn block_entries(section: &[u8]) -> Result<Vec<IndexEntry>, IndexDamage> {
     let wrong = IndexDamage::Inconsistent;
     let mut cursor = Cursor(section);
-    let count = cursor.u64().ok_or(wrong("the section of blocks is short"))?;
+    let count = cursor.u64().ok_or(wrong("the block list is truncated"))?;
     if count.checked_mul(ENTRY_BYTES as u64) != Some(section.len() as u64 - 8) {
-        return Err(wrong("the section of blocks has another length"));
+        return Err(wrong("the block list has an unexpected length"));
     }
     let mut entries = Vec::with_capacity(section.len() / ENTRY_BYTES);
     for _ in 0..count {
@@ -303,7 +303,7 @@ fn block_entries(section: &[u8]) -> Result<Vec<IndexEntry>, IndexDamage> {
             };
             Some((kind, entry))
         })();
-        let (kind, entry) = entry.ok_or(wrong("the section of blocks is short"))?;
+        let (kind, entry) = entry.ok_or(wrong("the block list is truncated"))?;
         let kind = u8::try_from(kind).ok().and_then(StreamKind::from_code);
         entries.push(IndexEntry { kind: kind.ok_or(wrong("unknown stream kind"))?, ..entry });
     }
@@ -315,7 +315,7 @@ fn check_entries(entries: &[IndexEntry], footer: &Footer) -> Result<(), IndexDam
     let mut position = 0_u64;
     for (at, entry) in entries.iter().enumerate() {
         if entry.position != position || entry.first >= entry.end {
-            return Err(wrong("blocks do not follow one another"));
+            return Err(wrong("the blocks are not contiguous"));
         }
         position = position.checked_add(entry.size).ok_or(wrong("a block is too large"))?;
         let Some(before) = at.checked_sub(1).map(|at| &entries[at]) else { continue };
@@ -323,7 +323,7 @@ fn check_entries(entries: &[IndexEntry], footer: &Footer) -> Result<(), IndexDam
             return Err(wrong("blocks are out of order"));
         }
         if before.stream == entry.stream && before.end != entry.first {
-            return Err(wrong("offsets of a stream do not follow one another"));
+            return Err(wrong("the offsets of a stream are not contiguous"));
         }
     }
     if position != footer.index_position {

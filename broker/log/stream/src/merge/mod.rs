@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use self::plan::Rule;
-use crate::cold::{Place, read_whole};
+use crate::cold::{RangeLocation, read_whole};
 use crate::format::{StreamKind, WrittenRange};
 use crate::outage::put_checked;
 use crate::shared::{Shared, object_of};
@@ -60,7 +60,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
             }
             for kind in kinds {
                 if let Err(reason) = merger.round(kind).await {
-                    warn!(reason, "some small ranges stay for now");
+                    warn!(reason, "could not merge small ranges into larger objects; retrying later");
                 }
             }
         }
@@ -227,7 +227,7 @@ impl Merger {
         shared.metadata.propose(merge).await.map_err(|error| error.to_string())?;
         let merged = runs.iter().map(|run| run.len() as u64).sum();
         shared.gauges.ranges_merged.fetch_add(merged, Ordering::Relaxed);
-        debug!(%object, ranges = merged, streams = runs.len(), bytes = written.object_bytes, "merged");
+        debug!(%object, ranges = merged, streams = runs.len(), bytes = written.object_bytes, "merged small ranges into one object");
         Ok(())
     }
 }
@@ -238,9 +238,9 @@ async fn read(
     image: &Image,
     runs: &[Run],
 ) -> Result<Vec<(StreamKind, u64, Batch)>, ReadError> {
-    let mut places = BTreeMap::<ObjectId, Vec<Place>>::new();
+    let mut places = BTreeMap::<ObjectId, Vec<RangeLocation>>::new();
     for range in runs.iter().flatten() {
-        let place = Place::of(image, *range).expect("an image has the objects of its ranges");
+        let place = RangeLocation::of(image, *range).expect("an image has the objects of its ranges");
         places.entry(range.object).or_default().push(place);
     }
     let mut batches = Vec::new();
@@ -258,6 +258,6 @@ fn lost_object(error: &ReadError) -> Option<ObjectId> {
         ReadError::Missing { key, .. } => key,
         _ => return None,
     };
-    warn!(%error, "the ranges in this object are not merged");
+    warn!(%error, "could not read an object; its ranges will not be merged");
     object_of(key)
 }

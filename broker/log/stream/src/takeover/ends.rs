@@ -9,7 +9,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Blocked, Copies, GivenUp, Loss, TakeOverError};
+use super::{Blocked, Copies, DiscardedTail, Loss, TakeOverError};
 
 /// How long to wait for the other copies once enough have answered. A disk that has lost synced writes has a shorter copy that looks
 /// intact. A broker that counts as dead may be restarting, and answer too.
@@ -21,12 +21,12 @@ const LIVE_ANSWERS: Duration = Duration::from_millis(250);
 pub(super) struct Tail {
     pub(super) end: SegmentEnd,
     pub(super) records: Vec<(Lsn, Record)>,
-    pub(super) given_up: Option<GivenUp>,
+    pub(super) given_up: Option<DiscardedTail>,
 }
 
 /// The answers of a segment's copies.
 #[derive(Default)]
-struct Answers {
+struct CopyResponses {
     sealed: Vec<(Member, SealedTail)>,
     silent: Vec<(Member, String)>,
 }
@@ -38,7 +38,7 @@ pub(super) async fn find<C: Copies>(
     segment: &Segment,
     loss: Loss,
 ) -> Result<Tail, TakeOverError> {
-    let mut answers = Answers::default();
+    let mut answers = CopyResponses::default();
     answers.ask_missing(copies, image, segment).await;
     loop {
         let decided = decide(segment, &answers.sealed);
@@ -80,7 +80,8 @@ fn tail(segment: &Segment, end: Lsn, mut records: Vec<(Lsn, Record)>, undecided:
         SegmentState::Sealing { at } => (Some(at), end.0.max(base)),
         SegmentState::Open => unreachable!("an open segment is its owner's, it is not taken over"),
     };
-    let given_up = undecided.map(|undecided| GivenUp { segment: segment.id, end: Lsn(end_lsn), undecided });
+    let given_up =
+        undecided.map(|undecided| DiscardedTail { segment: segment.id, end: Lsn(end_lsn), undecided });
     Tail { end: SegmentEnd { segment: segment.id, sealed_at, end_lsn }, records, given_up }
 }
 
@@ -115,7 +116,7 @@ fn epoch(image: &Image, segment: &Segment) -> u64 {
     }
 }
 
-impl Answers {
+impl CopyResponses {
     /// Asks all copies at once that have not answered yet. Ends some time after the answers are enough, so that late ones count too.
     async fn ask_missing<C: Copies>(&mut self, copies: &C, image: &Image, segment: &Segment) {
         let epoch = epoch(image, segment);

@@ -28,7 +28,7 @@ use aquifer_types::{BrokerEpoch, NodeId, ObjectId, SegmentId, TopicId};
 use aquifer_wal::{CopyOf, Lsn, Member, Record, SealedTail};
 use tracing::{info, warn};
 
-pub use self::report::{Blocked, GivenUp, TakeOverError};
+pub use self::report::{Blocked, DiscardedTail, TakeOverError};
 use crate::format::{Origin, StreamKind};
 use crate::marker::StoreCheck;
 use crate::recovery::{self, Gaps, Tails};
@@ -65,10 +65,10 @@ pub trait Copies: Send + Sync {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CopyError {
     /// It may answer later. Implementations must have a time limit.
-    #[error("no answer: {0}")]
+    #[error("no response: {0}")]
     Unreachable(String),
     /// It is lost, damaged or on another disk.
-    #[error("it abstains: {0}")]
+    #[error("its copy cannot be used for recovery: {0}")]
     Abstains(String),
 }
 
@@ -109,20 +109,20 @@ pub enum Loss {
 
 /// The result of a takeover.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct TakeoverOutcome {
     /// Segments that were recovered.
     pub segments: Vec<SegmentId>,
     /// Number of recovered WAL records that were not offloaded.
     pub records: u64,
     /// Segments with a possible loss. Empty unless loss was accepted.
-    pub given_up: Vec<GivenUp>,
+    pub given_up: Vec<DiscardedTail>,
 }
 
 /// What was recovered, before it is committed.
-struct Found {
+struct RecoveredData {
     ends: Vec<SegmentEnd>,
     tails: Tails,
-    given_up: Vec<GivenUp>,
+    given_up: Vec<DiscardedTail>,
 }
 
 impl<C: Copies> Recoverer<C> {
@@ -131,13 +131,13 @@ impl<C: Copies> Recoverer<C> {
     ///
     /// # Errors
     /// [`TakeOverError::Blocked`] until more copies answer.
-    pub async fn take_over(&self, owner: NodeId, loss: Loss) -> Result<Taken, TakeOverError> {
+    pub async fn take_over(&self, owner: NodeId, loss: Loss) -> Result<TakeoverOutcome, TakeOverError> {
         let image = self.metadata.image();
         let found = self.find(&image, owner, loss).await?;
         let segments: Vec<_> = found.ends.iter().map(|end| end.segment).collect();
         let leaders = leaders(&image, owner);
         if segments.is_empty() && leaders.is_empty() {
-            return Ok(Taken::default());
+            return Ok(TakeoverOutcome::default());
         }
         let records = found.tails.values().map(|tail| tail.len() as u64).sum();
         let objects = match self.upload(&image, found.tails).await? {
@@ -154,15 +154,15 @@ impl<C: Copies> Recoverer<C> {
             now_ms: self.clock.wall_ms(),
         };
         self.propose(&command).await?;
-        info!(%owner, ?segments, records, partitions = command.leaders.len(), "took over what a broker left");
+        info!(%owner, ?segments, records, partitions = command.leaders.len(), "completed the takeover of a broker's WAL segments");
         for lost in &found.given_up {
-            warn!(%owner, %lost, "gave up records that no answering copy has");
+            warn!(%owner, %lost, "accepted data loss: discarded records that no reachable WAL copy contains");
         }
-        Ok(Taken { segments, records, given_up: found.given_up })
+        Ok(TakeoverOutcome { segments, records, given_up: found.given_up })
     }
 
     /// Finds the ends of the segments, and their records that are not offloaded.
-    async fn find(&self, image: &Image, owner: NodeId, loss: Loss) -> Result<Found, TakeOverError> {
+    async fn find(&self, image: &Image, owner: NodeId, loss: Loss) -> Result<RecoveredData, TakeOverError> {
         let left = image.segments_left_by(owner);
         let tails = left.map(|segment| ends::find(&self.copies, image, segment, loss));
         let tails = futures::future::try_join_all(tails).await?;
@@ -183,7 +183,7 @@ impl<C: Copies> Recoverer<C> {
         let records = segments.into_iter().flat_map(|(_, records)| records);
         let tails = recovery::split(image, records, gaps, self.describe)
             .map_err(|error| TakeOverError::Contradiction { owner, reason: error.to_string() })?;
-        Ok(Found { ends, tails, given_up })
+        Ok(RecoveredData { ends, tails, given_up })
     }
 
     /// The records of segments that were written without mirrors, and are on this node's disk alone. Streams may go on from them in mirrored

@@ -21,7 +21,7 @@ pub enum TakeOverError {
     #[error("{0}")]
     Blocked(Box<Blocked>),
     /// Another broker was faster, or the owner is alive again. Look at the metadata again.
-    #[error("the takeover of broker {owner} was overtaken: {reason}")]
+    #[error("the takeover of broker {owner} was superseded: {reason}")]
     Overtaken {
         /// The owner of the segments.
         owner: NodeId,
@@ -29,7 +29,9 @@ pub enum TakeOverError {
         reason: String,
     },
     /// The copies contradict the metadata.
-    #[error("what broker {owner} left in the WAL contradicts the metadata: {reason}")]
+    #[error(
+        "the records recovered from the WAL of broker {owner} are inconsistent with the metadata: {reason}"
+    )]
     Contradiction {
         /// The owner of the segments.
         owner: NodeId,
@@ -37,13 +39,13 @@ pub enum TakeOverError {
         reason: String,
     },
     /// The upload of the recovered records failed. Retriable.
-    #[error("the tail of a dead broker cannot be uploaded: {0}")]
+    #[error("could not upload the records recovered from a failed broker: {0}")]
     Store(#[from] StoreError),
     /// The store belongs to another cluster.
     #[error(transparent)]
     NotOurs(OpenError),
     /// The metadata did not answer, or refuses this broker.
-    #[error("the metadata did not take a takeover: {0}")]
+    #[error("could not commit a takeover to the metadata: {0}")]
     Metadata(#[from] ProposeError),
 }
 
@@ -75,20 +77,20 @@ pub struct Blocked {
 impl fmt::Display for Blocked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { owner, segment, undecided, silent, from } = self;
-        write!(f, "broker {owner} cannot be taken over: of its WAL segment {segment}, {undecided}")?;
+        write!(f, "broker {owner} cannot be taken over: for its WAL segment {segment}, {undecided}")?;
         for (member, reason) in silent {
             write!(f, "; {member}: {reason}")?;
         }
-        f.write_str(". Records are waited for in")?;
+        f.write_str(". The affected records are in")?;
         for (topic, partition, offset) in from.iter().take(NAMED) {
-            write!(f, " {topic}-{partition} from offset {offset} on,")?;
+            write!(f, " {topic}-{partition} from offset {offset},")?;
         }
         if from.len() > NAMED {
             write!(f, " and {} more partitions,", from.len() - NAMED)?;
         }
         write!(
             f,
-            " at most. Bring one of these nodes back with its disk; to give those records up: `aquifer recover {owner} --accept-loss`"
+            " at most. Restart one of these nodes with its disk, or accept the loss of these records with `aquifer recover {owner} --accept-loss`"
         )
     }
 }
@@ -112,7 +114,7 @@ impl Blocked {
 
 /// A segment of which records may be lost, as an operator accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GivenUp {
+pub struct DiscardedTail {
     /// The segment.
     pub segment: SegmentId,
     /// Its end now: that of the longest copy that answered.
@@ -121,9 +123,9 @@ pub struct GivenUp {
     pub undecided: Undecided,
 }
 
-impl fmt::Display for GivenUp {
+impl fmt::Display for DiscardedTail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { segment, end, undecided } = self;
-        write!(f, "WAL segment {segment} from LSN {end} on: {undecided}")
+        write!(f, "WAL segment {segment} from LSN {end} onward: {undecided}")
     }
 }

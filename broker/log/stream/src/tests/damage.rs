@@ -135,5 +135,5 @@ async fn a_dead_disk_ends_a_node_that_has_nothing_to_upload() {
     let stopped = tokio::time::timeout(Duration::from_secs(60), node.tasks.stopping().cancelled()).await;
     stopped.expect("a node with a dead WAL does not live on");
     let failure = node.tasks.failure().expect("it says why").to_string();
-    assert!(failure.contains("the WAL is dead"), "{failure}");
+    assert!(failure.contains("the WAL has stopped"), "{failure}");
 }

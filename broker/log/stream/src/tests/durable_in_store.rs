@@ -137,8 +137,8 @@ async fn who_waits_for_a_stream_that_goes_away_or_an_uploader_that_ends_is_told_
 async fn a_stop_that_cannot_upload_says_that_nobody_was_told_of_what_is_left() {
     let mut world = world(95, Duration::from_secs(3_600)).await;
     for (durability, words) in [
-        (Durability::Store, "300 bytes were not put into the store, and acknowledged to nobody"),
-        (Durability::Wal, "300 bytes stay in the WAL for the next start"),
+        (Durability::Store, "300 bytes were not uploaded and were never acknowledged"),
+        (Durability::Wal, "300 bytes remain in the WAL until the next start"),
     ] {
         world.config.durability = durability;
         let node = world.start().await;

@@ -12,8 +12,8 @@ use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_spool::SpoolConfig;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId, TopicId};
 use aquifer_wal::{
-    CopyOf, Ensemble, Identity, Lsn, Member, Mirror, MirrorAcks, MirrorCopy, MirrorStore, MirrorStoreConfig,
-    Record, Refusal, SealedTail, Wal, WalConfig,
+    CopyOf, Ensemble, Identity, Lsn, Member, Mirror, MirrorAcks, MirrorCopy, MirrorError, MirrorStore,
+    MirrorStoreConfig, Record, SealedTail, Wal, WalConfig,
 };
 use bytes::Bytes;
 use uuid::Uuid;
@@ -39,7 +39,7 @@ impl Stores {
     }
 }
 
-fn said(refusal: Refusal) -> CopyError {
+fn said(refusal: MirrorError) -> CopyError {
     CopyError::Abstains(refusal.to_string())
 }
 
@@ -329,8 +329,8 @@ async fn too_few_copies_block_a_takeover_and_the_report_names_what_is_waited_for
     let TakeOverError::Blocked(report) = &blocked else { panic!("{blocked}") };
     assert_eq!((report.owner, report.segment), (OWNER, owner.segment));
     let text = blocked.to_string();
-    assert!(text.contains("orders-0 from offset 0 on"), "{text}");
-    assert!(text.contains("1 trustworthy copies answer, 2 must"), "{text}");
+    assert!(text.contains("orders-0 from offset 0,"), "{text}");
+    assert!(text.contains("1 intact copies responded, but recovery requires 2"), "{text}");
     assert_eq!(node.metadata.image().partition(owner.topic, 0).expect("exists").leader, Some(OWNER));
 
     let taken = recoverer.take_over(OWNER, Loss::Accepted).await.expect("what answers is taken");

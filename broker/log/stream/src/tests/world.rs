@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::{
-    AppendError, Batch, Checkpoint, Description, Lsn, Mirroring, OpenError, ReadError, ReadRequest, Stream,
+    AppendError, Batch, Description, Lsn, Mirroring, OpenError, ReadError, ReadRequest, Stream, StreamOwner,
     Streams, StreamsConfig, StreamsParts,
 };
 
@@ -274,7 +274,7 @@ impl Node {
         }
         let owner = Arc::new(Owner { stream, sum: Mutex::new(sum), committed: Mutex::new(Vec::new()) });
         let weak = Arc::downgrade(&owner);
-        let weak: Weak<dyn Checkpoint> = weak;
+        let weak: Weak<dyn StreamOwner> = weak;
         owner.stream.attach(weak);
         self.owners.lock().push(Arc::clone(&owner));
         owner
@@ -298,13 +298,13 @@ pub(super) struct Owner {
     committed: Mutex<Vec<u64>>,
 }
 
-impl Checkpoint for Owner {
+impl StreamOwner for Owner {
     fn checkpoint(&self) -> (u64, Option<Bytes>) {
         let sum = self.sum.lock();
         (self.stream.end(), Some(Bytes::copy_from_slice(&sum.to_le_bytes())))
     }
 
-    fn committed(&self, end: u64) {
+    fn high_watermark_advanced(&self, end: u64) {
         self.committed.lock().push(end);
     }
 }

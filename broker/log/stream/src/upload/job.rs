@@ -8,13 +8,14 @@ use std::time::Duration;
 use aquifer_client::ProposeError;
 use aquifer_image::{CommitObject, Outcome, PrepareObjects, Rejection};
 use aquifer_objects::{Effect, ErrorKind};
+use aquifer_runtime::Backoff;
 use aquifer_types::{ObjectId, StreamId};
 use aquifer_wal::{Lsn, WalDead};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::put::{Draft, PutError, Written, commit_ranges};
+use super::put::{Draft, PutError, WrittenObject, commit_ranges};
 use crate::format::StreamKind;
 use crate::outage::put_or_park;
 use crate::shared::Shared;
@@ -30,10 +31,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UploadError {
     /// The WAL failed, so that appended batches may not be durable.
-    #[error("nothing can be offloaded any more: {0}")]
+    #[error("no more records can be uploaded: {0}")]
     Wal(#[from] WalDead),
     /// The metadata refuses this broker's commits.
-    #[error("the metadata quorum refuses what this broker offloads: {0}")]
+    #[error("the metadata quorum rejected an upload from this broker: {0}")]
     Refused(Rejection),
 }
 
@@ -92,7 +93,7 @@ impl Job {
 }
 
 /// A job whose commit was applied here.
-pub(crate) struct Done {
+pub(crate) struct CompletedUpload {
     pub(crate) job: Job,
     /// Its streams that were deleted meanwhile.
     pub(crate) gone: HashSet<StreamId>,
@@ -106,21 +107,21 @@ pub(crate) async fn run(
     mut job: Job,
     turn: Option<oneshot::Receiver<()>>,
     committed: oneshot::Sender<()>,
-) -> Result<Done, UploadError> {
+) -> Result<CompletedUpload, UploadError> {
     let mut turn = turn;
-    let mut pause = Pause::default();
+    let mut backoff = UploadBackoff::default();
     let (gone, object_bytes) = loop {
         if job.cuts.is_empty() {
             wait_for(&mut turn).await;
             break (HashSet::new(), None);
         }
-        let (object, written) = store_object(&shared, &job, &mut pause).await?;
+        let (object, written) = store_object(&shared, &job, &mut backoff).await?;
         wait_for(&mut turn).await;
         match commit(&shared, object, &written).await? {
             Committed::Yes { gone } => break (gone, Some(written.object_bytes)),
             Committed::GivenUp => {
-                warn!(%object, "the object was given up before it was committed: uploading again");
-                pause.after_failure(&shared).await;
+                warn!(%object, "the object expired before it was committed; uploading it again");
+                backoff.after_failure(&shared).await;
             }
             Committed::Led { rejection } => {
                 if !led(&rejection).is_some_and(|stream| job.leave_out(stream)) {
@@ -133,7 +134,7 @@ pub(crate) async fn run(
     fault!(shared, Committed);
     // The receiver is gone if this was the last job.
     let _ = committed.send(());
-    Ok(Done { job, gone, object_bytes })
+    Ok(CompletedUpload { job, gone, object_bytes })
 }
 
 /// The result of a commit.
@@ -163,20 +164,19 @@ async fn wait_for(turn: &mut Option<oneshot::Receiver<()>>) {
     }
 }
 
-/// Grows with each failure in a row.
-struct Pause(Duration);
+/// Counts a failed upload attempt in the metrics, and waits before the next one.
+struct UploadBackoff(Backoff);
 
-impl Default for Pause {
+impl Default for UploadBackoff {
     fn default() -> Self {
-        Pause(FIRST_PAUSE)
+        Self(Backoff::new(FIRST_PAUSE, LONGEST_PAUSE))
     }
 }
 
-impl Pause {
+impl UploadBackoff {
     async fn after_failure(&mut self, shared: &Shared) {
         shared.gauges.upload_failures.fetch_add(1, Ordering::Relaxed);
-        sleep(self.0).await;
-        self.0 = (self.0 * 2).min(LONGEST_PAUSE);
+        sleep(self.0.next_delay()).await;
     }
 }
 
@@ -184,28 +184,31 @@ impl Pause {
 async fn store_object(
     shared: &Shared,
     job: &Job,
-    pause: &mut Pause,
-) -> Result<(ObjectId, Written), UploadError> {
+    backoff: &mut UploadBackoff,
+) -> Result<(ObjectId, WrittenObject), UploadError> {
     let mut prepared = None;
     loop {
         if !shared.can_park()
             && let Err(reason) = fence::ensure_ours(shared).await
         {
-            warn!(reason, "uploads wait until the store is known to belong to this cluster");
-            pause.after_failure(shared).await;
+            warn!(
+                reason,
+                "uploads are postponed until the object store has been verified to belong to this cluster"
+            );
+            backoff.after_failure(shared).await;
             continue;
         }
         // The same draft for the same id: copies of an earlier attempt may lie in the spool.
         let draft = match prepared.take() {
             Some(draft) => draft,
-            None => job.draft(shared, prepare(shared, pause).await?),
+            None => job.draft(shared, prepare(shared, backoff).await?),
         };
         let object = draft.target.object();
         fault!(shared, Prepared);
         match put_or_park(shared, &draft).await {
             Ok(written) => {
                 fault!(shared, Put);
-                debug!(%object, bytes = written.object_bytes, streams = job.cuts.len(), "uploaded");
+                debug!(%object, bytes = written.object_bytes, streams = job.cuts.len(), "uploaded an object");
                 return Ok((object, written));
             }
             Err(error) => {
@@ -215,22 +218,22 @@ async fn store_object(
                 if !may_exist {
                     prepared = Some(draft);
                 }
-                warn!(%error, "an upload failed; retrying, and the WAL keeps its records");
-                pause.after_failure(shared).await;
+                warn!(%error, "an upload failed; retrying, and the records remain in the WAL");
+                backoff.after_failure(shared).await;
             }
         }
     }
 }
 
-async fn prepare(shared: &Shared, pause: &mut Pause) -> Result<ObjectId, UploadError> {
+async fn prepare(shared: &Shared, backoff: &mut UploadBackoff) -> Result<ObjectId, UploadError> {
     loop {
         match prepare_object(shared).await {
             Ok(object) => return Ok(object),
             Err(ProposeError::Rejected(rejection)) => return Err(UploadError::Refused(rejection)),
             // If the metadata has prepared an id all the same, it expires.
             Err(error) => {
-                warn!(%error, "no object id for an upload yet");
-                pause.after_failure(shared).await;
+                warn!(%error, "could not allocate an object id for an upload; retrying");
+                backoff.after_failure(shared).await;
             }
         }
     }
@@ -252,9 +255,13 @@ pub(crate) async fn prepare_object(shared: &Shared) -> Result<ObjectId, ProposeE
 }
 
 /// Commits the object. Repeats the command until the outcome is known, as the metadata answers a repeated commit as the first one.
-async fn commit(shared: &Shared, object: ObjectId, written: &Written) -> Result<Committed, UploadError> {
+async fn commit(
+    shared: &Shared,
+    object: ObjectId,
+    written: &WrittenObject,
+) -> Result<Committed, UploadError> {
     let ranges = commit_ranges(&written.ranges);
-    let mut pause = Pause::default();
+    let mut backoff = UploadBackoff::default();
     loop {
         let command = CommitObject {
             node: shared.node,
@@ -280,7 +287,7 @@ async fn commit(shared: &Shared, object: ObjectId, written: &Written) -> Result<
             Err(ProposeError::Rejected(rejection)) => return Err(UploadError::Refused(rejection)),
             Err(error) => {
                 warn!(%error, %object, "the outcome of a commit is unknown; retrying");
-                pause.after_failure(shared).await;
+                backoff.after_failure(shared).await;
             }
         }
     }

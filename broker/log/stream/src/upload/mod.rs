@@ -29,9 +29,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tracing::info;
 
-use self::job::{Done, Job};
+use self::job::{CompletedUpload, Job};
 pub(crate) use self::job::{UploadError, prepare_object};
-pub(crate) use self::put::{Draft, NewObject, PutError, STREAMS_PER_OBJECT, Target, Written, commit_ranges};
+pub(crate) use self::put::{
+    Draft, NewObject, PutError, STREAMS_PER_OBJECT, Target, WrittenObject, commit_ranges,
+};
 use crate::segment;
 use crate::shared::Shared;
 use crate::stream::{Cut, StreamInner};
@@ -70,7 +72,7 @@ pub(crate) struct Uploader {
     committed: Lsn,
     /// Since when it has not changed while jobs wait.
     committed_since: Instant,
-    in_flight: FuturesOrdered<BoxFuture<'static, Result<Done, UploadError>>>,
+    in_flight: FuturesOrdered<BoxFuture<'static, Result<CompletedUpload, UploadError>>>,
     /// Resolves when the last job that was started has committed.
     turn: Option<oneshot::Receiver<()>>,
     trims: TrimQueue,
@@ -294,7 +296,7 @@ impl Uploader {
     }
 
     /// Completes a job that was committed. Called in the order of the jobs.
-    fn finished(&mut self, done: Done) {
+    fn finished(&mut self, done: CompletedUpload) {
         let gauges = &self.shared.gauges;
         self.shared.signals.upload_rate.lock().ends(done.object_bytes.unwrap_or(0), Instant::now());
         if let Some(object_bytes) = done.object_bytes {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use aquifer_checksum::SummedBytes;
 use aquifer_image::StreamRange;
 use aquifer_objects::{Store, StoreError};
+use aquifer_runtime::Backoff;
 use aquifer_spool::{ParkError, Quota, Spool};
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
@@ -32,7 +33,7 @@ const PARK_PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration:
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An object in the store or in the spool that is not committed yet.
-pub(crate) struct Written {
+pub(crate) struct WrittenObject {
     pub(crate) object_bytes: u64,
     pub(crate) ranges: Vec<WrittenRange>,
 }
@@ -41,7 +42,7 @@ pub(crate) struct Written {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PutError {
     /// Nothing was written, or the object may have gone to the wrong store.
-    #[error("the store is not known to belong to this cluster: {0}")]
+    #[error("the object store has not been verified to belong to this cluster: {0}")]
     Unchecked(String),
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -125,7 +126,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Writes it to the store.
-    pub(crate) async fn put(&self) -> Result<Written, StoreError> {
+    pub(crate) async fn put(&self) -> Result<WrittenObject, StoreError> {
         let bytes: u64 = self.batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
         let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
         let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
@@ -137,7 +138,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Parks it in the spool. It stays there as long as batches of it are replayed, so that its excerpt need not have those.
-    pub(crate) async fn park(&self) -> Result<Written, ParkError> {
+    pub(crate) async fn park(&self) -> Result<WrittenObject, ParkError> {
         let spool = self.target.spool.filter(|spool| spool.is_on()).ok_or(ParkError::Off)?;
         let (object, mut writer, mut parts) = (self.target.object(), self.target.writer(&[]), Vec::new());
         for (kind, stream, batch) in &self.batches {
@@ -148,23 +149,22 @@ impl<'a> Draft<'a> {
         spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect(), self.quota).await?;
         // The copies go when the store has the object, the excerpt stays.
         spool.keep(object, excerpt).await;
-        Ok(Written { object_bytes, ranges })
+        Ok(WrittenObject { object_bytes, ranges })
     }
 
-    /// The same, again and again.
-    pub(crate) async fn park_until_done(&self) -> Written {
-        let ((mut pause, longest), mut logged) = (PARK_PAUSES, None::<Instant>);
+    /// Spools the object, and retries until that succeeds.
+    pub(crate) async fn park_until_done(&self) -> WrittenObject {
+        let (mut backoff, mut logged) = (Backoff::new(PARK_PAUSES.0, PARK_PAUSES.1), None::<Instant>);
         loop {
             match self.park().await {
                 Ok(written) => return written,
                 Err(error) if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) => {
                     logged = Some(Instant::now());
-                    warn!(%error, "an object cannot be parked; retrying, and the WAL keeps its records");
+                    warn!(%error, "could not spool an object; retrying, and the records remain in the WAL");
                 }
                 Err(_) => {}
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(longest);
+            sleep(backoff.next_delay()).await;
         }
     }
 }
@@ -203,7 +203,7 @@ impl NewObject {
     }
 
     /// Ends the object, which is in the store then. Its excerpt is handed out meanwhile.
-    pub(crate) async fn finish(self) -> Result<Written, StoreError> {
+    pub(crate) async fn finish(self) -> Result<WrittenObject, StoreError> {
         let Self { writer, mut sink, object, spool } = self;
         let Finished { parts, object_bytes, ranges, excerpt } = writer.finish();
         let stored = async {
@@ -216,7 +216,7 @@ impl NewObject {
             }
         };
         futures::future::join(stored, kept).await.0?;
-        Ok(Written { object_bytes, ranges })
+        Ok(WrittenObject { object_bytes, ranges })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use flate2::{Crc, Decompress, FlushDecompress, Status};
 
-use super::{Decoder, Failure, Output, PART_BYTES};
+use super::{Decoder, DecompressError, Output, PART_BYTES};
 
 const MAGIC: [u8; 2] = [0x1f, 0x8b];
 const DEFLATE: u8 = 8;
@@ -21,7 +21,7 @@ pub(super) struct Gzip<'a> {
 }
 
 impl<'a> Gzip<'a> {
-    pub(super) fn new(section: &'a [u8], kept: &'a mut Option<Decompress>) -> Result<Self, Failure> {
+    pub(super) fn new(section: &'a [u8], kept: &'a mut Option<Decompress>) -> Result<Self, DecompressError> {
         let packed = &section[header_bytes(section)?..];
         let inflate = kept.get_or_insert_with(|| Decompress::new(false));
         inflate.reset(false);
@@ -30,26 +30,28 @@ impl<'a> Gzip<'a> {
 
     /// Length and checksum of what came out. Behind them another stream might begin, which Java reads and librdkafka does not;
     /// anything else there both ignore.
-    fn check_trailer(&self) -> Result<(), Failure> {
+    fn check_trailer(&self) -> Result<(), DecompressError> {
         let Some((trailer, behind)) = self.packed.split_first_chunk::<8>() else { return Err(cut_off()) };
         let (sum, amount) = (self.checksum.sum().to_le_bytes(), self.checksum.amount().to_le_bytes());
         if (&trailer[..4], &trailer[4..]) != (&sum, &amount) {
-            return Err(Failure::corrupt("the checksum does not fit the data"));
+            return Err(DecompressError::corrupt("data checksum mismatch"));
         }
         if behind.starts_with(&MAGIC) {
-            return Err(Failure::corrupt("there is more than one stream, which not every consumer reads"));
+            return Err(DecompressError::corrupt(
+                "the data contains more than one gzip stream, which some consumers cannot read",
+            ));
         }
         Ok(())
     }
 }
 
 impl Decoder for Gzip<'_> {
-    fn decode(&mut self, output: &mut Output) -> Result<bool, Failure> {
+    fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError> {
         while !self.ended {
             let room = output.room(PART_BYTES);
             let (read, written) = (self.inflate.total_in(), self.inflate.total_out());
             let status = self.inflate.decompress(self.packed, room, FlushDecompress::None);
-            let status = status.map_err(|error| Failure::Corrupt(error.to_string()))?;
+            let status = status.map_err(|error| DecompressError::Corrupt(error.to_string()))?;
             // Not more than the two slices have.
             let read = (self.inflate.total_in() - read) as usize;
             let written = (self.inflate.total_out() - written) as usize;
@@ -72,10 +74,10 @@ impl Decoder for Gzip<'_> {
 }
 
 /// How long the header of a gzip stream is.
-fn header_bytes(section: &[u8]) -> Result<usize, Failure> {
+fn header_bytes(section: &[u8]) -> Result<usize, DecompressError> {
     let header = section.first_chunk::<HEADER_BYTES>().ok_or_else(cut_off)?;
     if !header.starts_with(&MAGIC) || header[2] != DEFLATE || header[3] & RESERVED != 0 {
-        return Err(Failure::corrupt("the header is not one of gzip"));
+        return Err(DecompressError::corrupt("invalid gzip header"));
     }
     let flags = header[3];
     let mut end = HEADER_BYTES;
@@ -94,13 +96,13 @@ fn header_bytes(section: &[u8]) -> Result<usize, Failure> {
         let mut checksum = Crc::new();
         checksum.update(&section[..end]);
         if stated != &checksum.sum().to_le_bytes()[..2] {
-            return Err(Failure::corrupt("the checksum does not fit the header"));
+            return Err(DecompressError::corrupt("header checksum mismatch"));
         }
         end += 2;
     }
     if end > section.len() { Err(cut_off()) } else { Ok(end) }
 }
 
-fn cut_off() -> Failure {
-    Failure::corrupt("the stream is cut off")
+fn cut_off() -> DecompressError {
+    DecompressError::corrupt("the stream is truncated")
 }

@@ -12,7 +12,7 @@ use std::hash::Hasher;
 
 use twox_hash::XxHash32;
 
-use super::{Decoder, Failure, Output};
+use super::{Decoder, DecompressError, Output};
 
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 const VERSION: u8 = 0b0100_0000;
@@ -38,28 +38,30 @@ pub(super) struct Lz4<'a> {
 }
 
 impl<'a> Lz4<'a> {
-    pub(super) fn new(section: &'a [u8]) -> Result<Self, Failure> {
+    pub(super) fn new(section: &'a [u8]) -> Result<Self, DecompressError> {
         let mut rest = section;
         if take(&mut rest)? != MAGIC {
-            return Err(Failure::corrupt("the header is not one of an LZ4 frame"));
+            return Err(DecompressError::corrupt("invalid LZ4 frame header"));
         }
         let descriptor = rest;
         let [flags, block] = take(&mut rest)?;
         if flags & VERSION_BITS != VERSION || flags & RESERVED_FLAGS != 0 || block & RESERVED_BLOCK_BITS != 0
         {
-            return Err(Failure::corrupt("the header has flags that consumers do not know"));
+            return Err(DecompressError::corrupt("the header has flags that consumers do not support"));
         }
         // 4 is 64 KiB, 7 is 4 MiB.
         let size = u32::from(block >> 4);
         if size < 4 {
-            return Err(Failure::corrupt("the header has a block size that consumers do not know"));
+            return Err(DecompressError::corrupt(
+                "the header has a block size that consumers do not support",
+            ));
         }
         let content_left =
             if flags & CONTENT_SIZE == 0 { None } else { Some(u64::from_le_bytes(take(&mut rest)?)) };
         let descriptor = &descriptor[..descriptor.len() - rest.len()];
         let [checksum] = take(&mut rest)?;
         if checksum != (XxHash32::oneshot(0, descriptor) >> 8) as u8 {
-            return Err(Failure::corrupt("the checksum does not fit the header"));
+            return Err(DecompressError::corrupt("header checksum mismatch"));
         }
         Ok(Self {
             rest,
@@ -71,17 +73,17 @@ impl<'a> Lz4<'a> {
         })
     }
 
-    fn finish(&mut self) -> Result<(), Failure> {
+    fn finish(&mut self) -> Result<(), DecompressError> {
         if let Some(checksum) = &self.content_checksum
             && u32::from_le_bytes(take(&mut self.rest)?) != checksum.finish_32()
         {
-            return Err(Failure::corrupt("the checksum does not fit the data"));
+            return Err(DecompressError::corrupt("data checksum mismatch"));
         }
         if self.content_left.is_some_and(|left| left != 0) {
-            return Err(Failure::corrupt("the frame is shorter than it says"));
+            return Err(DecompressError::corrupt("the frame is shorter than its declared content size"));
         }
         if !self.rest.is_empty() {
-            return Err(Failure::corrupt("there is something behind the frame"));
+            return Err(DecompressError::corrupt("unexpected data after the end of the frame"));
         }
         self.ended = true;
         Ok(())
@@ -89,7 +91,7 @@ impl<'a> Lz4<'a> {
 }
 
 impl Decoder for Lz4<'_> {
-    fn decode(&mut self, output: &mut Output) -> Result<bool, Failure> {
+    fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError> {
         if self.ended {
             return Ok(false);
         }
@@ -100,17 +102,17 @@ impl Decoder for Lz4<'_> {
         }
         let length = (head & !STORED_BLOCK) as usize;
         if length == 0 || length > self.max_block_bytes {
-            return Err(Failure::corrupt("a block has a length that the frame does not allow"));
+            return Err(DecompressError::corrupt("a block has an invalid length for this frame"));
         }
         let (block, behind) = self.rest.split_at_checked(length).ok_or_else(cut_off)?;
         self.rest = behind;
         if self.block_checksums && u32::from_le_bytes(take(&mut self.rest)?) != XxHash32::oneshot(0, block) {
-            return Err(Failure::corrupt("the checksum does not fit a block"));
+            return Err(DecompressError::corrupt("block checksum mismatch"));
         }
         let (room, written) = if head & STORED_BLOCK == 0 {
             let room = output.room(length.saturating_mul(MAX_GROWTH).min(self.max_block_bytes));
             let written = lz4_flex::block::decompress_into(block, room);
-            let written = written.map_err(|error| Failure::Corrupt(error.to_string()))?;
+            let written = written.map_err(|error| DecompressError::Corrupt(error.to_string()))?;
             (&*room, written)
         } else {
             let room = output.room(length);
@@ -121,7 +123,7 @@ impl Decoder for Lz4<'_> {
             checksum.write(&room[..written]);
         }
         if let Some(left) = &mut self.content_left {
-            let longer = || Failure::corrupt("the frame is longer than it says");
+            let longer = || DecompressError::corrupt("the frame is longer than its declared content size");
             *left = left.checked_sub(written as u64).ok_or_else(longer)?;
         }
         output.filled(written)?;
@@ -129,12 +131,12 @@ impl Decoder for Lz4<'_> {
     }
 }
 
-fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], Failure> {
+fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], DecompressError> {
     let (taken, behind) = rest.split_first_chunk::<N>().ok_or_else(cut_off)?;
     *rest = behind;
     Ok(*taken)
 }
 
-fn cut_off() -> Failure {
-    Failure::corrupt("the frame is cut off")
+fn cut_off() -> DecompressError {
+    DecompressError::corrupt("the frame is truncated")
 }

@@ -96,7 +96,7 @@ pub fn decompress(
 /// One codec at work on one section.
 trait Decoder {
     /// Puts out some more. False if there was nothing left, and the section ended as the codec wants it.
-    fn decode(&mut self, output: &mut Output) -> Result<bool, Failure>;
+    fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError>;
 }
 
 /// Where decoders put what they decompress.
@@ -119,22 +119,22 @@ impl Output {
     }
 
     /// So many bytes of the room were filled.
-    fn filled(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.left = self.left.checked_sub(bytes).ok_or(Failure::TooLarge)?;
+    fn filled(&mut self, bytes: usize) -> Result<(), DecompressError> {
+        self.left = self.left.checked_sub(bytes).ok_or(DecompressError::TooLarge)?;
         self.end += bytes;
         Ok(())
     }
 }
 
 /// Why a section cannot be decompressed.
-enum Failure {
+enum DecompressError {
     /// More comes out than is allowed.
     TooLarge,
     /// The codec's complaint.
     Corrupt(String),
 }
 
-impl Failure {
+impl DecompressError {
     fn corrupt(reason: &str) -> Self {
         Self::Corrupt(reason.to_owned())
     }
@@ -175,8 +175,8 @@ impl Codecs {
         &mut self,
         codec: Compression,
         section: &[u8],
-        work: impl FnOnce(&mut dyn Decoder) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        work: impl FnOnce(&mut dyn Decoder) -> Result<T, DecompressError>,
+    ) -> Result<T, DecompressError> {
         match codec {
             Compression::None => work(&mut Stored(section)),
             Compression::Gzip => work(&mut Gzip::new(section, &mut self.gzip)?),
@@ -191,10 +191,10 @@ impl Codecs {
 struct Stored<'a>(&'a [u8]);
 
 impl Decoder for Stored<'_> {
-    fn decode(&mut self, output: &mut Output) -> Result<bool, Failure> {
+    fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError> {
         let section = std::mem::take(&mut self.0);
         if section.len() > output.left {
-            return Err(Failure::TooLarge);
+            return Err(DecompressError::TooLarge);
         }
         output.room(section.len()).copy_from_slice(section);
         output.filled(section.len())?;

@@ -6,7 +6,7 @@
 
 use snap::raw::{Decoder as RawDecoder, decompress_len};
 
-use super::{Decoder, Failure, Output};
+use super::{Decoder, DecompressError, Output};
 
 pub(crate) const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 pub(crate) const XERIAL_HEADER_BYTES: usize = 16;
@@ -22,25 +22,26 @@ pub(super) enum Snappy<'a> {
 }
 
 impl<'a> Snappy<'a> {
-    pub(super) fn new(section: &'a [u8]) -> Result<Self, Failure> {
+    pub(super) fn new(section: &'a [u8]) -> Result<Self, DecompressError> {
         if !section.starts_with(&XERIAL_MAGIC) {
             return Ok(Self::Raw(Some(section)));
         }
         let blocks = section.get(XERIAL_HEADER_BYTES..);
-        blocks.map(Self::Framed).ok_or_else(|| Failure::corrupt("the stream header is cut off"))
+        blocks.map(Self::Framed).ok_or_else(|| DecompressError::corrupt("the stream header is truncated"))
     }
 
-    fn next_block(&mut self) -> Result<Option<&'a [u8]>, Failure> {
+    fn next_block(&mut self) -> Result<Option<&'a [u8]>, DecompressError> {
         match self {
             Self::Raw(block) => Ok(block.take()),
             Self::Framed([]) => Ok(None),
             Self::Framed(rest) => {
                 let (length, behind) = rest
                     .split_first_chunk::<4>()
-                    .ok_or_else(|| Failure::corrupt("a block length is cut off"))?;
+                    .ok_or_else(|| DecompressError::corrupt("a block length is truncated"))?;
                 let length = u32::from_be_bytes(*length) as usize;
-                let (block, behind) =
-                    behind.split_at_checked(length).ok_or_else(|| Failure::corrupt("a block is cut off"))?;
+                let (block, behind) = behind
+                    .split_at_checked(length)
+                    .ok_or_else(|| DecompressError::corrupt("a block is truncated"))?;
                 *rest = behind;
                 Ok(Some(block))
             }
@@ -49,15 +50,15 @@ impl<'a> Snappy<'a> {
 }
 
 impl Decoder for Snappy<'_> {
-    fn decode(&mut self, output: &mut Output) -> Result<bool, Failure> {
+    fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError> {
         let Some(block) = self.next_block()? else { return Ok(false) };
-        let corrupt = |error: snap::Error| Failure::Corrupt(error.to_string());
+        let corrupt = |error: snap::Error| DecompressError::Corrupt(error.to_string());
         let length = decompress_len(block).map_err(corrupt)?;
         if block.is_empty() || length / MAX_GROWTH > block.len() {
-            return Err(Failure::corrupt("a block claims more bytes than it can hold"));
+            return Err(DecompressError::corrupt("a block declares an impossible uncompressed size"));
         }
         if length > output.left {
-            return Err(Failure::TooLarge);
+            return Err(DecompressError::TooLarge);
         }
         RawDecoder::new().decompress(block, output.room(length)).map_err(corrupt)?;
         output.filled(length)?;

@@ -75,7 +75,7 @@ impl Section for Window<'_> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::Failure;
+    use super::super::DecompressError;
     use super::*;
     use crate::section::{Fault, Outline, next_record};
     use crate::{BatchBuilder, HEADER_BYTES, NewRecord};
@@ -84,7 +84,7 @@ mod tests {
     struct Few<'a>(&'a [u8], usize);
 
     impl Decoder for Few<'_> {
-        fn decode(&mut self, output: &mut Output) -> Result<bool, Failure> {
+        fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError> {
             let (now, later) = self.0.split_at(self.1.min(self.0.len()));
             output.room(now.len()).copy_from_slice(now);
             output.filled(now.len())?;

@@ -2,7 +2,7 @@
 
 use zstd::zstd_safe::{self, DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 
-use super::{Decoder, Failure, Output, PART_BYTES};
+use super::{Decoder, DecompressError, Output, PART_BYTES};
 
 /// log2 of the largest window: what level 22 writes, and what consumers read.
 const MAX_WINDOW_LOG: u32 = 27;
@@ -17,10 +17,10 @@ pub(super) struct Zstd<'a> {
 }
 
 impl<'a> Zstd<'a> {
-    pub(super) fn new(section: &'a [u8], kept: &'a mut Option<Context>) -> Result<Self, Failure> {
+    pub(super) fn new(section: &'a [u8], kept: &'a mut Option<Context>) -> Result<Self, DecompressError> {
         if kept.is_none() {
-            let mut context =
-                DCtx::try_create().ok_or_else(|| Failure::corrupt("no memory for a context"))?;
+            let mut context = DCtx::try_create()
+                .ok_or_else(|| DecompressError::corrupt("could not allocate a decompression context"))?;
             context.set_parameter(DParameter::WindowLogMax(MAX_WINDOW_LOG)).map_err(corrupt)?;
             *kept = Some(context);
         }
@@ -31,7 +31,7 @@ impl<'a> Zstd<'a> {
 }
 
 impl Decoder for Zstd<'_> {
-    fn decode(&mut self, output: &mut Output) -> Result<bool, Failure> {
+    fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError> {
         loop {
             let all_read = self.packed.pos() == self.packed.src.len();
             if all_read && !self.within_frame {
@@ -46,12 +46,12 @@ impl Decoder for Zstd<'_> {
                 return Ok(true);
             }
             if all_read && self.within_frame {
-                return Err(Failure::corrupt("a frame is cut off"));
+                return Err(DecompressError::corrupt("a frame is truncated"));
             }
         }
     }
 }
 
-fn corrupt(code: zstd_safe::ErrorCode) -> Failure {
-    Failure::corrupt(zstd_safe::get_error_name(code))
+fn corrupt(code: zstd_safe::ErrorCode) -> DecompressError {
+    DecompressError::corrupt(zstd_safe::get_error_name(code))
 }

@@ -1,7 +1,7 @@
 //! Before the first batch of a transaction is appended to a partition, the leader verifies with the coordinator that the partition is
 //! part of the transaction. Otherwise the batch might never be committed or aborted.
 
-use aquifer_partition::Moment;
+use aquifer_partition::VerificationGuard;
 use aquifer_transactions::{Partitions, Producer, TransactionError};
 use kafka_protocol::ResponseError as Code;
 
@@ -28,10 +28,10 @@ impl Call {
         producer: Producer,
         partitions: Partitions,
         options: VerifyOptions,
-    ) -> Result<Moment, Failure> {
+    ) -> Result<VerificationGuard, Failure> {
         let transactions = self.transactions()?;
         if partitions.is_empty() || !(options.join || transactions.verifies_partitions()) {
-            return Ok(self.services().partitions.moment());
+            return Ok(self.services().partitions.verification_guard());
         }
         let admitted = transactions.admit(transactional_id, producer, partitions, options.join).await;
         admitted.map_err(|error| {

@@ -66,9 +66,9 @@ async fn levels_are_changed_only_as_kafka_changes_them() {
     let refused = [
         (AQUIFER_VERSION, newest + 1, UPGRADE, "only supports versions 1 to"),
         (AQUIFER_VERSION, -1, UPGRADE, "cannot be less than 0"),
-        (AQUIFER_VERSION, 1, UPGRADE, "only by a safe or an unsafe downgrade"),
-        (AQUIFER_VERSION, 1, SAFE_DOWNGRADE, "nothing leads back"),
-        (AQUIFER_VERSION, 1, UNSAFE_DOWNGRADE, "nothing leads back"),
+        (AQUIFER_VERSION, 1, UPGRADE, "requires a safe or an unsafe downgrade"),
+        (AQUIFER_VERSION, 1, SAFE_DOWNGRADE, "cannot represent, so a downgrade"),
+        (AQUIFER_VERSION, 1, UNSAFE_DOWNGRADE, "cannot represent, so a downgrade"),
         (AQUIFER_VERSION, newest, 0, "does not support the given upgrade type"),
         (TRANSACTION_VERSION, 3, UPGRADE, "only supports versions 0 to 2"),
         ("group.version", 1, UPGRADE, "does not support this feature"),

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use self::root::Root;
 use self::staged::{Sealed, Staged};
 use super::{Backend, Orphan, Page, Read, Session, object};
-use crate::error::{ErrorKind, Failure};
+use crate::error::{AttemptError, ErrorKind};
 use crate::store::ObjectInfo;
 
 /// Reads from this size on pass the page cache by.
@@ -50,13 +50,13 @@ impl FileBackend {
     }
 
     /// Fails if the directory is not the store's any more.
-    async fn check_root(&self) -> Result<(), Failure> {
+    async fn check_root(&self) -> Result<(), AttemptError> {
         let root = Arc::clone(&self.root);
         blocking(move || Ok(root.check())).await?
     }
 
     /// What an object's absence means, if it is not merely that nobody wrote it.
-    async fn unless_away<T>(&self, read: Result<T, Failure>) -> Result<T, Failure> {
+    async fn unless_away<T>(&self, read: Result<T, AttemptError>) -> Result<T, AttemptError> {
         if read.as_ref().is_err_and(|failure| failure.kind == ErrorKind::NotFound) {
             self.check_root().await?;
         }
@@ -71,7 +71,7 @@ impl FileBackend {
 
 #[async_trait]
 impl Backend for FileBackend {
-    async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), Failure> {
+    async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         self.check_root().await?;
         let (staged, name) = (self.staged(key), self.place(key));
         let (parts, buffers) = (parts.to_vec(), self.buffers.clone());
@@ -87,7 +87,7 @@ impl Backend for FileBackend {
         .await
     }
 
-    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, Failure> {
+    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
         self.check_root().await?;
         let (staged, buffers) = (self.staged(key), self.buffers.clone());
         let path = staged.clone();
@@ -95,7 +95,7 @@ impl Backend for FileBackend {
         Ok(Arc::new(FileSession { staged, name: self.place(key), state: Mutex::new(State::Open(file)) }))
     }
 
-    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, Failure> {
+    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         let read = match range {
             Some(range) if range.end - range.start >= DIRECT_READ_BYTES => {
                 let (path, buffers) = (self.place(key), self.buffers.clone());
@@ -108,11 +108,11 @@ impl Backend for FileBackend {
         self.unless_away(read).await
     }
 
-    async fn head(&self, key: &str) -> Result<ObjectInfo, Failure> {
+    async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
         self.unless_away(object::head(&self.files, key).await).await
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Failure> {
+    async fn delete(&self, key: &str) -> Result<(), AttemptError> {
         self.check_root().await?;
         object::delete(&self.files, key).await?;
         let place = self.place(key);
@@ -124,7 +124,7 @@ impl Backend for FileBackend {
         .await
     }
 
-    async fn list(&self, prefix: &str, _after: Option<&str>) -> Result<Page, Failure> {
+    async fn list(&self, prefix: &str, _after: Option<&str>) -> Result<Page, AttemptError> {
         self.check_root().await?;
         let (root, prefix) = (self.root.path().to_owned(), prefix.to_owned());
         let objects = blocking(move || {
@@ -144,7 +144,7 @@ impl Backend for FileBackend {
         Ok(Page { objects, more: false })
     }
 
-    async fn remove_empty_folder(&self, folder: &str) -> Result<(), Failure> {
+    async fn remove_empty_folder(&self, folder: &str) -> Result<(), AttemptError> {
         self.check_root().await?;
         let folder = self.place(folder);
         blocking(move || match fs::remove_dir(folder) {
@@ -158,7 +158,7 @@ impl Backend for FileBackend {
         .await
     }
 
-    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, Failure> {
+    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, AttemptError> {
         let (root, only) = (self.root.path().to_owned(), key.map(str::to_owned));
         blocking(move || {
             let mut orphans = Vec::new();
@@ -173,7 +173,7 @@ impl Backend for FileBackend {
         .await
     }
 
-    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), Failure> {
+    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), AttemptError> {
         let path = self.place(&orphan.handle);
         blocking(move || match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -221,10 +221,10 @@ fn walk(root: &Path, directory: &Path, visit: &mut impl FnMut(String, &fs::Metad
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, Failure> {
+) -> Result<T, AttemptError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result.map_err(|error| object::io_failure(&error, &error.to_string())),
-        Err(error) => Err(Failure::unknown(ErrorKind::Unavailable, error.to_string())),
+        Err(error) => Err(AttemptError::unknown(ErrorKind::Unavailable, error.to_string())),
     }
 }
 
@@ -254,8 +254,8 @@ impl FileSession {
     }
 }
 
-fn failed_before() -> Failure {
-    Failure::none(ErrorKind::Invalid, "this upload has failed before")
+fn failed_before() -> AttemptError {
+    AttemptError::none(ErrorKind::Invalid, "this upload has already failed")
 }
 
 #[async_trait]
@@ -264,7 +264,7 @@ impl Session for FileSession {
         1
     }
 
-    async fn part(&self, _index: u32, pieces: &[Bytes]) -> Result<(), Failure> {
+    async fn part(&self, _index: u32, pieces: &[Bytes]) -> Result<(), AttemptError> {
         let State::Open(mut file) = self.take() else { return Err(failed_before()) };
         let pieces = pieces.to_vec();
         let file = blocking(move || file.write_all(&pieces).map(|()| file)).await?;
@@ -272,7 +272,7 @@ impl Session for FileSession {
         Ok(())
     }
 
-    async fn complete(&self) -> Result<(), Failure> {
+    async fn complete(&self) -> Result<(), AttemptError> {
         let sealed = match self.take() {
             State::Open(file) => blocking(move || file.seal()).await?,
             // A second attempt: only the last step may be missing.
@@ -284,7 +284,7 @@ impl Session for FileSession {
         blocking(move || sealed.publish(&name)).await
     }
 
-    async fn abort(&self) -> Result<(), Failure> {
+    async fn abort(&self) -> Result<(), AttemptError> {
         drop(self.take());
         let staged = self.staged.clone();
         blocking(move || match fs::remove_file(staged) {

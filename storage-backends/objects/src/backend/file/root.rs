@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use parking_lot::Mutex;
 
-use crate::error::{ErrorKind, Failure};
+use crate::error::{AttemptError, ErrorKind};
 
 /// Where a volume was that is not mounted any more there is an empty directory, or none: what is written there is lost to all who
 /// look at the volume, and what is read there seems to have been lost.
@@ -30,7 +30,7 @@ impl Root {
 
     /// Fails unless it is the same directory still. Another one is taken for it if there is something in it, as after a volume was
     /// mounted again.
-    pub(super) fn check(&self) -> Result<(), Failure> {
+    pub(super) fn check(&self) -> Result<(), AttemptError> {
         let is_there = || {
             let found = identity(&self.path)?;
             let mut known = self.known.lock();
@@ -41,11 +41,14 @@ impl Root {
         };
         let reason = match is_there() {
             Ok(true) => return Ok(()),
-            Ok(false) => "it is empty and not the directory that it was".to_owned(),
+            Ok(false) => "the directory is empty and is not the one that was opened at startup".to_owned(),
             Err(error) => error.to_string(),
         };
         let path = self.path.display();
-        Err(Failure::none(ErrorKind::Unavailable, format!("is a volume not mounted at {path}? {reason}")))
+        Err(AttemptError::none(
+            ErrorKind::Unavailable,
+            format!("check that the volume is mounted at {path}: {reason}"),
+        ))
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) struct Clients {
 
 /// In which order the NameNodes of a name service are asked.
 #[derive(Clone, Copy, PartialEq)]
-enum Order {
+enum NameNodeOrder {
     Configured,
     /// So that a silent one is not the first again and again.
     Random,
@@ -54,7 +54,7 @@ impl Clients {
         options: &HdfsOptions,
         time_limit: Duration,
     ) -> Result<Self, HdfsError> {
-        let first = connect(authority, options, time_limit, Order::Configured)?;
+        let first = connect(authority, options, time_limit, NameNodeOrder::Configured)?;
         Ok(Self {
             authority: authority.to_owned(),
             options: options.clone(),
@@ -67,9 +67,11 @@ impl Clients {
     pub(super) fn get(&self) -> Arc<Connected> {
         let mut current = self.current.lock();
         if current.silent.load(Ordering::Relaxed) {
-            match connect(&self.authority, &self.options, self.time_limit, Order::Random) {
+            match connect(&self.authority, &self.options, self.time_limit, NameNodeOrder::Random) {
                 Ok(next) => *current = Arc::new(next),
-                Err(error) => warn!(%error, "HDFS is silent, and no other connection to it can be made"),
+                Err(error) => {
+                    warn!(%error, "HDFS is not responding, and a new connection could not be established");
+                }
             }
         }
         Arc::clone(&current)
@@ -96,7 +98,7 @@ impl Connected {
             return answer;
         }
         self.silent.store(true, Ordering::Relaxed);
-        let silence = format!("no NameNode answers within {:.1} s", self.patience.as_secs_f64());
+        let silence = format!("no NameNode responded within {:.1} s", self.patience.as_secs_f64());
         Err(HdfsError::IOError(io::Error::new(io::ErrorKind::TimedOut, silence)))
     }
 }
@@ -105,7 +107,7 @@ fn connect(
     authority: &str,
     options: &HdfsOptions,
     time_limit: Duration,
-    order: Order,
+    order: NameNodeOrder,
 ) -> Result<Connected, HdfsError> {
     let mut config = site::load(options.config_dir.as_deref()).map_err(HdfsError::InvalidArgument)?;
     config.extend(settings(authority, options, time_limit, order));
@@ -143,7 +145,7 @@ fn settings(
     authority: &str,
     options: &HdfsOptions,
     time_limit: Duration,
-    order: Order,
+    order: NameNodeOrder,
 ) -> Vec<(String, String)> {
     let mut settings = Vec::new();
     let mut set = |name: &str, value: String| settings.push((name.to_owned(), value));
@@ -160,7 +162,10 @@ fn settings(
         set("dfs.client.failover.max.attempts", "0".to_owned());
     } else {
         set("dfs.client.failover.max.attempts", FAILOVERS.to_string());
-        set(&format!("dfs.client.failover.random.order.{authority}"), (order == Order::Random).to_string());
+        set(
+            &format!("dfs.client.failover.random.order.{authority}"),
+            (order == NameNodeOrder::Random).to_string(),
+        );
         // An Observer lags behind the active NameNode: it does not know yet what another broker has just written.
         set(&format!("dfs.client.failover.proxy.provider.{authority}"), PROVIDER.to_owned());
     }
@@ -183,7 +188,7 @@ mod tests {
     #[test]
     fn a_name_service_is_described_by_its_namenodes() {
         let options = HdfsOptions { namenodes: vec!["a:1".into(), "b:2".into()], ..HdfsOptions::default() };
-        let settings = settings("ns", &options, Duration::from_secs(16), Order::Configured);
+        let settings = settings("ns", &options, Duration::from_secs(16), NameNodeOrder::Configured);
         let has = |key: &str, value: &str| settings.iter().any(|(k, v)| k == key && v == value);
         assert!(has("dfs.ha.namenodes.ns", "nn1,nn2"));
         assert!(has("dfs.namenode.rpc-address.ns.nn2", "b:2"));

@@ -2,41 +2,44 @@ use std::io;
 
 use hdfs_native::HdfsError;
 
-use crate::error::{ErrorKind, Failure};
+use crate::error::{AttemptError, ErrorKind};
 
 /// GSSAPI's minor status where no KDC could be asked, or found: MIT's KRB5_KDC_UNREACH, KRB5_REALM_UNKNOWN (also when DNS names
 /// none) and EAGAIN (DNS does not answer).
 const NO_KDC: [u32; 3] = [-1_765_328_228_i32 as u32, -1_765_328_230_i32 as u32, 11];
 
 /// Translates an error of the client. Java exceptions are told apart by their class, which is their kind.
-pub(super) fn failure(error: &HdfsError) -> Failure {
+pub(super) fn failure(error: &HdfsError) -> AttemptError {
     match error {
-        HdfsError::FileNotFound(path) => Failure::none(ErrorKind::NotFound, path.clone()),
+        HdfsError::FileNotFound(path) => AttemptError::none(ErrorKind::NotFound, path.clone()),
         HdfsError::BlocksNotFound(detail) => {
-            Failure::none(ErrorKind::Unavailable, format!("no DataNode has a copy: {detail}"))
+            AttemptError::none(ErrorKind::Unavailable, format!("no DataNode has a replica: {detail}"))
         }
-        HdfsError::AlreadyExists(_) => Failure::none(ErrorKind::AlreadyExists, ""),
+        HdfsError::AlreadyExists(_) => AttemptError::none(ErrorKind::AlreadyExists, ""),
         HdfsError::RPCError(class, message) | HdfsError::FatalRPCError(class, message) => {
             java(class, message)
         }
         HdfsError::IOError(error) => match error.kind() {
             io::ErrorKind::ConnectionRefused => {
-                Failure::none(ErrorKind::Unavailable, "a NameNode or DataNode refuses connections")
+                AttemptError::none(ErrorKind::Unavailable, "a NameNode or DataNode refuses connections")
             }
-            io::ErrorKind::TimedOut => Failure::unknown(ErrorKind::Timeout, error.to_string()),
-            _ => Failure::unknown(ErrorKind::Unavailable, error.to_string()),
+            io::ErrorKind::TimedOut => AttemptError::unknown(ErrorKind::Timeout, error.to_string()),
+            _ => AttemptError::unknown(ErrorKind::Unavailable, error.to_string()),
         },
         // It passes, and says nothing about our credentials.
-        HdfsError::GSSAPIError(_, minor, detail) if NO_KDC.contains(minor) => {
-            Failure::none(ErrorKind::Unavailable, format!("the Kerberos KDC cannot be reached: {detail}"))
-        }
-        HdfsError::SASLError(_) | HdfsError::GSSAPIError(..) | HdfsError::NoSASLMechanism => Failure::none(
-            ErrorKind::Denied,
-            // The remedy first: what GSSAPI says is long and may be cut.
-            format!(
-                "Kerberos needs store.hdfs.principal and store.hdfs.keytab, or a ticket cache whose ticket has not expired: {error}"
-            ),
+        HdfsError::GSSAPIError(_, minor, detail) if NO_KDC.contains(minor) => AttemptError::none(
+            ErrorKind::Unavailable,
+            format!("the Kerberos KDC cannot be reached: {detail}"),
         ),
+        HdfsError::SASLError(_) | HdfsError::GSSAPIError(..) | HdfsError::NoSASLMechanism => {
+            AttemptError::none(
+                ErrorKind::Denied,
+                // The remedy first: what GSSAPI says is long and may be cut.
+                format!(
+                    "Kerberos requires store.hdfs.principal and store.hdfs.keytab, or a ticket cache with an unexpired ticket: {error}"
+                ),
+            )
+        }
         HdfsError::InvalidPath(_)
         | HdfsError::InvalidArgument(_)
         | HdfsError::UrlParseError(_)
@@ -44,39 +47,39 @@ pub(super) fn failure(error: &HdfsError) -> Failure {
         | HdfsError::XmlParseError(_)
         | HdfsError::UnsupportedFeature(_)
         | HdfsError::UnsupportedErasureCodingPolicy(_) => {
-            Failure::none(ErrorKind::Invalid, error.to_string())
+            AttemptError::none(ErrorKind::Invalid, error.to_string())
         }
-        _ => Failure::unknown(ErrorKind::Unavailable, error.to_string()),
+        _ => AttemptError::unknown(ErrorKind::Unavailable, error.to_string()),
     }
 }
 
-fn java(class: &str, message: &str) -> Failure {
+fn java(class: &str, message: &str) -> AttemptError {
     let name = class.rsplit('.').next().unwrap_or(class);
     let detail = format!("{name}: {message}");
     match name {
-        "FileNotFoundException" => Failure::none(ErrorKind::NotFound, detail),
-        "FileAlreadyExistsException" => Failure::none(ErrorKind::AlreadyExists, ""),
+        "FileNotFoundException" => AttemptError::none(ErrorKind::NotFound, detail),
+        "FileAlreadyExistsException" => AttemptError::none(ErrorKind::AlreadyExists, ""),
         "AccessControlException"
         | "AuthorizationException"
         | "SaslException"
         | "GSSException"
-        | "InvalidToken" => Failure::none(ErrorKind::Denied, detail),
+        | "InvalidToken" => AttemptError::none(ErrorKind::Denied, detail),
         "DSQuotaExceededException" | "NSQuotaExceededException" | "QuotaExceededException" => {
-            Failure::none(ErrorKind::Full, detail)
+            AttemptError::none(ErrorKind::Full, detail)
         }
         // Refused before anything was done: a starting, standby or overloaded NameNode.
         "SafeModeException" | "StandbyException" | "RetriableException" => {
-            Failure::none(ErrorKind::Unavailable, detail)
+            AttemptError::none(ErrorKind::Unavailable, detail)
         }
         "ServerTooBusyException" | "CallQueueOverflowException" => {
-            Failure::none(ErrorKind::Throttled, detail)
+            AttemptError::none(ErrorKind::Throttled, detail)
         }
         "ParentNotDirectoryException"
         | "InvalidPathException"
         | "HadoopIllegalArgumentException"
         | "PathIsNotDirectoryException"
-        | "PathIsDirectoryException" => Failure::none(ErrorKind::Invalid, detail),
-        _ => Failure::unknown(ErrorKind::Unavailable, detail),
+        | "PathIsDirectoryException" => AttemptError::none(ErrorKind::Invalid, detail),
+        _ => AttemptError::unknown(ErrorKind::Unavailable, detail),
     }
 }
 

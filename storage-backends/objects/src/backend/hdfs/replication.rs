@@ -10,7 +10,7 @@ pub(super) const MINIMUM_FROM: u32 = 5;
 
 /// A write with fewer replicas than usual.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Reduced {
+pub(super) struct ReducedReplication {
     /// The replication factor of the write.
     pub(super) written: u32,
     /// The factor that is restored after it.
@@ -18,13 +18,13 @@ pub(super) struct Reduced {
 }
 
 /// The reduction after this many failed transfers, if there is one.
-pub(super) fn reduce(failed_transfers: u32, full: u32, minimum: u32) -> Option<Reduced> {
+pub(super) fn reduce(failed_transfers: u32, full: u32, minimum: u32) -> Option<ReducedReplication> {
     let written = match failed_transfers {
         ..REDUCED_FROM => full,
         REDUCED_FROM..MINIMUM_FROM => full.saturating_sub(1).max(minimum),
         MINIMUM_FROM.. => minimum,
     };
-    (written < full).then_some(Reduced { written, full })
+    (written < full).then_some(ReducedReplication { written, full })
 }
 
 #[cfg(test)]
@@ -41,6 +41,6 @@ mod tests {
         assert_eq!(written(5, 2), [5, 5, 4, 4, 2, 2]);
         assert_eq!(written(2, 2), [2; 6]);
         assert_eq!(written(1, 2), [1; 6]);
-        assert_eq!(reduce(9, 5, 2), Some(Reduced { written: 2, full: 5 }));
+        assert_eq!(reduce(9, 5, 2), Some(ReducedReplication { written: 2, full: 5 }));
     }
 }

@@ -91,7 +91,7 @@ impl Site {
     fn read_file(&mut self, path: &Path, depth: usize) -> Result<bool, String> {
         let failed = |reason: String| format!("cannot read {}: {reason}", path.display());
         if depth > MAX_INCLUDE_DEPTH {
-            return Err(failed("it includes itself".to_owned()));
+            return Err(failed("the file includes itself".to_owned()));
         }
         let text = match read_text(path) {
             Ok(text) => text,

@@ -12,7 +12,7 @@ use crate::options::S3Options;
 const DEFAULT_REGION: &str = "us-east-1";
 
 /// The name of an option under `store.`, and what is wrong with it.
-pub(super) type Problem = (&'static str, String);
+pub(super) type InvalidOption = (&'static str, String);
 
 /// Where the service is and how to log in there.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Access {
     pub(super) fn find(
         options: &S3Options,
         variable: impl Fn(&str) -> Option<String>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, InvalidOption> {
         // AWS's tools take an empty variable for one that is not set.
         let variable = |name: &'static str| variable(name).filter(|value| !value.is_empty());
         let named = |name| variable(name).map(|value| (name, value));
@@ -99,7 +99,7 @@ impl Login {
         options: &S3Options,
         endpoint: Option<&Url>,
         variable: impl Fn(&'static str) -> Option<String>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, InvalidOption> {
         let key_id = options.access_key.clone().or_else(|| variable("AWS_ACCESS_KEY_ID"));
         let given = options.secret_key.as_ref().map(|secret| secret.reveal().to_owned());
         // The token belongs to the secret key that it was given out with.
@@ -115,7 +115,10 @@ impl Login {
         }
         if let Some(token_file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
             let role = variable("AWS_ROLE_ARN").ok_or_else(|| {
-                ("s3.access.key", "AWS_WEB_IDENTITY_TOKEN_FILE is set: set AWS_ROLE_ARN too".to_owned())
+                (
+                    "s3.access.key",
+                    "AWS_WEB_IDENTITY_TOKEN_FILE is set, so AWS_ROLE_ARN must be set too".to_owned(),
+                )
             })?;
             // MinIO exchanges tokens where it serves objects.
             let service = variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL"));
@@ -148,8 +151,8 @@ impl std::fmt::Debug for Login {
     }
 }
 
-fn missing(option: &'static str, variable: &str) -> Problem {
-    (option, format!("it is not set; set store.{option}, or {variable} in the environment"))
+fn missing(option: &'static str, variable: &str) -> InvalidOption {
+    (option, format!("not set; set store.{option}, or the environment variable {variable}"))
 }
 
 fn check_endpoint(endpoint: &str) -> Result<Url, String> {
@@ -158,11 +161,11 @@ fn check_endpoint(endpoint: &str) -> Result<Url, String> {
     match parsed {
         // The S3 client quotes the endpoint in its errors.
         Ok(url) if !url.username().is_empty() || url.password().is_some() => Err(format!(
-            "'{endpoint}' has credentials; set store.s3.access.key and store.s3.secret.key instead"
+            "'{endpoint}' contains credentials; set store.s3.access.key and store.s3.secret.key instead"
         )),
         Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() && url.path() == "/" => Ok(url),
         Ok(_) => Err(format!("'{endpoint}' is not http://host:port or https://host:port")),
-        Err(error) => Err(format!("'{endpoint}': {error}; give http://host:port or https://host:port")),
+        Err(error) => Err(format!("'{endpoint}': {error}; use http://host:port or https://host:port")),
     }
 }
 
@@ -172,7 +175,7 @@ mod tests {
 
     use super::*;
 
-    fn find(options: &S3Options, environment: &[(&str, &str)]) -> Result<Access, Problem> {
+    fn find(options: &S3Options, environment: &[(&str, &str)]) -> Result<Access, InvalidOption> {
         let value = |name: &str| environment.iter().find(|(known, _)| *known == name);
         Access::find(options, |name| value(name).map(|(_, value)| (*value).to_owned()))
     }

@@ -35,13 +35,13 @@ impl S3Http {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if let Some(file) = ca_file {
             let bad = |reason: String| {
-                format!("{}: {reason}; give a PEM file with the CA's certificate", file.display())
+                format!("{}: {reason}; specify a PEM file that contains the CA certificate", file.display())
             };
             let certificates: Vec<_> = CertificateDer::pem_file_iter(file)
                 .and_then(Iterator::collect)
                 .map_err(|error| bad(error.to_string()))?;
             if certificates.is_empty() {
-                return Err(bad("it has no certificate".to_owned()));
+                return Err(bad("the file contains no certificate".to_owned()));
             }
             for certificate in certificates {
                 roots.add(certificate).map_err(|error| bad(error.to_string()))?;

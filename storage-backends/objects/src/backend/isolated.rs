@@ -6,74 +6,77 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::{Backend, Orphan, Page, Read, Session};
-use crate::error::Failure;
+use crate::error::AttemptError;
 use crate::store::ObjectInfo;
 
-/// A store whose client may block the thread that polls it, as Kerberos' library does while it looks for the KDC.
-///
-/// Each call runs on threads that nobody else needs, and a caller who gives up need not wait for them.
+/// Runs each call of a backend on dedicated threads, so that a caller that times out does not have to wait for the call.
 #[derive(Debug)]
-pub(crate) struct Apart<B> {
+pub(crate) struct IsolatedBackend<B> {
     backend: Arc<B>,
     threads: Pool,
 }
 
-impl<B: Backend + 'static> Apart<B> {
+impl<B: Backend + 'static> IsolatedBackend<B> {
     pub(crate) fn new(backend: B, threads: Pool) -> Self {
         Self { backend: Arc::new(backend), threads }
     }
 }
 
 #[async_trait]
-impl<B: Backend + 'static> Backend for Apart<B> {
-    async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), Failure> {
+impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
+    async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError> {
         let (backend, key, parts) = (self.backend.clone(), key.to_owned(), parts.to_vec());
         self.threads.run(async move { backend.put_new(&key, &parts, attempt).await }, || true).await
     }
 
-    async fn begin(&self, key: &str, expected_bytes: u64, attempt: u32) -> Result<Arc<dyn Session>, Failure> {
+    async fn begin(
+        &self,
+        key: &str,
+        expected_bytes: u64,
+        attempt: u32,
+    ) -> Result<Arc<dyn Session>, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         let begun = async move { backend.begin(&key, expected_bytes, attempt).await };
         let session = self.threads.run(begun, || true).await?;
-        Ok(Arc::new(ApartSession { session, threads: self.threads.clone() }))
+        Ok(Arc::new(IsolatedSession { session, threads: self.threads.clone() }))
     }
 
-    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, Failure> {
+    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         self.threads.run(async move { backend.read(&key, range).await }, || true).await
     }
 
-    async fn head(&self, key: &str) -> Result<ObjectInfo, Failure> {
+    async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         self.threads.run(async move { backend.head(&key).await }, || true).await
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Failure> {
+    async fn delete(&self, key: &str) -> Result<(), AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         self.threads.run(async move { backend.delete(&key).await }, || true).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, Failure> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, AttemptError> {
         let (backend, prefix, after) = (self.backend.clone(), prefix.to_owned(), after.map(str::to_owned));
         self.threads.run(async move { backend.list(&prefix, after.as_deref()).await }, || true).await
     }
 
-    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, Failure> {
+    async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.map(str::to_owned));
         self.threads.run(async move { backend.orphans(key.as_deref(), before_ms).await }, || true).await
     }
 
-    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), Failure> {
+    async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), AttemptError> {
         let (backend, orphan) = (self.backend.clone(), orphan.clone());
         self.threads.run(async move { backend.remove_orphan(&orphan).await }, || true).await
     }
 
-    async fn remove_empty_folder(&self, folder: &str) -> Result<(), Failure> {
+    async fn remove_empty_folder(&self, folder: &str) -> Result<(), AttemptError> {
         let (backend, folder) = (self.backend.clone(), folder.to_owned());
         self.threads.run(async move { backend.remove_empty_folder(&folder).await }, || true).await
     }
 
-    async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, Failure> {
+    async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         self.threads.run(async move { backend.deletes_conditionally(&key).await }, || true).await
     }
@@ -85,28 +88,28 @@ impl<B: Backend + 'static> Backend for Apart<B> {
 
 /// An upload of such a store.
 #[derive(Debug)]
-struct ApartSession {
+struct IsolatedSession {
     session: Arc<dyn Session>,
     threads: Pool,
 }
 
 #[async_trait]
-impl Session for ApartSession {
+impl Session for IsolatedSession {
     fn parallel(&self) -> usize {
         self.session.parallel()
     }
 
-    async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), Failure> {
+    async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), AttemptError> {
         let (session, pieces) = (self.session.clone(), pieces.to_vec());
         self.threads.run(async move { session.part(index, &pieces).await }, || true).await
     }
 
-    async fn complete(&self) -> Result<(), Failure> {
+    async fn complete(&self) -> Result<(), AttemptError> {
         let session = self.session.clone();
         self.threads.run(async move { session.complete().await }, || true).await
     }
 
-    async fn abort(&self) -> Result<(), Failure> {
+    async fn abort(&self) -> Result<(), AttemptError> {
         let session = self.session.clone();
         self.threads.run(async move { session.abort().await }, || true).await
     }
@@ -127,37 +130,37 @@ mod tests {
 
     #[async_trait]
     impl Backend for Blocking {
-        async fn head(&self, _: &str) -> Result<ObjectInfo, Failure> {
+        async fn head(&self, _: &str) -> Result<ObjectInfo, AttemptError> {
             let told = self.0.lock();
             let _ = told.recv_timeout(Duration::from_secs(20));
-            Err(Failure::none(ErrorKind::NotFound, ""))
+            Err(AttemptError::none(ErrorKind::NotFound, ""))
         }
 
-        async fn put_new(&self, _: &str, _: &[Bytes], _: u32) -> Result<(), Failure> {
+        async fn put_new(&self, _: &str, _: &[Bytes], _: u32) -> Result<(), AttemptError> {
             unreachable!()
         }
 
-        async fn begin(&self, _: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, Failure> {
+        async fn begin(&self, _: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
             unreachable!()
         }
 
-        async fn read(&self, _: &str, _: Option<Range<u64>>) -> Result<Read, Failure> {
+        async fn read(&self, _: &str, _: Option<Range<u64>>) -> Result<Read, AttemptError> {
             unreachable!()
         }
 
-        async fn delete(&self, _: &str) -> Result<(), Failure> {
+        async fn delete(&self, _: &str) -> Result<(), AttemptError> {
             unreachable!()
         }
 
-        async fn list(&self, _: &str, _: Option<&str>) -> Result<Page, Failure> {
+        async fn list(&self, _: &str, _: Option<&str>) -> Result<Page, AttemptError> {
             unreachable!()
         }
 
-        async fn orphans(&self, _: Option<&str>, _: i64) -> Result<Vec<Orphan>, Failure> {
+        async fn orphans(&self, _: Option<&str>, _: i64) -> Result<Vec<Orphan>, AttemptError> {
             unreachable!()
         }
 
-        async fn remove_orphan(&self, _: &Orphan) -> Result<(), Failure> {
+        async fn remove_orphan(&self, _: &Orphan) -> Result<(), AttemptError> {
             unreachable!()
         }
     }
@@ -165,7 +168,7 @@ mod tests {
     #[tokio::test]
     async fn who_gives_up_on_a_client_that_blocks_goes_on() {
         let (go_on, told) = channel();
-        let store = Apart::new(Blocking(Mutex::new(told)), Pool::start("test").expect("threads"));
+        let store = IsolatedBackend::new(Blocking(Mutex::new(told)), Pool::start("test").expect("threads"));
         let given_up = tokio::time::timeout(Duration::from_millis(10), store.head("x")).await;
         assert!(given_up.is_err(), "{given_up:?}");
         go_on.send(()).expect("it waits still");

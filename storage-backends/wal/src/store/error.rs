@@ -2,9 +2,9 @@ use crate::WalDead;
 
 /// Why a mirror refuses a request. The copy does not change.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum MirrorError {
     /// The copy was on another disk than the present one.
-    #[error("the copy is asked of disk {asked:032x}, this mirror keeps its copies on disk {present:032x}")]
+    #[error("the request is for disk {asked:032x}, but this mirror stores its copies on disk {present:032x}")]
     OtherDisk {
         /// The disk that was asked for.
         asked: u128,
@@ -20,13 +20,13 @@ pub enum Refusal {
         epoch: u64,
     },
     /// The copy takes no more frames, as this mirror was restarted, or its owner has rolled to another segment.
-    #[error("this mirror's copy of segment {segment} takes no more frames")]
+    #[error("this mirror's copy of segment {segment} no longer accepts frames")]
     NotOpen {
         /// The segment.
         segment: u64,
     },
     /// A frame is missing before this one.
-    #[error("frame {found} of segment {segment} came instead of frame {expected}")]
+    #[error("received frame {found} of segment {segment}, but expected frame {expected}")]
     NotNext {
         /// The segment.
         segment: u64,
@@ -36,7 +36,7 @@ pub enum Refusal {
         found: u64,
     },
     /// The frame is damaged, or belongs to another segment or owner.
-    #[error("a frame for segment {segment} is refused: {reason}")]
+    #[error("rejected a frame for segment {segment}: {reason}")]
     Damaged {
         /// The segment.
         segment: u64,
@@ -45,7 +45,7 @@ pub enum Refusal {
     },
     /// The owner has sent more than was granted, or there is no space for another segment.
     #[error(
-        "this mirror has no room for segment {segment} of node {owner}: {taken} of {limit} bytes are granted"
+        "this mirror has no capacity for segment {segment} of node {owner}: {taken} of {limit} bytes are reserved"
     )]
     NoRoom {
         /// The segment.
@@ -66,7 +66,7 @@ pub enum Refusal {
         reason: String,
     },
     /// The copy was sealed for a later epoch.
-    #[error("segment {segment} is promised to epoch {promised}, epoch {asked} is too old")]
+    #[error("epoch {asked} is too old: segment {segment} is already being recovered with epoch {promised}")]
     OldEpoch {
         /// The segment.
         segment: u64,
@@ -76,7 +76,7 @@ pub enum Refusal {
         asked: u64,
     },
     /// The store's log is full. Space becomes free as segments are offloaded.
-    #[error("the mirror is full: {used} of the {capacity} bytes of its wal.mirror.size are taken")]
+    #[error("the mirror is full: {used} of {capacity} bytes are used (wal.mirror.size)")]
     Full {
         /// Bytes taken.
         used: u64,

@@ -2,18 +2,18 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_runtime::Random;
+use aquifer_runtime::{Backoff, Random};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::error::{Effect, ErrorKind, Failure, StoreError};
+use crate::error::{AttemptError, Effect, ErrorKind, StoreError};
 use crate::metrics::{Metrics, Operation};
 use crate::options::{RetryLimits, StoreOptions};
 use crate::pressure::Pressure;
 
 /// Runs attempts of one store: time limit, retries with back-off and jitter, back-pressure, metrics.
 #[derive(Debug)]
-pub(crate) struct Attempts {
+pub(crate) struct Retrier {
     pub(crate) store: Arc<str>,
     pub(crate) metrics: Arc<Metrics>,
     pressure: Pressure,
@@ -29,12 +29,12 @@ pub(crate) struct Call<'a> {
     pub(crate) operation: Operation,
     pub(crate) key: &'a str,
     pub(crate) bytes: u64,
-    pub(crate) repeat: Repeat,
+    pub(crate) repeat: RetryPolicy,
 }
 
 /// Whether a second attempt may follow a failed one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Repeat {
+pub(crate) enum RetryPolicy {
     /// It only reads: a failure has no effect, and it may be repeated.
     Read,
     /// Repeating it does no harm.
@@ -43,9 +43,9 @@ pub(crate) enum Repeat {
     Never,
 }
 
-/// What an attempt is told about the ones before it.
+/// The outcome of the earlier attempts of a call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Before {
+pub(crate) struct PriorAttempts {
     /// Attempts before this one.
     pub(crate) attempts: u32,
     /// Those that failed while data was transferred.
@@ -54,7 +54,7 @@ pub(crate) struct Before {
     pub(crate) unknown: bool,
 }
 
-impl Attempts {
+impl Retrier {
     pub(crate) fn new(
         store: Arc<str>,
         options: &StoreOptions,
@@ -76,13 +76,13 @@ impl Attempts {
     pub(crate) async fn run<T, F>(
         &self,
         call: Call<'_>,
-        mut attempt: impl FnMut(Before) -> F,
+        mut attempt: impl FnMut(PriorAttempts) -> F,
     ) -> Result<T, StoreError>
     where
-        F: Future<Output = Result<T, Failure>>,
+        F: Future<Output = Result<T, AttemptError>>,
     {
         let start = Instant::now();
-        let mut before = Before { attempts: 0, failed_transfers: 0, unknown: false };
+        let mut before = PriorAttempts { attempts: 0, failed_transfers: 0, unknown: false };
         loop {
             let mut failure = match self.once(call, attempt(before)).await {
                 Ok(value) => return Ok(value),
@@ -90,7 +90,7 @@ impl Attempts {
             };
             before.attempts += 1;
             before.failed_transfers += u32::from(failure.in_transfer);
-            if call.repeat == Repeat::Read {
+            if call.repeat == RetryPolicy::Read {
                 failure = failure.of_read();
             }
             before.unknown |= failure.effect == Effect::Unknown;
@@ -99,7 +99,7 @@ impl Attempts {
             }
             let wait = self.wait_after(before.attempts);
             let more = failure.kind.is_transient()
-                && call.repeat != Repeat::Never
+                && call.repeat != RetryPolicy::Never
                 && before.attempts < self.retry.attempts
                 && start.elapsed() + wait < self.retry.within;
             if !more {
@@ -108,7 +108,7 @@ impl Attempts {
             warn!(
                 operation = call.operation.label(), key = call.key, store = %self.store,
                 attempt = before.attempts, kind = failure.kind.label(), detail = failure.detail,
-                wait_ms = wait.as_millis() as u64, "store call failed, trying again",
+                wait_ms = wait.as_millis() as u64, "an object store request failed; retrying",
             );
             self.metrics.retry(wait);
             tokio::time::sleep(wait).await;
@@ -118,8 +118,8 @@ impl Attempts {
     async fn once<T>(
         &self,
         call: Call<'_>,
-        attempt: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
+        attempt: impl Future<Output = Result<T, AttemptError>>,
+    ) -> Result<T, AttemptError> {
         self.pressure.wait().await;
         let limit = self.time_limit
             + Duration::from_secs_f64(call.bytes as f64 / self.slowest_bytes_per_second as f64);
@@ -127,8 +127,9 @@ impl Attempts {
         let result = match tokio::time::timeout(limit, attempt).await {
             Ok(result) => result,
             Err(_) => {
-                let failure = Failure::unknown(ErrorKind::Timeout, format!("{:.1} s", limit.as_secs_f64()));
-                Err(Failure { in_transfer: call.bytes > 0, ..failure })
+                let failure =
+                    AttemptError::unknown(ErrorKind::Timeout, format!("{:.1} s", limit.as_secs_f64()));
+                Err(AttemptError { in_transfer: call.bytes > 0, ..failure })
             }
         };
         let took = start.elapsed();
@@ -144,21 +145,20 @@ impl Attempts {
             bytes = call.bytes,
             took_ms = took.as_millis() as u64,
             ok = result.is_ok(),
-            "store call",
+            "object store request",
         );
         result
     }
 
     /// Full jitter: anything between nothing and the doubled wait, so that callers spread out.
     fn wait_after(&self, attempts: u32) -> Duration {
-        let ceiling =
-            self.retry.first_wait.saturating_mul(1 << (attempts - 1).min(20)).min(self.retry.longest_wait);
+        let ceiling = Backoff::new(self.retry.first_wait, self.retry.longest_wait).nth_delay(attempts - 1);
         Duration::from_micros(
             self.random.below(u64::try_from(ceiling.as_micros()).unwrap_or(u64::MAX).max(1)),
         )
     }
 
-    pub(crate) fn error(&self, call: Call<'_>, attempts: u32, failure: Failure) -> StoreError {
+    pub(crate) fn error(&self, call: Call<'_>, attempts: u32, failure: AttemptError) -> StoreError {
         StoreError {
             kind: failure.kind,
             effect: failure.effect,
@@ -176,20 +176,20 @@ mod tests {
     use super::*;
     use std::future::{pending, ready};
 
-    fn attempts() -> Attempts {
-        Attempts::new("test:".into(), &StoreOptions::default(), Random::seeded(3), Arc::default())
+    fn attempts() -> Retrier {
+        Retrier::new("test:".into(), &StoreOptions::default(), Random::seeded(3), Arc::default())
     }
 
-    const READ: Call<'_> = Call { operation: Operation::Get, key: "k", bytes: 0, repeat: Repeat::Read };
+    const READ: Call<'_> = Call { operation: Operation::Get, key: "k", bytes: 0, repeat: RetryPolicy::Read };
     const WRITE: Call<'_> =
-        Call { operation: Operation::PutNew, key: "k", bytes: 0, repeat: Repeat::Idempotent };
+        Call { operation: Operation::PutNew, key: "k", bytes: 0, repeat: RetryPolicy::Idempotent };
 
     #[tokio::test(start_paused = true)]
     async fn a_passing_failure_is_retried_until_it_succeeds() {
         let attempts = attempts();
         let value = attempts.run(READ, |before| {
             ready(if before.attempts < 3 {
-                Err(Failure::none(ErrorKind::Unavailable, "down"))
+                Err(AttemptError::none(ErrorKind::Unavailable, "down"))
             } else {
                 Ok(7)
             })
@@ -202,10 +202,10 @@ mod tests {
     async fn rejected_attempts_do_not_count_as_failed_transfers() {
         let attempts = attempts();
         let counted = attempts.run(WRITE, |before| {
-            let failure = Failure::none(ErrorKind::Unavailable, "safe mode");
+            let failure = AttemptError::none(ErrorKind::Unavailable, "safe mode");
             ready(match before.attempts {
                 0..6 => Err(failure),
-                6 => Err(Failure { in_transfer: true, ..failure }),
+                6 => Err(AttemptError { in_transfer: true, ..failure }),
                 _ => Ok(before.failed_transfers),
             })
         });
@@ -215,7 +215,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_lasting_failure_is_not_retried() {
         let attempts = attempts();
-        let denied = attempts.run(READ, |_| ready(Err::<(), _>(Failure::none(ErrorKind::Denied, "no"))));
+        let denied = attempts.run(READ, |_| ready(Err::<(), _>(AttemptError::none(ErrorKind::Denied, "no"))));
         assert_eq!(denied.await.expect_err("denied").attempts, 1);
     }
 
@@ -234,8 +234,8 @@ mod tests {
         let attempts = attempts();
         let error = attempts.run(WRITE, |before| {
             ready(Err::<(), _>(match before.attempts {
-                0 => Failure::unknown(ErrorKind::Unavailable, "reset"),
-                _ => Failure::none(ErrorKind::Denied, "no"),
+                0 => AttemptError::unknown(ErrorKind::Unavailable, "reset"),
+                _ => AttemptError::none(ErrorKind::Denied, "no"),
             }))
         });
         assert_eq!(error.await.expect_err("denied").effect, Effect::Unknown);

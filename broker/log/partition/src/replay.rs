@@ -12,7 +12,7 @@ const READ_BYTES: usize = 4 << 20;
 /// The newest checkpoint, and the batches that committed objects hold after it. There are some when the last leader died: who
 /// took over its tail committed it without knowing what a checkpoint is.
 #[derive(Debug, Default)]
-pub(crate) struct Past {
+pub(crate) struct ReplayInput {
     pub(crate) checkpoint: Checkpoint,
     pub(crate) after: Vec<Replayed>,
 }
@@ -34,7 +34,7 @@ impl Replayed {
     }
 }
 
-impl Past {
+impl ReplayInput {
     /// Reads it from the store.
     pub(crate) async fn load(stream: &Stream) -> Result<Self, OpenError> {
         let failed = |error: aquifer_stream::ReadError| OpenError::Load(error.to_string());

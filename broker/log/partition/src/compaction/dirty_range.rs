@@ -6,9 +6,9 @@ use super::ActiveSegment;
 use crate::config::CompactionRules;
 use crate::partition::{Partition, stream_offset};
 
-/// What is to be compacted of a partition.
+/// The offsets of a partition that are eligible for compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Dirt {
+pub(crate) struct DirtyRange {
     /// Everything before this offset is compacted.
     pub(crate) from: u64,
     /// What is at this offset or behind it stays as it is for now.
@@ -25,26 +25,26 @@ pub(crate) struct Dirt {
 
 impl Partition {
     /// What is to be compacted here; `None` if nothing may be.
-    pub(crate) fn dirt(&self, image: &Image, now_ms: i64) -> Option<Dirt> {
+    pub(crate) fn dirty_range(&self, image: &Image, now_ms: i64) -> Option<DirtyRange> {
         let config = self.config();
         let stream = image.stream(self.stream_id()).filter(|_| config.compact && !self.is_closed())?;
         let time = |range| CommittedRange { max_timestamp_ms: retention::time_ms(image, &range), ..range };
         let ranges: Vec<_> = image.ranges(stream.id, stream.start).map(time).collect();
         let compacted = stream.compacted.max(stream.start);
         let (stable, active) = (stream_offset(self.last_stable_offset()), *self.active_segment());
-        dirt(&ranges, compacted, stable, &active, &config.compaction, now_ms)
+        dirty_range(&ranges, compacted, stable, &active, &config.compaction, now_ms)
     }
 }
 
 /// Of ranges whose time is known, those behind `compacted` are dirty. None at or behind `stable` may be compacted.
-fn dirt(
+fn dirty_range(
     ranges: &[CommittedRange],
     compacted: u64,
     stable: u64,
     active: &ActiveSegment,
     rules: &CompactionRules,
     now_ms: i64,
-) -> Option<Dirt> {
+) -> Option<DirtyRange> {
     let (clean, dirty) = ranges.split_at(ranges.partition_point(|range| range.end <= compacted));
     let oldest = dirty.first()?;
     let is_young = |range: &&CommittedRange| {
@@ -65,7 +65,7 @@ fn dirt(
     let is_overdue = compacted < active.overdue_end || age_ms.saturating_add(age_ms / 2) > rules.max_lag_ms;
     let records = cleanable().map(|range| range.records).sum();
     let is_due = is_overdue || ratio > rules.min_dirty_ratio;
-    Some(Dirt { from: compacted, to, records, ratio, is_due, min_lag_ms: rules.min_lag_ms })
+    Some(DirtyRange { from: compacted, to, records, ratio, is_due, min_lag_ms: rules.min_lag_ms })
 }
 
 fn bytes<'a>(ranges: impl Iterator<Item = &'a CommittedRange>) -> u64 {
@@ -130,7 +130,8 @@ mod tests {
     }
 
     fn found(of: &[(u64, i64)], compacted: u64, rules: &CompactionRules, now_ms: i64) -> Option<(u64, bool)> {
-        dirt(&ranges(of), compacted, u64::MAX, &rolled(), rules, now_ms).map(|dirt| (dirt.to, dirt.is_due))
+        dirty_range(&ranges(of), compacted, u64::MAX, &rolled(), rules, now_ms)
+            .map(|dirty| (dirty.to, dirty.is_due))
     }
 
     #[test]
@@ -161,8 +162,8 @@ mod tests {
         let patient = CompactionRules { min_lag_ms: 20, ..RULES };
         assert_eq!(found(&of, 0, &patient, 119), Some((10, true)));
         assert_eq!(found(&of, 0, &patient, 120), Some((30, true)));
-        let stable = dirt(&ranges(&of), 0, 13, &rolled(), &RULES, 200).expect("some is stable");
+        let stable = dirty_range(&ranges(&of), 0, 13, &rolled(), &RULES, 200).expect("some is stable");
         assert_eq!((stable.to, stable.records), (13, 20));
-        assert_eq!(dirt(&ranges(&of), 13, 13, &rolled(), &RULES, 200), None);
+        assert_eq!(dirty_range(&ranges(&of), 13, 13, &rolled(), &RULES, 200), None);
     }
 }

@@ -19,9 +19,9 @@ const MAX_PARTITIONS: usize = 10_000;
 
 /// When a batch of each closed partition was last refused.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals(HashMap<(TopicId, i32), Instant>);
+pub(crate) struct RecentRejections(HashMap<(TopicId, i32), Instant>);
 
-impl Refusals {
+impl RecentRejections {
     /// A batch of this partition was refused.
     pub(crate) fn note(&mut self, key: (TopicId, i32), now: Instant) {
         if self.0.len() >= MAX_PARTITIONS && !self.0.contains_key(&key) {
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn a_refusal_is_remembered_for_a_moment() {
         let at = Instant::now();
-        let mut refusals = Refusals::default();
+        let mut refusals = RecentRejections::default();
         refusals.note(key(1), at);
         assert_eq!(refusals.take(key(1)), Some(at));
         assert_eq!(refusals.take(key(1)), None);
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn no_more_are_remembered_than_the_limit_and_old_ones_make_room() {
         let at = Instant::now();
-        let mut refusals = Refusals::default();
+        let mut refusals = RecentRejections::default();
         (0..MAX_PARTITIONS + 2).for_each(|number| refusals.note(key(number), at));
         assert_eq!(refusals.0.len(), MAX_PARTITIONS);
         refusals.note(key(0), at + RETRY_WINDOW / 2);
