@@ -25,10 +25,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("record", &["checksum"]),
     ("guard", &[]),
     ("properties", &[]),
-    ("access", &["types", "image"]),
-    ("tls", &["access", "options", "pki", "runtime"]),
-    ("oauth", &["access", "options", "runtime", "tls"]),
-    ("kerberos", &["access", "options"]),
+    ("sasl", &[]),
+    ("access", &["types", "image", "sasl"]),
+    ("tls", &["sasl", "options", "pki", "runtime"]),
+    ("oauth", &["sasl", "options", "runtime", "tls"]),
+    ("kerberos", &["sasl", "options"]),
     ("audit", &["options", "runtime"]),
     ("spool", &["checksum", "options", "runtime", "disk", "types", "image", "controller", "peer", "client"]),
     (
@@ -68,6 +69,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transactions",
             "record",
             "guard",
+            "sasl",
             "access",
             "tls",
             "audit",
@@ -88,9 +90,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "server",
         ],
     ),
-    ("kafka-client", &["access", "guard", "options", "properties", "record", "runtime", "tls", "types"]),
+    ("kafka-client", &["sasl", "guard", "options", "properties", "record", "runtime", "tls", "types"]),
     ("console", &["kafka-client", "options", "runtime"]),
-    ("cli", &["access", "kafka-client", "options", "record", "runtime", "tls", "types"]),
+    ("cli", &["sasl", "kafka-client", "options", "record", "runtime", "tls", "types"]),
     (
         "lifecycle",
         &[
@@ -117,6 +119,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "settings",
         &[
+            "sasl",
             "access",
             "audit",
             "disk",
@@ -142,6 +145,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "daemon",
         &[
+            "sasl",
             "access",
             "audit",
             "client",

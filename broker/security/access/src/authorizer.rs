@@ -1,7 +1,9 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::{Operation, Principal, Resource};
+use aquifer_sasl::Principal;
+
+use crate::{Operation, Resource};
 
 /// Who asks, and from where.
 #[derive(Clone, Copy, Debug)]

@@ -4,10 +4,9 @@ use std::fmt;
 use std::num::NonZeroU32;
 
 use aquifer_image::{MAX_CONFIG_NAME_BYTES, ScramChange, ScramKeys};
+use aquifer_sasl::{ScramCredential, ScramMechanism};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::scram::{ScramCredential, ScramMechanism};
 
 /// Bytes of the salt of a new password.
 pub const SALT_BYTES: usize = 32;
@@ -82,14 +81,14 @@ impl NewUser {
 
     /// The command that lets the user in.
     pub fn change(&self, salt: [u8; SALT_BYTES]) -> ScramChange {
-        let keys = Some(self.credential(salt).into());
+        let keys = Some(scram_keys(self.credential(salt)));
         ScramChange { user: self.name.clone(), mechanism: self.mechanism as i8, keys }
     }
 
     /// Whether that is kept of this password already.
     pub fn is_kept(&self, keys: &ScramKeys) -> bool {
         NonZeroU32::new(keys.iterations)
-            .is_some_and(|iterations| ScramKeys::from(self.salted(keys.salt.clone(), iterations)) == *keys)
+            .is_some_and(|iterations| scram_keys(self.salted(keys.salt.clone(), iterations)) == *keys)
     }
 
     fn salted(&self, salt: Vec<u8>, iterations: NonZeroU32) -> ScramCredential {
@@ -102,11 +101,10 @@ impl NewUser {
     }
 }
 
-impl From<ScramCredential> for ScramKeys {
-    fn from(credential: ScramCredential) -> Self {
-        let ScramCredential { salt, stored_key, server_key, iterations } = credential;
-        Self { salt, stored_key, server_key, iterations }
-    }
+/// Converts a credential to the form that the metadata stores.
+pub fn scram_keys(credential: ScramCredential) -> ScramKeys {
+    let ScramCredential { salt, stored_key, server_key, iterations } = credential;
+    ScramKeys { salt, stored_key, server_key, iterations }
 }
 
 /// The first user of a text, and what comes behind.
@@ -200,13 +198,13 @@ mod tests {
         let text = "SCRAM-SHA-256=[name=user,salt=W22ZaJ0SNY7soEsUEjb6gQ==,\
                     saltedpassword=xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=]";
         let [salted] = &NewUser::parse_all(text).expect("well formed")[..] else { panic!("one") };
-        assert!(plain.is_kept(&salted.credential(SALT).into()));
+        assert!(plain.is_kept(&scram_keys(salted.credential(SALT))));
     }
 
     #[test]
     fn a_password_is_recognised_by_what_is_kept_of_it() {
         let user = |password| NewUser::new(ScramMechanism::Sha512, "ann", password);
-        let kept = user("one").credential(SALT).into();
+        let kept = scram_keys(user("one").credential(SALT));
         assert!(user("one").is_kept(&kept) && !user("two").is_kept(&kept));
     }
 

@@ -209,8 +209,9 @@ impl Rule {
 
 #[cfg(test)]
 mod tests {
+    use aquifer_sasl::Principal;
+
     use super::*;
-    use crate::Principal;
     use Operation::{AlterConfigs, Create, Describe, DescribeConfigs, Read, Write};
 
     fn acl(principal: &str, name: &str, pattern: i8, operation: i8, permission: i8) -> Acl {

@@ -3,8 +3,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use aquifer_access::{AclAuthorizer, Asker, Authorizer, Operation, Principal, Resource, RulesConfig, acl};
+use aquifer_access::{AclAuthorizer, Asker, Authorizer, Operation, Resource, RulesConfig, acl};
 use aquifer_image::{Acl, AlterAcls, Bootstrap, Command, Image};
+use aquifer_sasl::Principal;
 use aquifer_types::ClusterId;
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use aquifer_access::{KerberosNames, Mechanism, Negotiation, RuleError};
+use aquifer_sasl::{KerberosNames, Mechanism, Negotiation, RuleError};
 use tracing::warn;
 
 use crate::keytab::principals;

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use aquifer_access::{Identity, Negotiation, Principal, Proven, SaslError, Step};
+use aquifer_sasl::{Identity, Negotiation, Principal, Proven, SaslError, Step};
 
 use crate::Gssapi;
 use crate::library::{Context, GssError};

@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 
-use aquifer_access::LoginModule;
 use aquifer_options::{Kind, kafka, options};
+use aquifer_sasl::LoginModule;
 
 options! {
     /// How Kerberos names are read.
@@ -57,7 +57,7 @@ impl ServiceKey {
 
 #[cfg(test)]
 mod tests {
-    use aquifer_access::parse_jaas;
+    use aquifer_sasl::parse_jaas;
 
     use super::*;
 

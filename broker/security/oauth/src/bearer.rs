@@ -3,8 +3,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_access::{Identity, Mechanism, Negotiation, Principal, Proven, SaslError, Step};
 use aquifer_runtime::{Backoff, CancellationToken, Clock};
+use aquifer_sasl::{Identity, Mechanism, Negotiation, Principal, Proven, SaslError, Step};
 use aquifer_tls::TlsOptions;
 use parking_lot::RwLock;
 use tokio::sync::Notify;

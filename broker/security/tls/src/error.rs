@@ -1,8 +1,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use aquifer_access::RuleError;
 use aquifer_pki::KeyError;
+use aquifer_sasl::RuleError;
 
 use crate::store::StoreError;
 

@@ -1,9 +1,9 @@
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
-use aquifer_access::{Principal, TlsNames};
 use aquifer_pki::{ClientVerifier, FileVersion, Reason, RejectedCertificate, Truststore, subject};
 use aquifer_runtime::Clock;
+use aquifer_sasl::{Principal, TlsNames};
 use parking_lot::Mutex;
 use rustls::server::WantsServerCert;
 use rustls::{ConfigBuilder, ServerConfig};

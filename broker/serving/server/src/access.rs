@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
-use aquifer_access::{AclHost, Asker, Operation, Resource, browser_address};
+use aquifer_access::{AclHost, Asker, Operation, Resource};
 use aquifer_image::{Image, Topic};
 use aquifer_partition::Partition;
+use aquifer_sasl::browser_address;
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use tracing::warn;

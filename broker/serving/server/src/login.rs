@@ -16,11 +16,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use aquifer_access::{
+use aquifer_image::Image;
+use aquifer_sasl::{
     Credentials, Identity, Login, Mechanism, PlainUsers, Principal, Proven, SaslError, ScramCredential,
     ScramMechanism, Step, TokenLogin,
 };
-use aquifer_image::Image;
 use aquifer_types::LogIndex;
 use parking_lot::{Mutex, MutexGuard};
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use aquifer_access::Principal;
+use aquifer_sasl::Principal;
 use tokio::time::{Duration, Instant};
 
 /// A session that was not used for this long is evicted when another one needs its space

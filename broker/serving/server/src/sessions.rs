@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use aquifer_access::Principal;
 use aquifer_runtime::Random;
+use aquifer_sasl::Principal;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::{Mutex, MutexGuard};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use aquifer_access::{Principal, ScramMechanism, TokenLogin, TokenSecret};
 use aquifer_image::{AlterTokens, DelegationToken, Image, TokenChange};
 use aquifer_options::Secret;
 use aquifer_runtime::CancellationToken;
+use aquifer_sasl::{Principal, ScramMechanism, TokenLogin, TokenSecret};
 use tokio::time::sleep;
 use tracing::info;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use aquifer_access::ScramMechanism;
 use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{AlterScram, AlterTokens, Outcome, ScramChange, Security, TokenChange};
+use aquifer_sasl::ScramMechanism;
 use tracing::warn;
 
 /// Proposes changes of credentials. Tokens that a deleted user owns or has requested are removed, and `revoked` gets the id and the

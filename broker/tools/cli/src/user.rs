@@ -7,8 +7,8 @@ use std::io::Read as _;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
-use aquifer_access::ScramMechanism;
 use aquifer_kafka_client::{Client, ClientError, DEFAULT_ITERATIONS};
+use aquifer_sasl::ScramMechanism;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 

@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aquifer_access::{JaasError, LoginModule, ScramMechanism, parse_jaas};
 use aquifer_options::{Invalid, Kind, MILLIS, Options, Secret, kafka, options};
+use aquifer_sasl::{JaasError, LoginModule, ScramMechanism, parse_jaas};
 use aquifer_tls::{ClientTls, TlsError, TlsOptions};
 
 const PROTOCOLS: Kind = Kind::Choice(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]);

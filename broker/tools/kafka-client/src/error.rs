@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use aquifer_access::ScramRefusal;
+use aquifer_sasl::ScramClientError;
 use kafka_protocol::error::ResponseError;
 
 use crate::config::ConfigError;
@@ -101,7 +101,7 @@ impl ClientError {
         matches!(self.code(), Some(ResponseError::UnknownTopicOrPartition | ResponseError::UnknownTopicId))
     }
 
-    pub(crate) fn login(address: &str, user: &str, reason: &ScramRefusal) -> Self {
+    pub(crate) fn login(address: &str, user: &str, reason: &ScramClientError) -> Self {
         Self::Login { address: address.to_owned(), user: user.to_owned(), reason: reason.to_string() }
     }
 }

@@ -39,7 +39,7 @@ mod users;
 mod when;
 
 pub use acls::{Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource};
-pub use aquifer_access::console_client_id;
+pub use aquifer_sasl::console_client_id;
 pub use client::Client;
 pub use cluster::{Broker, Quorum, QuorumMember, Reassigned};
 pub use config::{ClientConfig, ClientOptions, ConfigError};

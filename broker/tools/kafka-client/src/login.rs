@@ -1,7 +1,7 @@
 //! Logging in by SASL.
 
-use aquifer_access::{ScramClient, ScramMechanism};
 use aquifer_runtime::Random;
+use aquifer_sasl::{ScramClient, ScramMechanism};
 use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use aquifer_access::ScramMechanism;
+use aquifer_sasl::ScramMechanism;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use aquifer_access::{AclHost, NewUser, Operation, Resource, SALT_BYTES, ScramMechanism, acl};
+use aquifer_access::{AclHost, NewUser, Operation, Resource, SALT_BYTES, acl};
 use aquifer_audit::{Actor, Audit};
 use aquifer_client::MetadataClient;
 use aquifer_image::{Acl, AclFilter, AlterAcls, Image, ScramChange, Security};
 use aquifer_runtime::{Random, blocking};
+use aquifer_sasl::ScramMechanism;
 use aquifer_server::alter_credentials;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_access::{ScramCredential, ScramMechanism};
+use aquifer_access::scram_keys;
 use aquifer_image::{Image, Outcome, ScramChange};
+use aquifer_sasl::{ScramCredential, ScramMechanism};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -162,7 +163,7 @@ fn change_to(upsertion: &ScramCredentialUpsertion) -> Result<ScramChange, Failur
     }
     let salt = upsertion.salt.to_vec();
     let kept = ScramCredential::from_salted_password(mechanism, salt, iterations, &upsertion.salted_password);
-    Ok(ScramChange { user, mechanism: mechanism as i8, keys: Some(kept.into()) })
+    Ok(ScramChange { user, mechanism: mechanism as i8, keys: Some(scram_keys(kept)) })
 }
 
 fn mechanism(user: &str, number: i8) -> Result<ScramMechanism, Failure> {

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use aquifer_access::{Operation, Resource, TokenSecret};
+use aquifer_access::{Operation, Resource};
 use aquifer_image::{AlterTokens, DelegationToken, Image, TokenChange};
 use aquifer_runtime::in_place;
+use aquifer_sasl::TokenSecret;
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::describe_delegation_token_response::{

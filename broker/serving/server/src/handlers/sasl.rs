@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_access::SaslError;
 use aquifer_runtime::blocking;
+use aquifer_sasl::SaslError;
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{

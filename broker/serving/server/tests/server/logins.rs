@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_access::{
-    AllowAll, Authorizer, Identity, Mechanism, Negotiation, Operation, PlainUsers, Principal, Proven,
-    Resource, SaslError, Step, parse_jaas,
-};
+use aquifer_access::{AllowAll, Authorizer, Operation, Resource};
 use aquifer_options::Secret;
 use aquifer_runtime::OnEnd;
+use aquifer_sasl::{
+    Identity, Mechanism, Negotiation, PlainUsers, Principal, Proven, SaslError, Step, parse_jaas,
+};
 use aquifer_server::{Listener, LoginLimits, Sasl, ServerConfig, TokenOptions};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;

@@ -1,6 +1,6 @@
 //! The parts of a `sasl.jaas.config` that would decide who gets in, and cannot here.
 
-use aquifer_access::LoginModule;
+use aquifer_sasl::LoginModule;
 
 /// The login modules whose behaviour is built in.
 const BUILT_IN: [&str; 5] = [

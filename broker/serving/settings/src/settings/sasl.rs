@@ -2,11 +2,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_access::{LoginModule, PlainUsers, parse_jaas};
 use aquifer_image::SecurityProtocol;
 use aquifer_kerberos::{KerberosOptions, ServiceKey};
 use aquifer_oauth::OAuthOptions;
 use aquifer_options::{Kind, Options, Scoped, Secret, kafka, options};
+use aquifer_sasl::{LoginModule, PlainUsers, parse_jaas};
 use aquifer_server::LoginLimits;
 use aquifer_tls::TlsOptions;
 

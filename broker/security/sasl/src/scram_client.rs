@@ -21,7 +21,7 @@ const HEADER: &str = "n,,";
 
 /// Why a login failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ScramRefusal {
+pub enum ScramClientError {
     /// The server does not follow the protocol.
     #[error("the server's SCRAM message is malformed")]
     Malformed,
@@ -59,7 +59,7 @@ impl ScramClient {
     ///
     /// # Errors
     /// If the message is malformed, or a refusal.
-    pub fn prove(self, message: &[u8], password: &str) -> Result<(String, ScramProof), ScramRefusal> {
+    pub fn prove(self, message: &[u8], password: &str) -> Result<(String, ScramProof), ScramClientError> {
         let message = readable(message)?;
         let mut fields = message.split(',');
         let mut field = |name: &str| fields.next().and_then(|field| field.strip_prefix(name));
@@ -68,7 +68,7 @@ impl ScramClient {
         let iterations = field("i=").and_then(|count| count.parse().ok());
         let iterations = iterations.filter(|count: &NonZeroU32| count.get() <= MOST_ITERATIONS);
         let (Some(nonce), Some(salt), Some(iterations)) = (nonce, salt, iterations) else {
-            return Err(ScramRefusal::Malformed);
+            return Err(ScramClientError::Malformed);
         };
         let salted = self.mechanism.salted_password(&salt, iterations, password);
         let without_proof = format!("c={},r={nonce}", STANDARD.encode(HEADER));
@@ -89,18 +89,18 @@ impl ScramProof {
     ///
     /// # Errors
     /// If the server refuses, or does not know the password.
-    pub fn verify(self, message: &[u8]) -> Result<(), ScramRefusal> {
-        let proof = readable(message)?.strip_prefix("v=").ok_or(ScramRefusal::Malformed)?;
-        let proof = STANDARD.decode(proof).map_err(|_| ScramRefusal::Malformed)?;
-        if proof == self.0 { Ok(()) } else { Err(ScramRefusal::Impostor) }
+    pub fn verify(self, message: &[u8]) -> Result<(), ScramClientError> {
+        let proof = readable(message)?.strip_prefix("v=").ok_or(ScramClientError::Malformed)?;
+        let proof = STANDARD.decode(proof).map_err(|_| ScramClientError::Malformed)?;
+        if proof == self.0 { Ok(()) } else { Err(ScramClientError::Impostor) }
     }
 }
 
 /// A message as text, unless it is a refusal.
-fn readable(message: &[u8]) -> Result<&str, ScramRefusal> {
-    let text = std::str::from_utf8(message).map_err(|_| ScramRefusal::Malformed)?;
+fn readable(message: &[u8]) -> Result<&str, ScramClientError> {
+    let text = std::str::from_utf8(message).map_err(|_| ScramClientError::Malformed)?;
     match text.strip_prefix("e=") {
-        Some(reason) => Err(ScramRefusal::Refused(reason.to_owned())),
+        Some(reason) => Err(ScramClientError::Refused(reason.to_owned())),
         None => Ok(text),
     }
 }
@@ -149,8 +149,8 @@ mod tests {
             assert!(begun().prove(message.as_bytes(), "x").is_err(), "{message}");
         }
         let refused = begun().prove(b"e=unknown-user", "x").expect_err("refused");
-        assert_eq!(refused, ScramRefusal::Refused("unknown-user".to_owned()));
+        assert_eq!(refused, ScramClientError::Refused("unknown-user".to_owned()));
         let (_, proof) = begun().prove(b"r=abcd,s=YQ==,i=4096", "x").expect("well formed");
-        assert_eq!(proof.verify(b"v=YQ=="), Err(ScramRefusal::Impostor));
+        assert_eq!(proof.verify(b"v=YQ=="), Err(ScramClientError::Impostor));
     }
 }

@@ -1,0 +1,33 @@
+//! Authentication that needs no cluster metadata: SASL mechanisms, JAAS, principals and the rules that map names to principals.
+//!
+//! ```text
+//!   SASL tokens ──> Mechanism ──> Negotiation ──┐
+//!   certificate subject ──> TlsNames ───────────┼──> Principal
+//!   Kerberos principal ──> KerberosNames ───────┘
+//! ```
+//!
+//! PLAIN and both sides of SCRAM are implemented here; OAUTHBEARER and GSSAPI have their own crates. This crate does not know
+//! sockets, requests, ACLs or where credentials are stored.
+
+mod browser;
+mod jaas;
+mod java_regex;
+mod kerberos_names;
+mod principal;
+mod sasl;
+mod scram;
+mod scram_client;
+mod tls_names;
+mod tokens;
+
+pub use browser::{browser_address, console_client_id};
+pub use jaas::{JaasError, LoginModule, parse_jaas};
+pub use kerberos_names::KerberosNames;
+pub use principal::Principal;
+pub use sasl::{
+    Credentials, Identity, Login, Mechanism, Negotiation, PlainUsers, Proven, SaslError, Step, TokenLogin,
+};
+pub use scram::{Exchange, Greeting, ScramCredential, ScramError, ScramMechanism};
+pub use scram_client::{ScramClient, ScramClientError, ScramProof};
+pub use tls_names::{RuleError, TlsNames};
+pub use tokens::TokenSecret;
