@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use aquifer_sasl::{Identity, Negotiation, Principal, Proven, SaslError, Step};
+use aquifer_sasl::{Identity, Negotiation, Principal, Proof, SaslError, Step};
 
 use crate::Gssapi;
 use crate::library::{Context, GssError};
@@ -80,7 +80,7 @@ impl Negotiation for GssapiLogin {
                 };
                 let name = self.gssapi.short_name(&client).ok_or_else(unnamed)?;
                 let principal = Principal::user(name);
-                let identity = Identity { principal, until_ms: None, proven: Proven::Elsewhere };
+                let identity = Identity { principal, until_ms: None, proof: Proof::External };
                 Ok(Step::Done { reply: Vec::new(), identity })
             }
             State::Proven { .. } | State::Over => Err(denied("the client does not follow GSSAPI".to_owned())),
@@ -88,17 +88,17 @@ impl Negotiation for GssapiLogin {
     }
 }
 
-fn denied(why: String) -> SaslError {
-    SaslError::Denied { told: REFUSED.to_owned(), why }
+fn denied(reason: String) -> SaslError {
+    SaslError::Denied { message: REFUSED.to_owned(), reason }
 }
 
 fn refused(error: GssError) -> SaslError {
     if PASSING.contains(&error.minor) {
-        return SaslError::Undecided(format!("a Kerberos ticket cannot be taken now: {error}"));
+        return SaslError::Unavailable(format!("a Kerberos ticket cannot be taken now: {error}"));
     }
     denied(format!("the client's Kerberos ticket is not taken: {error}"))
 }
 
 fn unready(error: GssError) -> SaslError {
-    SaslError::Undecided(format!("the broker's own Kerberos key cannot be used: {error}"))
+    SaslError::Unavailable(format!("the broker's own Kerberos key cannot be used: {error}"))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::{Backoff, CancellationToken, Clock};
-use aquifer_sasl::{Identity, Mechanism, Negotiation, Principal, Proven, SaslError, Step};
+use aquifer_sasl::{Identity, Mechanism, Negotiation, Principal, Proof, SaslError, Step};
 use aquifer_tls::TlsOptions;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
@@ -151,7 +151,7 @@ impl OAuthBearer {
         }
         let principal = Principal::user(accepted.user);
         let until_ms = Some(accepted.until_ms);
-        let identity = Identity { principal, until_ms, proven: Proven::Elsewhere };
+        let identity = Identity { principal, until_ms, proof: Proof::External };
         Ok(Step::Done { reply: Vec::new(), identity })
     }
 }
@@ -179,14 +179,14 @@ struct Login {
 
 impl Negotiation for Login {
     fn step(&mut self, message: &[u8]) -> Result<Step, SaslError> {
-        if let Some(why) = self.refused.take() {
-            return Err(SaslError::Denied { told: INVALID.to_owned(), why });
+        if let Some(reason) = self.refused.take() {
+            return Err(SaslError::Denied { message: INVALID.to_owned(), reason });
         }
         match self.bearer.log_in(message) {
             Ok(step) => Ok(step),
-            Err(Refused::Now(told)) => Err(SaslError::Denied { why: told.clone(), told }),
+            Err(Refused::Now(message)) => Err(SaslError::denied(message)),
             Err(Refused::Later(why)) => {
-                Err(SaslError::Undecided(format!("a token cannot be checked now: {why}")))
+                Err(SaslError::Unavailable(format!("a token cannot be checked now: {why}")))
             }
             Err(Refused::Token(error)) => {
                 self.refused = Some(format!("the client's token is invalid: {error}"));
@@ -228,7 +228,7 @@ mod tests {
         let log_in =
             |provider: &Provider, identity| bearer.clone().begin().step(&message(provider, identity));
 
-        assert!(matches!(log_in(&old, ""), Err(SaslError::Undecided(_))), "there is no file yet");
+        assert!(matches!(log_in(&old, ""), Err(SaslError::Unavailable(_))), "there is no file yet");
         std::fs::write(&file, old.jwks()).expect("the directory is writable");
         let stopping = CancellationToken::new();
         let fresh = bearer.clone().keep_fresh(stopping.clone());
@@ -260,7 +260,7 @@ mod tests {
         assert_eq!(login.step(&message(&provider, "")), Ok(Step::Challenge(INVALID.into())));
         let error = login.step(b"\x01").expect_err("it is over");
         assert_eq!(error.to_string(), INVALID);
-        assert!(error.why().contains("it ended 3540 s ago"), "{}", error.why());
+        assert!(error.reason().contains("it ended 3540 s ago"), "{}", error.reason());
     }
 
     #[tokio::test]

@@ -13,21 +13,23 @@ mod browser;
 mod jaas;
 mod java_regex;
 mod kerberos_names;
+mod mechanism;
+mod plain;
 mod principal;
-mod sasl;
 mod scram;
 mod scram_client;
+mod scram_server;
 mod tls_names;
 mod tokens;
 
 pub use browser::{browser_address, console_client_id};
 pub use jaas::{JaasError, LoginModule, parse_jaas};
 pub use kerberos_names::KerberosNames;
+pub use mechanism::{Identity, Mechanism, Negotiation, Proof, SaslError, Step};
+pub use plain::PlainUsers;
 pub use principal::Principal;
-pub use sasl::{
-    Credentials, Identity, Login, Mechanism, Negotiation, PlainUsers, Proven, SaslError, Step, TokenLogin,
-};
-pub use scram::{Exchange, Greeting, ScramCredential, ScramError, ScramMechanism};
+pub use scram::{ScramCredential, ScramError, ScramMechanism};
 pub use scram_client::{ScramClient, ScramClientError, ScramProof};
+pub use scram_server::{ScramBackend, ScramServer, TokenLogin};
 pub use tls_names::{RuleError, TlsNames};
 pub use tokens::TokenSecret;

@@ -1,8 +1,8 @@
 //! SCRAM (RFC 5802 and 7677), the server's side: what is kept of a password, and one exchange that proves it.
 //!
 //! ```text
-//!   client-first ──> Greeting ──┐
-//!   kept credential ────────────┴──> Exchange ──> server-first
+//!   client-first ──> ClientFirst ──┐
+//!   stored credential ─────────────┴──> Exchange ──> server-first
 //!   client-final ──> Exchange::finish ──> server-final, or an error
 //! ```
 
@@ -141,11 +141,11 @@ pub enum ScramError {
 
 /// The client's first message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Greeting {
+pub(crate) struct ClientFirst {
     /// Who wants to log in, or the id of a delegation token.
-    pub username: String,
+    pub(crate) username: String,
     /// It is a token.
-    pub by_token: bool,
+    pub(crate) by_token: bool,
     /// The header for channel binding, which comes again in the last message.
     header: String,
     /// The message without it.
@@ -153,12 +153,12 @@ pub struct Greeting {
     nonce: String,
 }
 
-impl Greeting {
+impl ClientFirst {
     /// Reads it.
     ///
     /// # Errors
     /// If it is malformed, asks for channel binding, or names another identity.
-    pub fn parse(message: &[u8]) -> Result<Self, ScramError> {
+    pub(crate) fn parse(message: &[u8]) -> Result<Self, ScramError> {
         let message = std::str::from_utf8(message).map_err(|_| ScramError::Malformed)?;
         let rest = message.strip_prefix("n,").ok_or(ScramError::Malformed)?;
         let (identity, bare) = rest.split_once(',').ok_or(ScramError::Malformed)?;
@@ -209,34 +209,34 @@ fn unescape(name: &str) -> Option<String> {
 
 /// An exchange whose second message from the client is awaited.
 #[derive(Debug)]
-pub struct Exchange {
+pub(crate) struct Exchange {
     mechanism: ScramMechanism,
     credential: ScramCredential,
     header: String,
     nonce: String,
-    /// What both sides have said so far, without the header.
-    said: String,
+    /// The messages of both sides so far, without the header.
+    transcript: String,
 }
 
 impl Exchange {
-    /// Answers the greeting with salt and iterations. The nonce must be fresh, and printable without a comma.
-    pub fn begin(
+    /// Answers the client's first message with salt and iterations. The nonce must be fresh, and printable without a comma.
+    pub(crate) fn begin(
         mechanism: ScramMechanism,
-        greeting: Greeting,
+        first: ClientFirst,
         credential: ScramCredential,
         nonce: &str,
     ) -> (Self, String) {
-        let nonce = format!("{}{nonce}", greeting.nonce);
+        let nonce = format!("{}{nonce}", first.nonce);
         let reply = format!("r={nonce},s={},i={}", STANDARD.encode(&credential.salt), credential.iterations);
-        let said = format!("{},{reply}", greeting.bare);
-        (Self { mechanism, credential, header: greeting.header, nonce, said }, reply)
+        let transcript = format!("{},{reply}", first.bare);
+        (Self { mechanism, credential, header: first.header, nonce, transcript }, reply)
     }
 
     /// Verifies the client's proof, and answers with the server's.
     ///
     /// # Errors
     /// If the message is malformed or the password wrong.
-    pub fn finish(self, message: &[u8]) -> Result<String, ScramError> {
+    pub(crate) fn finish(self, message: &[u8]) -> Result<String, ScramError> {
         let message = std::str::from_utf8(message).map_err(|_| ScramError::Malformed)?;
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or(ScramError::Malformed)?;
         let proof = STANDARD.decode(proof).map_err(|_| ScramError::Malformed)?;
@@ -248,8 +248,8 @@ impl Exchange {
         if STANDARD.decode(header).ok().as_deref() != Some(self.header.as_bytes()) || !is_ours {
             return Err(ScramError::Malformed);
         }
-        let said = format!("{},{without_proof}", self.said);
-        let signature = self.mechanism.hmac(&self.credential.stored_key, said.as_bytes());
+        let transcript = format!("{},{without_proof}", self.transcript);
+        let signature = self.mechanism.hmac(&self.credential.stored_key, transcript.as_bytes());
         if signature.as_ref().len() != proof.len() {
             return Err(ScramError::Malformed);
         }
@@ -258,7 +258,7 @@ impl Exchange {
         if !bool::from(stored_key.as_ref().ct_eq(&self.credential.stored_key)) {
             return Err(ScramError::WrongPassword);
         }
-        let proof = self.mechanism.hmac(&self.credential.server_key, said.as_bytes());
+        let proof = self.mechanism.hmac(&self.credential.server_key, transcript.as_bytes());
         Ok(format!("v={}", STANDARD.encode(proof.as_ref())))
     }
 }
@@ -276,9 +276,9 @@ mod tests {
     }
 
     fn exchange() -> Exchange {
-        let greeting = Greeting::parse(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").expect("a greeting");
-        assert_eq!(greeting.username, "user");
-        let (exchange, reply) = Exchange::begin(ScramMechanism::Sha256, greeting, pencil(), NONCE);
+        let first = ClientFirst::parse(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").expect("well formed");
+        assert_eq!(first.username, "user");
+        let (exchange, reply) = Exchange::begin(ScramMechanism::Sha256, first, pencil(), NONCE);
         assert_eq!(
             reply,
             format!("r=rOprNGfwEbeRWgbNEkqO{NONCE},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"),
@@ -303,8 +303,8 @@ mod tests {
         let iterations = NonZeroU32::new(4096).expect("not zero");
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, b"pencil", &mut salted);
         let client_key = ScramMechanism::Sha256.hmac(&salted, b"Client Key");
-        let said = format!("{},{without_proof}", exchange.said);
-        let signature = ScramMechanism::Sha256.hmac(&pencil().stored_key, said.as_bytes());
+        let transcript = format!("{},{without_proof}", exchange.transcript);
+        let signature = ScramMechanism::Sha256.hmac(&pencil().stored_key, transcript.as_bytes());
         let proof: Vec<u8> =
             client_key.as_ref().iter().zip(signature.as_ref()).map(|(key, sign)| key ^ sign).collect();
         format!("{without_proof},p={}", STANDARD.encode(proof))
@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn names_are_unescaped_and_must_be_the_identity() {
-        let name = |message: &str| Greeting::parse(message.as_bytes()).map(|greeting| greeting.username);
+        let name = |message: &str| ClientFirst::parse(message.as_bytes()).map(|first| first.username);
         assert_eq!(name("n,,n=a=2Cb=3Dc,r=x").as_deref(), Ok("a,b=c"));
         assert_eq!(name("n,a=ann,n=ann,r=x").as_deref(), Ok("ann"));
         assert_eq!(name("n,a=root,n=ann,r=x"), Err(ScramError::OtherIdentity));

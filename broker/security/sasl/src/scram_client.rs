@@ -72,14 +72,14 @@ impl ScramClient {
         };
         let salted = self.mechanism.salted_password(&salt, iterations, password);
         let without_proof = format!("c={},r={nonce}", STANDARD.encode(HEADER));
-        let said = format!("{},{message},{without_proof}", self.bare);
+        let transcript = format!("{},{message},{without_proof}", self.bare);
         let client_key = self.mechanism.hmac(&salted, b"Client Key");
         let stored_key = digest::digest(self.mechanism.hash(), client_key.as_ref());
-        let signature = self.mechanism.hmac(stored_key.as_ref(), said.as_bytes());
+        let signature = self.mechanism.hmac(stored_key.as_ref(), transcript.as_bytes());
         let proof: Vec<u8> =
             client_key.as_ref().iter().zip(signature.as_ref()).map(|(key, mask)| key ^ mask).collect();
         let server_key = self.mechanism.hmac(&salted, b"Server Key");
-        let expected = self.mechanism.hmac(server_key.as_ref(), said.as_bytes()).as_ref().to_vec();
+        let expected = self.mechanism.hmac(server_key.as_ref(), transcript.as_bytes()).as_ref().to_vec();
         Ok((format!("{without_proof},p={}", STANDARD.encode(proof)), ScramProof(expected)))
     }
 }
@@ -108,13 +108,14 @@ fn readable(message: &[u8]) -> Result<&str, ScramClientError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Exchange, Greeting, ScramCredential};
+    use crate::ScramCredential;
+    use crate::scram::{ClientFirst, Exchange};
 
     fn login(mechanism: ScramMechanism, user: &str, password: &str, kept: &str) -> Result<(), String> {
         let credential =
             ScramCredential::from_password(mechanism, b"salt".to_vec(), NonZeroU32::new(4096).unwrap(), kept);
         let (client, first) = ScramClient::begin(mechanism, user, "abc");
-        let greeting = Greeting::parse(first.as_bytes()).map_err(|error| error.to_string())?;
+        let greeting = ClientFirst::parse(first.as_bytes()).map_err(|error| error.to_string())?;
         assert_eq!(greeting.username, user);
         let (exchange, reply) = Exchange::begin(mechanism, greeting, credential, "def");
         let (last, proof) = client.prove(reply.as_bytes(), password).map_err(|error| error.to_string())?;

@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,16 +24,18 @@ use bytes::{Buf, Bytes};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::audit;
-use crate::budget::{Claim, LoginMemory};
+use crate::budget::Claim;
 use crate::dispatch::{self, Answer, ClientId, Refusal};
-use crate::frame::{BeforeLogin, Frame, FrameError, FrameReader};
+use crate::frame::{Frame, FrameError, FrameReader};
 use crate::handlers::sasl;
-use crate::login::{Arrival, NotLoggedIn, Peer};
+use crate::listener::Arrival;
+use crate::login::{Login, SessionError};
 use crate::pace::{HURRY, Pace, Verdict};
+use crate::peer::Activity;
 use crate::reply::Reply;
 use crate::server::Context;
 
@@ -83,9 +86,9 @@ pub(crate) enum ConnectionError {
         /// Why.
         refusal: Refusal,
     },
-    /// A request of somebody who is not logged in.
+    /// The client sent a request without a valid session.
     #[error(transparent)]
-    NotLoggedIn(#[from] NotLoggedIn),
+    Session(#[from] SessionError),
     /// Writing failed.
     #[error("cannot send a reply: {0}")]
     Write(io::Error),
@@ -164,11 +167,22 @@ where
         () = evicted(slot.as_ref()) => return Err(ConnectionError::Evicted),
     };
     let (reader, writer) = opened.map_err(ConnectionError::Opening)?;
-    let peer = Arc::new(Peer::new(&arrival));
+    let login = Login::new(context.clone(), arrival.sasl.clone(), arrival.peer());
+    let (on_login, mut logged_in) = oneshot::channel();
     let (queue, replies) = mpsc::channel(MAX_PENDING_REPLIES);
     let (unsent, changing) = (Unsent::default(), AtomicBool::new(false));
     let served = async {
-        let reading = read(&context, &peer, reader, queue, &unsent, &changing, &stopping);
+        let (on_login, client_id) = (Some(on_login), ClientId::default());
+        let requests = Requests {
+            context: &context,
+            login,
+            on_login,
+            client_id,
+            queue,
+            unsent: &unsent,
+            changing: &changing,
+        };
+        let reading = requests.read(reader, &stopping);
         let writing = write(&context, writer, replies, &unsent);
         tokio::pin!(reading, writing);
         // Both halves live in one task: a request and its reply need no hop between threads.
@@ -190,10 +204,10 @@ where
         }
     };
     tokio::pin!(served);
-    if !peer.is_known() {
+    if arrival.sasl.is_some() {
         let limit = context.config.limits.login.min(context.config.limits.idle);
         let until_login = std::future::poll_fn(|waker| match served.as_mut().poll(waker) {
-            Poll::Pending if peer.is_known() => Poll::Ready(None),
+            Poll::Pending if logged_in.try_recv().is_ok() => Poll::Ready(None),
             polled => polled.map(Some),
         });
         tokio::select! {
@@ -204,7 +218,7 @@ where
         }
     }
     drop(slot);
-    measured(&context, &peer, served).await
+    measured(&context, &arrival.activity, served).await
 }
 
 async fn evicted(slot: Option<&PendingSlot>) {
@@ -214,8 +228,8 @@ async fn evicted(slot: Option<&PendingSlot>) {
     }
 }
 
-/// Measures how long threads work for the connection, if somebody has a quota of that.
-async fn measured<T>(context: &Context, peer: &Peer, served: impl Future<Output = T>) -> T {
+/// Measures the thread time of the connection while any client has a request quota.
+async fn measured<T>(context: &Context, activity: &Activity, served: impl Future<Output = T>) -> T {
     tokio::pin!(served);
     std::future::poll_fn(|waker| {
         if !context.quotas.limits(Quota::ThreadTime) {
@@ -223,126 +237,185 @@ async fn measured<T>(context: &Context, peer: &Peer, served: impl Future<Output 
         }
         let began = Instant::now();
         let polled = served.as_mut().poll(waker);
-        peer.worked(began.elapsed());
+        activity.add_work(began.elapsed());
         polled
     })
     .await
 }
 
-async fn read<R: AsyncRead + Unpin>(
-    context: &Arc<Context>,
-    peer: &Arc<Peer>,
-    reader: R,
+/// The reading half of a connection. It owns the login, so each request sees the outcome of all requests before it.
+struct Requests<'a> {
+    context: &'a Arc<Context>,
+    login: Login,
+    /// Ends the login deadline.
+    on_login: Option<oneshot::Sender<()>>,
+    client_id: ClientId,
     queue: mpsc::Sender<Outgoing>,
-    unsent: &Unsent,
-    changing: &AtomicBool,
-    stopping: &CancellationToken,
-) -> Result<(), ConnectionError> {
-    let mut frames =
-        FrameReader::new(reader, &context.config.limits, context.requests.clone(), context.slabs.clone());
-    let mut client_id = ClientId::default();
-    let stopped = stopping.cancelled();
-    tokio::pin!(stopped);
-    loop {
-        let login_memory = (!peer.is_known()).then_some(&context.login_memory);
-        frames.before_login(login_memory.map(|memory| BeforeLogin {
-            memory: memory.clone(),
-            max_bytes: peer.max_login_bytes(),
-            address: peer.ip,
-        }));
-        let frame = tokio::select! {
-            biased;
-            () = &mut stopped => return Ok(()),
-            frame = async { unsent.room().await; frames.next().await } => frame?,
-        };
-        let Some(Frame { bytes, alone, claim }) = frame else { return Ok(()) };
-        let asked = Asked::of(&bytes);
-        let refused = |refusal| asked.refused(refusal);
-        context.metrics.requests.add(1);
-        context.metrics.received_bytes.add(bytes.len() + 4);
-        if peer.sends_raw_tokens() {
-            // The frame is the token alone, without a header.
-            let asked = Asked { key: sasl::AUTHENTICATE, version: -1, at: asked.at };
-            let reply = match sasl::raw_token(context, peer, bytes.freeze()).await {
-                Ok(Some(reply)) => reply,
-                Ok(None) => continue,
-                Err(refusal) => {
-                    sleep(peer.failure_delay()).await;
-                    return Err(asked.refused(refusal));
-                }
+    unsent: &'a Unsent,
+    /// Set while a request is in progress that may make an audited change.
+    changing: &'a AtomicBool,
+}
+
+/// Completes when the node shuts down.
+trait Stopped: Future<Output = ()> + Unpin {}
+
+impl<F: Future<Output = ()> + Unpin> Stopped for F {}
+
+/// Whether the connection reads another request.
+type Next = Result<ControlFlow<()>, ConnectionError>;
+
+impl Requests<'_> {
+    async fn read<R: AsyncRead + Unpin>(
+        mut self,
+        reader: R,
+        stopping: &CancellationToken,
+    ) -> Result<(), ConnectionError> {
+        let (context, unsent) = (self.context, self.unsent);
+        let mut frames =
+            FrameReader::new(reader, &context.config.limits, context.requests.clone(), context.slabs.clone());
+        let stopped = stopping.cancelled();
+        tokio::pin!(stopped);
+        loop {
+            frames.before_login(self.login.frame_limits());
+            let frame = tokio::select! {
+                biased;
+                () = &mut stopped => return Ok(()),
+                frame = async { unsent.room().await; frames.next().await } => frame?,
             };
-            unsent.add(reply.bytes);
-            let outgoing = Outgoing { pending: Pending::Ready(reply), claims: Default::default(), asked };
-            if queue.send(outgoing).await.is_err() {
+            let Some(frame) = frame else { return Ok(()) };
+            context.metrics.requests.add(1);
+            context.metrics.received_bytes.add(frame.bytes.len() + 4);
+            let next = match self.login.expects_raw_token() {
+                true => self.raw_token(frame).await?,
+                false => self.request(frame, &mut stopped).await?,
+            };
+            if next.is_break() {
                 return Ok(());
             }
-            continue;
         }
-        let request = dispatch::admit(context, peer, &mut client_id, bytes, alone).map_err(refused)?;
-        peer.may_ask(context, asked.key)?;
+    }
+
+    /// Handles a frame that is a SASL token without a request header.
+    async fn raw_token(&mut self, Frame { bytes, claim: _claim, .. }: Frame) -> Next {
+        let asked = Asked { key: sasl::AUTHENTICATE, version: -1, at: Instant::now() };
+        let reply = match sasl::raw_token(&mut self.login, bytes.freeze()).await {
+            Ok(reply) => reply,
+            Err(refusal) => {
+                sleep(self.login.failure_delay()).await;
+                return Err(asked.refused(refusal));
+            }
+        };
+        self.announce_login();
+        let Some(reply) = reply else { return Ok(Continue(())) };
+        self.unsent.add(reply.bytes);
+        let outgoing = Outgoing { pending: Pending::Ready(reply), claims: Default::default(), asked };
+        Ok(if self.queue.send(outgoing).await.is_ok() { Continue(()) } else { Break(()) })
+    }
+
+    /// Handles a request and queues its reply.
+    async fn request(&mut self, Frame { bytes, alone, claim }: Frame, stopped: &mut impl Stopped) -> Next {
+        let (context, asked) = (self.context, Asked::of(&bytes));
+        let request = dispatch::admit(context, self.login.peer(), &mut self.client_id, bytes, alone);
+        let request = request.map_err(|refusal| asked.refused(refusal))?;
+        self.login.check_request(asked.key)?;
         let decoded = request.decoded_bytes();
         let [memory, turn] = claim;
         let mut claims = [memory, turn, Claim::default()];
         if decoded > 0 {
-            let budget = login_memory.map_or(context.requests.decoded(), LoginMemory::decoded);
+            let is_known = self.login.peer().is_known();
+            let budget = if is_known { context.requests.decoded() } else { context.login_memory.decoded() };
             claims[2] = tokio::select! {
                 biased;
-                () = &mut stopped => return Ok(()),
+                () = &mut *stopped => return Ok(Break(())),
                 claim = budget.claim(decoded) => claim,
             };
         }
-        let mut answer = request.handle();
-        while let Answer::Held(held) = answer {
-            answer = tokio::select! {
-                biased;
-                answer = held => answer,
-                () = &mut stopped => return Ok(()),
-            };
-        }
-        if matches!(answer, Answer::Detached(_)) {
-            claims = Default::default();
-        }
-        let (pending, pause) = match answer {
-            Answer::Ready(reply) => Pending::now(reply.map_err(refused)?),
-            Answer::Later(mut answer) | Answer::Detached(mut answer) => {
-                changing.store(audit::may_change(asked.key), Ordering::Relaxed);
-                let reply = tokio::select! {
-                    biased;
-                    reply = &mut answer => reply.map_err(refused)?,
-                    () = &mut stopped => {
-                        if changing.load(Ordering::Relaxed) {
-                            let _ = timeout(CHANGE_DRAIN, answer).await;
-                        }
-                        return Ok(());
-                    }
-                };
-                changing.store(false, Ordering::Relaxed);
-                Pending::now(reply)
-            }
-            Answer::Pipelined { reply, pause } => (Some(Pending::Waiting(reply)), pause),
-            Answer::Nothing { pause } => (None, pause),
-            Answer::Held(_) => unreachable!("awaited above"),
+        let outcome = self.complete(request.handle(), asked.key, &mut claims, stopped).await;
+        let Some((pending, pause)) = outcome.map_err(|refusal| asked.refused(refusal))? else {
+            return Ok(Break(()));
         };
         if let Some(Pending::Ready(reply)) = &pending {
-            unsent.add(reply.bytes);
+            self.unsent.add(reply.bytes);
         }
-        if peer.is_refused() {
-            sleep(peer.failure_delay()).await;
+        if self.login.has_failed() {
+            sleep(self.login.failure_delay()).await;
         }
         if let Some(pending) = pending
-            && queue.send(Outgoing { pending, claims, asked }).await.is_err()
+            && self.queue.send(Outgoing { pending, claims, asked }).await.is_err()
         {
-            return Ok(());
+            return Ok(Break(()));
         }
-        if peer.is_refused() {
-            return Ok(());
+        if self.login.has_failed() {
+            return Ok(Break(()));
         }
         if !pause.is_zero() {
             context.metrics.muted_requests.add(1);
             tokio::select! {
                 () = sleep(pause) => {}
-                () = &mut stopped => return Ok(()),
+                () = &mut *stopped => return Ok(Break(())),
             }
+        }
+        Ok(Continue(()))
+    }
+
+    /// Waits for the part of an answer that must precede the next request. Returns the reply, if there is one, and the pause after it;
+    /// `None` if the node shuts down first.
+    async fn complete(
+        &mut self,
+        mut answer: Answer,
+        key: i16,
+        claims: &mut [Claim; 3],
+        stopped: &mut impl Stopped,
+    ) -> Result<Option<(Option<Pending>, Duration)>, Refusal> {
+        while let Answer::Held(held) = answer {
+            answer = tokio::select! {
+                biased;
+                answer = held => answer,
+                () = &mut *stopped => return Ok(None),
+            };
+        }
+        if matches!(answer, Answer::Detached(_)) {
+            *claims = Default::default();
+        }
+        Ok(Some(match answer {
+            Answer::Ready(reply) => Pending::now(reply?),
+            Answer::Later(mut answer) | Answer::Detached(mut answer) => {
+                self.changing.store(audit::may_change(key), Ordering::Relaxed);
+                let reply = tokio::select! {
+                    biased;
+                    reply = &mut answer => reply?,
+                    () = &mut *stopped => {
+                        if self.changing.load(Ordering::Relaxed) {
+                            let _ = timeout(CHANGE_DRAIN, answer).await;
+                        }
+                        return Ok(None);
+                    }
+                };
+                self.changing.store(false, Ordering::Relaxed);
+                Pending::now(reply)
+            }
+            Answer::Login(call) => {
+                let reply = tokio::select! {
+                    biased;
+                    // Boxed, so that idle connections do not carry the memory of this future.
+                    reply = Box::pin(sasl::answer(&mut self.login, call)) => reply,
+                    () = &mut *stopped => return Ok(None),
+                };
+                self.announce_login();
+                Pending::now(reply?)
+            }
+            Answer::Pipelined { reply, pause } => (Some(Pending::Waiting(reply)), pause),
+            Answer::Nothing { pause } => (None, pause),
+            Answer::Held(_) => unreachable!("awaited above"),
+        }))
+    }
+
+    fn announce_login(&mut self) {
+        if self.login.peer().is_known()
+            && let Some(on_login) = self.on_login.take()
+        {
+            // The receiver outlives the reading half.
+            let _ = on_login.send(());
         }
     }
 }

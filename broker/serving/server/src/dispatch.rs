@@ -13,7 +13,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use crate::api::{ApiSpec, Handler};
 use crate::errors::Failure;
 use crate::handlers;
-use crate::login::Peer;
+use crate::peer::Peer;
 use crate::quotas::Client;
 use crate::reply::{self, Reply, ReplyBuilder, ReplyHeader};
 use crate::server::{Context, Services};
@@ -45,6 +45,8 @@ pub enum Answer {
         /// Delay before the next request is read.
         pause: Duration,
     },
+    /// The request changes the login state. The connection owns that state, so it answers the request itself.
+    Login(Box<Call>),
 }
 
 /// An error that closes the connection, because the protocol has no response for it.

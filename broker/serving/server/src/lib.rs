@@ -34,6 +34,7 @@ mod listener;
 mod login;
 mod metrics;
 mod pace;
+mod peer;
 mod quotas;
 mod refusals;
 mod reply;

@@ -3,17 +3,19 @@
 use std::collections::HashMap;
 use std::future::ready;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_runtime::{PendingConnections, PendingSlot};
+use aquifer_sasl::Principal;
 use aquifer_tls::Tls;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::{info, warn};
 
 use crate::config::{ConnectionLimits, ListenerLimits};
-use crate::login::{Arrival, Sasl};
+use crate::login::Sasl;
+use crate::peer::{Activity, Peer};
 use crate::server::Server;
 
 /// Pause after a failed accept (out of file descriptors, say): the cause needs time to go away.
@@ -30,6 +32,42 @@ pub struct Listener {
     pub tls: Option<Arc<Tls>>,
     /// How its clients log in; `None`: they need not.
     pub sasl: Option<Arc<Sasl>>,
+}
+
+/// An accepted connection from which nothing was read yet.
+#[derive(Clone, Debug)]
+pub(crate) struct Arrival {
+    /// Name of the listener that accepted it.
+    pub(crate) listener: Arc<str>,
+    /// The client's address.
+    pub(crate) ip: IpAddr,
+    /// The listener's SASL configuration.
+    pub(crate) sasl: Option<Arc<Sasl>>,
+    pub(crate) activity: Arc<Activity>,
+    /// Whether it begins with a TLS handshake.
+    encrypted: bool,
+    /// The principal of the client certificate, set by the TLS handshake.
+    certified: Arc<OnceLock<Principal>>,
+}
+
+impl Arrival {
+    pub(crate) fn new(listener: Arc<str>, ip: IpAddr, sasl: Option<Arc<Sasl>>) -> Self {
+        Self { listener, ip, sasl, activity: Arc::default(), encrypted: false, certified: Arc::default() }
+    }
+
+    /// The client before its first request. Call this after the TLS handshake.
+    pub(crate) fn peer(&self) -> Peer {
+        let (listener, activity) = (self.listener.clone(), self.activity.clone());
+        match self.sasl {
+            Some(_) => Peer::before_login(listener, self.ip, activity),
+            None => Peer::without_sasl(listener, self.ip, self.certified.get().cloned(), activity),
+        }
+    }
+
+    /// Whether a TLS handshake or a SASL login must succeed before requests are served.
+    fn must_authenticate(&self) -> bool {
+        self.encrypted || self.sasl.is_some()
+    }
 }
 
 /// Open connections: in total, per listener and per address.

@@ -32,8 +32,7 @@ use crate::dispatch::Refusal;
 use crate::handlers::metadata::AllTopicsCache;
 use crate::health::HealthCheck;
 use crate::keystores::Keystores;
-use crate::listener::{self, Listener, Open};
-use crate::login::Arrival;
+use crate::listener::{self, Arrival, Listener, Open};
 use crate::metrics::Metrics;
 use crate::quotas::Quotas;
 use crate::refusals::Refusals;
@@ -241,8 +240,8 @@ impl Server {
         inner.tasks.spawn("kafka connection", OnEnd::Continue, async move {
             let _counted = counted;
             let served = connection::serve(context.clone(), arrival.clone(), slot, opening, stopping);
-            let fetches = arrival.clone();
-            let served = context.services.readers.run(served, move || fetches.fetches());
+            let activity = arrival.activity.clone();
+            let served = context.services.readers.run(served, move || activity.fetches());
             match AssertUnwindSafe(served).catch_unwind().await {
                 Ok(Ok(())) => debug!(peer = %arrival.ip, "connection closed"),
                 Ok(Err(error)) => report(&context, &arrival, &error),

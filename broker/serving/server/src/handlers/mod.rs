@@ -64,7 +64,7 @@ pub const CORE_APIS: &[Api] = &[
     Api::new(2, 1..=11, &shapes::LIST_OFFSETS, list_offsets::handle),
     Api::new(3, 0..=13, &shapes::METADATA, metadata::handle),
     Api::new(10, 0..=6, &shapes::FIND_COORDINATOR, find_coordinator::handle),
-    Api::new(sasl::HANDSHAKE, 0..=1, &shapes::SASL_HANDSHAKE, sasl::handshake),
+    Api::new(sasl::HANDSHAKE, 0..=1, &shapes::SASL_HANDSHAKE, sasl::handle),
     Api::new(api_versions::KEY, 0..=4, &shapes::API_VERSIONS, api_versions::handle),
     Api::new(19, 2..=7, &shapes::CREATE_TOPICS, create_topics::handle),
     Api::new(20, 1..=6, &shapes::DELETE_TOPICS, delete_topics::handle),
@@ -84,7 +84,7 @@ pub const CORE_APIS: &[Api] = &[
         .needs(Alter, alter_replica_log_dirs::refuse),
     Api::new(35, 1..=4, &shapes::DESCRIBE_LOG_DIRS, describe_log_dirs::handle)
         .needs(Describe, describe_log_dirs::refuse),
-    Api::new(sasl::AUTHENTICATE, 0..=2, &shapes::SASL_AUTHENTICATE, sasl::authenticate),
+    Api::new(sasl::AUTHENTICATE, 0..=2, &shapes::SASL_AUTHENTICATE, sasl::handle),
     Api::new(37, 0..=3, &shapes::CREATE_PARTITIONS, create_partitions::handle),
     Api::new(38, 1..=3, &shapes::CREATE_DELEGATION_TOKEN, delegation_tokens::create),
     Api::new(39, 1..=2, &shapes::RENEW_DELEGATION_TOKEN, delegation_tokens::renew),

@@ -8,7 +8,7 @@ use aquifer_access::{AllowAll, Authorizer, Operation, Resource};
 use aquifer_options::Secret;
 use aquifer_runtime::OnEnd;
 use aquifer_sasl::{
-    Identity, Mechanism, Negotiation, PlainUsers, Principal, Proven, SaslError, Step, parse_jaas,
+    Identity, Mechanism, Negotiation, PlainUsers, Principal, Proof, SaslError, Step, parse_jaas,
 };
 use aquifer_server::{Listener, LoginLimits, Sasl, ServerConfig, TokenOptions};
 use kafka_protocol::ResponseError as Code;
@@ -34,12 +34,12 @@ impl Mechanism for Anyone {
 
 impl Negotiation for Anyone {
     fn step(&mut self, shown: &[u8]) -> Result<Step, SaslError> {
-        let proven = match std::str::from_utf8(shown) {
-            Ok(id) if !id.is_empty() => Proven::Token(id.to_owned()),
-            _ => Proven::Elsewhere,
+        let proof = match std::str::from_utf8(shown) {
+            Ok(id) if !id.is_empty() => Proof::Token(id.to_owned()),
+            _ => Proof::External,
         };
         let (principal, until_ms) = (Principal::user("ann"), Some(NOW_MS + 60_000));
-        Ok(Step::Done { reply: Vec::new(), identity: Identity { principal, until_ms, proven } })
+        Ok(Step::Done { reply: Vec::new(), identity: Identity { principal, until_ms, proof } })
     }
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn secured_as(setup: Setup) -> (Node, std::net::SocketAddr) {
     let users =
         parse_jaas("PlainLoginModule required user_ann=a user_bob=b user_eve=e;").expect("well formed");
     let sasl = Sasl {
-        mechanisms: vec!["PLAIN".to_owned(), "ANYONE".to_owned()],
+        mechanisms: ["PLAIN", "SCRAM-SHA-256", "ANYONE"].map(str::to_owned).into(),
         plain: Arc::new(PlainUsers::of(&users)),
         others: BTreeMap::from([("ANYONE".to_owned(), Arc::new(Anyone) as Arc<dyn Mechanism>)]),
         max_sessions: BTreeMap::from([("PLAIN".to_owned(), Duration::from_secs(50))]),

@@ -14,6 +14,7 @@ mod features;
 mod groups;
 mod keystores;
 mod listed_configs;
+mod login_sequences;
 mod logins;
 mod node;
 mod openings;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::read::{Limits, ReadPass};
 use crate::dispatch::{Answer, Call, Refusal};
-use crate::login::NotLoggedIn;
+use crate::login::check_not_revoked;
 use crate::reply::Reply;
 use crate::sessions::{Fetching, SessionRequest, TopicKey, Wanted};
 use crate::view;
@@ -79,10 +79,7 @@ async fn answer(
         let poll = pass.into_poll(limits);
         let late = timeout_at(deadline, poll.ready()).await.is_err();
         drop(poll);
-        // Whoever was deleted during the wait gets nothing more. A login that is over may be renewed behind this request.
-        if let Err(gone @ NotLoggedIn::WithThatPassword) = call.peer.may_ask(&call.context, call.api.key) {
-            return Err(Refusal::Close(gone.to_string()));
-        }
+        check_not_revoked(&call.context, &call.peer).map_err(|error| Refusal::Close(error.to_string()))?;
         if late {
             let pass = ReadPass::read(call, &fetching.wanted, limits).await;
             return respond(call, fetching, pass);

@@ -1,0 +1,194 @@
+//! The login of a connection.
+//!
+//! ```text
+//!   connection ── owns ──> Login ──> LoginState: decides
+//!                            ├─────> metrics, audit log
+//!                            └─────> Peer: what the handlers of later requests see
+//! ```
+//!
+//! On a SASL listener, a client logs in with its first requests, and again before its session expires (KIP-368). If a user is deleted
+//! or the password changes, the broker closes that user's connections at their next request.
+
+mod credentials;
+mod state;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_runtime::blocking;
+use aquifer_sasl::{Mechanism, PlainUsers, SaslError, ScramMechanism, ScramServer};
+use bytes::Bytes;
+use kafka_protocol::messages::ApiKey;
+use tokio::time::Instant;
+use tracing::info;
+
+use self::credentials::StoredCredentials;
+use self::state::{CredentialStatus, EnabledMechanism, Environment, LoginState};
+pub(crate) use self::state::{Framing, HandshakeError, SessionError, TokenReply};
+use crate::audit::refused_login;
+use crate::config::LoginLimits;
+use crate::frame::BeforeLogin;
+use crate::peer::Peer;
+use crate::server::Context;
+
+/// Upper bound of `sasl.server.max.receive.size`.
+const MAX_LOGIN_BYTES: usize = 512 << 10;
+
+/// The SASL configuration of a listener.
+#[derive(Clone, Debug, Default)]
+pub struct Sasl {
+    /// Names of the enabled mechanisms.
+    pub mechanisms: Vec<String>,
+    /// The PLAIN mechanism with its users.
+    pub plain: Arc<PlainUsers>,
+    /// Mechanisms other than PLAIN and SCRAM, by name.
+    pub others: BTreeMap<String, Arc<dyn Mechanism>>,
+    /// The maximum session lifetime of each mechanism that has one.
+    pub max_sessions: BTreeMap<String, Duration>,
+    /// Limits on login attempts.
+    pub limits: LoginLimits,
+}
+
+impl Sasl {
+    fn mechanism(&self, context: &Arc<Context>, name: &str) -> Option<EnabledMechanism> {
+        let name = self.mechanisms.iter().find(|enabled| *enabled == name)?.clone();
+        let implementation: Arc<dyn Mechanism> = match ScramMechanism::named(&name) {
+            Some(scram) => Arc::new(ScramServer::new(scram, StoredCredentials(context.clone()))),
+            None if name == "PLAIN" => self.plain.clone(),
+            None => self.others.get(&name)?.clone(),
+        };
+        Some(EnabledMechanism { max_session: self.max_sessions.get(&name).copied(), name, implementation })
+    }
+}
+
+/// Drives the [`LoginState`] of one connection, and reports its outcomes to the metrics and the audit log.
+pub(crate) struct Login {
+    context: Arc<Context>,
+    sasl: Option<Arc<Sasl>>,
+    state: LoginState,
+    peer: Arc<Peer>,
+    /// The last user name that the client sent, unverified. Failures are logged with it.
+    claimed_user: String,
+}
+
+impl Login {
+    /// For a new connection. `sasl` is `None` if the listener has no SASL.
+    pub(crate) fn new(context: Arc<Context>, sasl: Option<Arc<Sasl>>, peer: Peer) -> Self {
+        let state = if sasl.is_some() { LoginState::AwaitingHandshake } else { LoginState::NotRequired };
+        Self { context, sasl, state, peer: Arc::new(peer), claimed_user: String::new() }
+    }
+
+    /// The client, for the next request.
+    pub(crate) fn peer(&self) -> &Arc<Peer> {
+        &self.peer
+    }
+
+    /// Names of the enabled mechanisms.
+    pub(crate) fn mechanisms(&self) -> &[String] {
+        self.sasl.as_ref().map_or(&[], |sasl| &sasl.mechanisms)
+    }
+
+    /// The stricter limits on frames that apply until the first login succeeds.
+    pub(crate) fn frame_limits(&self) -> Option<BeforeLogin> {
+        let sasl = self.sasl.as_ref().filter(|_| !self.peer.is_known())?;
+        Some(BeforeLogin {
+            memory: self.context.login_memory.clone(),
+            max_bytes: sasl.limits.max_request_bytes.min(MAX_LOGIN_BYTES),
+            address: self.peer.ip,
+        })
+    }
+
+    /// Whether the next frame is a token without a request header.
+    pub(crate) fn expects_raw_token(&self) -> bool {
+        self.state.expects_raw_token()
+    }
+
+    /// The mechanism of the connection's session.
+    pub(crate) fn session_mechanism(&self) -> Option<&str> {
+        self.state.session_mechanism()
+    }
+
+    /// Whether the login has failed, so that the connection must close after the current response.
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.state, LoginState::Failed)
+    }
+
+    /// How long the response to a failed login is delayed.
+    pub(crate) fn failure_delay(&self) -> Duration {
+        self.sasl.as_ref().map_or(Duration::ZERO, |sasl| sasl.limits.failure_delay)
+    }
+
+    /// Decides whether a request with this API key may be handled.
+    pub(crate) fn check_request(&mut self, key: i16) -> Result<(), SessionError> {
+        self.state.on_request(key, &*self.context)
+    }
+
+    /// Starts an exchange with the mechanism that the client names.
+    pub(crate) fn handshake(&mut self, name: &str, framing: Framing) -> Result<(), HandshakeError> {
+        let chosen = self.sasl.as_ref().and_then(|sasl| sasl.mechanism(&self.context, name));
+        let result = self.state.on_handshake(chosen, framing);
+        if result == Err(HandshakeError::NotEnabled) {
+            self.audit_failure("", format!("the SASL mechanism '{name}' is not enabled"));
+        }
+        result
+    }
+
+    /// Processes the client's next token. If the future is dropped or the mechanism panics, the login has failed.
+    pub(crate) async fn authenticate(&mut self, token: Bytes) -> Result<TokenReply, SaslError> {
+        let mut state = std::mem::replace(&mut self.state, LoginState::Failed);
+        let context = self.context.clone();
+        // Some mechanisms read files or compute for milliseconds, which must not delay other connections.
+        let permit = self.context.logins.acquire().await;
+        let stepped = blocking(move || {
+            let claimed_user = state.claimed_user(&token);
+            let result = state.on_token(&token, &*context);
+            (state, claimed_user, result)
+        });
+        let stepped = stepped.await;
+        drop(permit);
+        let (state, claimed_user, result) =
+            stepped.map_err(|error| SaslError::Unavailable(error.to_string()))?;
+        self.state = state;
+        if let Some(claimed_user) = claimed_user {
+            self.claimed_user = claimed_user;
+        }
+        if let Some(identity) = self.state.identity() {
+            if !self.peer.is_known() {
+                self.context.metrics.logins.add(1);
+            }
+            self.peer = Arc::new(self.peer.logged_in(identity));
+        }
+        match &result {
+            // `Unavailable` is no verdict on the client. The connection closes, and that is logged.
+            Ok(_) | Err(SaslError::Unavailable(_)) => {}
+            Err(error) => self.report_failure(&error.reason()),
+        }
+        result
+    }
+
+    fn report_failure(&self, reason: &str) {
+        let (peer, user) = (&self.peer, &self.claimed_user);
+        self.context.metrics.failed_logins.add(1);
+        self.audit_failure(user, reason.to_owned());
+        let key = (peer.ip, ApiKey::SaslAuthenticate as i16, -1);
+        if let Some(times) = self.context.refusals.note(key, Instant::now()) {
+            info!(peer = %peer.ip, listener = %peer.listener, ?user, times, "a login was refused: {reason}");
+        }
+    }
+
+    fn audit_failure(&self, user: &str, reason: String) {
+        refused_login(&self.context.services.audit, self.peer.ip, &self.peer.listener, user, reason);
+    }
+}
+
+/// For a request that has waited: fails if the client's credential was revoked meanwhile. An expired session is no error here, because
+/// the client can re-authenticate only after the response.
+pub(crate) fn check_not_revoked(context: &Context, peer: &Peer) -> Result<(), SessionError> {
+    match peer.proof().map(|proof| context.credential_status(peer.principal(), proof)) {
+        Some(CredentialStatus::Revoked) => Err(SessionError::Revoked),
+        _ => Ok(()),
+    }
+}

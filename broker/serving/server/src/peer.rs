@@ -1,0 +1,140 @@
+//! The client of a connection, as request handlers see it.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use aquifer_sasl::{Identity, Principal, Proof};
+
+/// The client at the time of a request. It never changes: after a login, the connection gives later requests a new one.
+#[derive(Debug)]
+pub(crate) struct Peer {
+    /// Name of the listener that accepted the connection.
+    pub(crate) listener: Arc<str>,
+    /// The client's address.
+    pub(crate) ip: IpAddr,
+    principal: Principal,
+    authentication: Authentication,
+    activity: Arc<Activity>,
+}
+
+/// How the principal was established.
+#[derive(Debug)]
+enum Authentication {
+    /// The listener has no SASL: the principal comes from the client certificate, or is anonymous.
+    WithoutSasl,
+    /// The listener requires SASL, and the client has not logged in yet.
+    Pending,
+    Sasl(Proof),
+}
+
+/// What a connection has done so far.
+#[derive(Debug, Default)]
+pub(crate) struct Activity {
+    fetches: AtomicBool,
+    /// Thread time that is not charged to a quota yet, in nanoseconds. Measured only while a request quota exists.
+    work_ns: AtomicU64,
+}
+
+impl Peer {
+    /// A client of a listener without SASL. `certified` is the principal of its certificate.
+    pub(crate) fn without_sasl(
+        listener: Arc<str>,
+        ip: IpAddr,
+        certified: Option<Principal>,
+        activity: Arc<Activity>,
+    ) -> Self {
+        let principal = certified.unwrap_or_else(Principal::anonymous);
+        Self { listener, ip, principal, authentication: Authentication::WithoutSasl, activity }
+    }
+
+    /// A new client of a SASL listener. Its certificate, if any, does not determine its principal.
+    pub(crate) fn before_login(listener: Arc<str>, ip: IpAddr, activity: Arc<Activity>) -> Self {
+        Self {
+            listener,
+            ip,
+            principal: Principal::anonymous(),
+            authentication: Authentication::Pending,
+            activity,
+        }
+    }
+
+    /// The same client after a successful login.
+    pub(crate) fn logged_in(&self, identity: &Identity) -> Self {
+        Self {
+            listener: self.listener.clone(),
+            ip: self.ip,
+            principal: identity.principal.clone(),
+            authentication: Authentication::Sasl(identity.proof.clone()),
+            activity: self.activity.clone(),
+        }
+    }
+
+    /// The user that the client acts as; anonymous before the login.
+    pub(crate) fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
+    /// Whether the principal is final: the client has logged in, or does not have to.
+    pub(crate) fn is_known(&self) -> bool {
+        !matches!(self.authentication, Authentication::Pending)
+    }
+
+    /// The credential of the client's SASL login.
+    pub(crate) fn proof(&self) -> Option<&Proof> {
+        match &self.authentication {
+            Authentication::Sasl(proof) => Some(proof),
+            Authentication::WithoutSasl | Authentication::Pending => None,
+        }
+    }
+
+    /// Whether the client may use the delegation token APIs: it is authenticated, and not by a delegation token.
+    pub(crate) fn may_have_tokens(&self) -> bool {
+        match &self.authentication {
+            Authentication::WithoutSasl => self.principal != Principal::anonymous(),
+            Authentication::Pending => false,
+            Authentication::Sasl(proof) => !matches!(proof, Proof::Token(_)),
+        }
+    }
+
+    /// Returns the thread time that the connection used since the last call.
+    pub(crate) fn take_work(&self) -> Duration {
+        Duration::from_nanos(self.activity.work_ns.swap(0, Ordering::Relaxed))
+    }
+
+    /// Records that the client sent a Fetch request.
+    pub(crate) fn fetching(&self) {
+        self.activity.fetches.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Activity {
+    /// Whether the client ever sent a Fetch request. Consumers use a separate connection for fetching.
+    pub(crate) fn fetches(&self) -> bool {
+        self.fetches.load(Ordering::Relaxed)
+    }
+
+    /// Records thread time that the connection used.
+    pub(crate) fn add_work(&self, time: Duration) {
+        self.work_ns.fetch_add(u64::try_from(time.as_nanos()).unwrap_or(0), Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delegation_token_apis_need_authentication_by_something_other_than_a_token() {
+        let (ip, ann) = (IpAddr::from([192, 0, 2, 1]), Principal::user("ann"));
+        let without_sasl = |certified| Peer::without_sasl("A".into(), ip, certified, Arc::default());
+        assert!(without_sasl(Some(ann.clone())).may_have_tokens());
+        assert!(!without_sasl(None).may_have_tokens());
+        let new = Peer::before_login("A".into(), ip, Arc::default());
+        assert!(!new.may_have_tokens());
+        let with = |proof| new.logged_in(&Identity { principal: ann.clone(), until_ms: None, proof });
+        assert!(with(Proof::External).may_have_tokens());
+        assert!(!with(Proof::Token("id".to_owned())).may_have_tokens());
+    }
+}
