@@ -136,11 +136,11 @@ fn a_check_opens_keystores_and_says_what_is_wrong_with_each() {
     assert!(!dir.path().join("metadata").exists(), "nothing is started");
     let (code, said) = with(&keystore, &["ssl.keystore.password=hush"]);
     assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("keystore.pem") && said.contains("set the type to what it is"), "{said}");
+    assert!(said.contains("keystore.pem") && said.contains("truststore.type to the file's format"), "{said}");
     let gone = dir.path().join("gone.p12");
     let (code, said) = with(&gone, &["http.security.protocol=SSL"]);
     assert_eq!(code, Some(1), "{said}");
-    for words in ["listener 'SSL'", "listener 'http'", "gone.p12", "put the file there"] {
+    for words in ["listener 'SSL'", "listener 'http'", "gone.p12", "or create the file"] {
         assert!(said.contains(words), "'{words}' is not in:\n{said}");
     }
 }
@@ -220,7 +220,7 @@ async fn an_identity_providers_users_log_in_by_their_tokens() {
     let arguments = [&provider, home, &ca, secured.brokers()[0], secured.brokers()[1]];
     let Some(mut script) = Script::start("tokens.py", &arguments).await else { return };
     script.expect("token", LIMIT).await;
-    let failed = format!("cannot read the keys of OAUTHBEARER from {keys}");
+    let failed = format!("cannot load the OAUTHBEARER JWKS from {keys}");
     assert!(secured.node.log().contains(&failed), "the log says why nobody could log in at first");
 
     let token = format!("file://{home}/token");
@@ -262,7 +262,7 @@ async fn users_of_kerberos_log_in_by_their_tickets() {
     };
     configure(&secured, "kafka/elsewhere@AQUIFER.TEST");
     let failed = secured.node.try_start_again().await.expect_err("the keytab has another key").output;
-    let said = "has no key of kafka/elsewhere@AQUIFER.TEST, it has those of kafka/localhost@AQUIFER.TEST";
+    let said = "has no key for kafka/elsewhere@AQUIFER.TEST, only for kafka/localhost@AQUIFER.TEST";
     assert!(failed.contains(said), "{failed}");
     configure(&secured, "kafka/localhost@AQUIFER.TEST");
     secured.node.start_again().await;

@@ -5,10 +5,10 @@ use aquifer_sasl::Principal;
 
 use crate::{Operation, Resource};
 
-/// Who asks, and from where.
+/// The origin of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Asker<'a> {
-    /// Who it is.
+    /// The authenticated user.
     pub principal: &'a Principal,
     /// The client's address.
     pub host: IpAddr,

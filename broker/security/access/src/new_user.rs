@@ -117,15 +117,16 @@ fn parse(text: &str) -> Result<(NewUser, &str), &'static str> {
     let decode = |value: &str, wrong| STANDARD.decode(value).map_err(|_| wrong);
     loop {
         let (key, behind) = rest.split_once('=').ok_or(FORM)?;
-        let (value, behind) =
-            value(behind).ok_or("a value in quotes, or the list in brackets, does not end")?;
+        let (value, behind) = value(behind).ok_or("a closing quote or bracket is missing")?;
         match key.trim() {
             "name" => name = Some(value.to_owned()),
             "password" => password = Some(value.to_owned()),
             "iterations" => iterations = value.parse().map_err(|_| "iterations must be a number")?,
-            "salt" => salt = Some(decode(value, "salt must be in base64")?),
-            "saltedpassword" => salted = Some(decode(value, "saltedpassword must be in base64")?),
-            _ => return Err("there are name, password, iterations, salt and saltedpassword"),
+            "salt" => salt = Some(decode(value, "salt must be base64-encoded")?),
+            "saltedpassword" => salted = Some(decode(value, "saltedpassword must be base64-encoded")?),
+            _ => {
+                return Err("unknown key; valid keys are name, password, iterations, salt and saltedpassword");
+            }
         }
         match behind.strip_prefix(',') {
             Some(more) => rest = more,
@@ -145,8 +146,8 @@ fn parse(text: &str) -> Result<(NewUser, &str), &'static str> {
     let password = match (password, salted) {
         (Some(text), None) if !text.is_empty() => Password::Text(text),
         (None, Some(salted)) if salt.is_some() => Password::Salted(salted),
-        (None, Some(_)) => return Err("saltedpassword needs its salt"),
-        _ => return Err("it needs a password, or saltedpassword with salt"),
+        (None, Some(_)) => return Err("saltedpassword requires salt"),
+        _ => return Err("specify either password, or saltedpassword and salt"),
     };
     Ok((NewUser { name, mechanism, iterations, salt, password }, rest))
 }
@@ -215,11 +216,11 @@ mod tests {
         assert!(wrong(&format!("{first},MD5=[name=b,password=hush]")).starts_with("user 2: expected"));
         for (text, reason) in [
             ("SCRAM-SHA-256=[password=hush]", "name is missing"),
-            ("SCRAM-SHA-256=[name=a]", "needs a password"),
+            ("SCRAM-SHA-256=[name=a]", "specify either password"),
             ("SCRAM-SHA-256=[name=a,password=hush,iterations=1]", "from 4096 to 16384"),
-            ("SCRAM-SHA-256=[name=a,password=\"hush]", "does not end"),
-            ("SCRAM-SHA-256=[name=a,saltedpassword=aHVzaA==]", "needs its salt"),
-            ("SCRAM-SHA-256=[name=a,passwort=hush]", "there are name, password"),
+            ("SCRAM-SHA-256=[name=a,password=\"hush]", "closing quote or bracket is missing"),
+            ("SCRAM-SHA-256=[name=a,saltedpassword=aHVzaA==]", "requires salt"),
+            ("SCRAM-SHA-256=[name=a,passwort=hush]", "valid keys are name, password"),
         ] {
             let error = wrong(text);
             assert!(error.contains(reason) && !error.contains("hush"), "{error}");

@@ -1,11 +1,11 @@
-//! The audit log: who was refused, and who changed what, as lines of JSON in a file or in the journal.
+//! The audit log: failed logins, denied requests and changes, as JSON lines in a file or in the systemd journal.
 //!
 //! ```text
-//!   changes ───> kept until they are written ──┬──> one task ──> file or journal
-//!   refusals ──> folded by client ─────────────┘        └─ unwritable: changes wait, then go to the node's log
+//!   changes ───> queued until written ───┬──> writer task ──> file or journal
+//!   refusals ──> aggregated per client ──┘         └─ on failure: changes wait, then go to the node's log
 //! ```
 //!
-//! A full disk or a slow one holds up no request. The crate does not know: requests, rights, sockets of clients.
+//! A full or slow disk never delays a request. This crate does not know requests, permissions or client sockets.
 
 mod event;
 mod log;

@@ -28,9 +28,9 @@ options! {
     /// Where the audit log goes.
     #[derive(Clone, Debug)]
     pub struct AuditOptions {
-        /// File of the audit log, or `journal`. It has a line of JSON for each refused login, for each request that was denied, and for each
-        /// change of topics, configs, users, ACLs, quotas and nodes: who, from where, what, and the outcome. The file is
-        /// made anew when logrotate has moved it away. Empty: no audit log.
+        /// Path of the audit log file, or `journal` for the systemd journal. The log has one JSON line for each failed login,
+        /// each denied request, and each change to topics, configs, users, ACLs, quotas and nodes, with the user, client
+        /// address, action and outcome. The file is created again after logrotate has moved it. If empty, there is no audit log.
         pub log: Option<String> = ours("audit.log", OptionKind::Text),
     }
 }
@@ -66,7 +66,7 @@ impl AuditOptions {
 pub enum AuditError {
     /// Its file cannot be opened.
     #[error(
-        "cannot write the audit log {path} (audit.log): {source}; its directory must exist, and the node's user must be able to write there"
+        "cannot write the audit log {path} (audit.log): {source}; its directory must exist and be writable by the node's user"
     )]
     File {
         /// The file.
@@ -75,7 +75,9 @@ pub enum AuditError {
         source: io::Error,
     },
     /// There is no journal.
-    #[error("cannot reach the journal for the audit log (audit.log): {0}; name a file instead")]
+    #[error(
+        "cannot connect to the systemd journal for the audit log (audit.log): {0}; configure a file instead"
+    )]
     Journal(io::Error),
 }
 
@@ -264,12 +266,13 @@ impl Writer {
         self.target = Some(target);
         let unwritten = written.as_ref().map_or_else(|(unwritten, _)| *unwritten, |()| 0);
         if missing > 0 && unwritten <= entries.len() {
-            warn!(missing, "the audit log lacks events: they could not be written in time");
+            warn!(missing, "events are missing from the audit log because they could not be written in time");
             self.told_dropped = dropped;
         }
         if let (Err((_, error)), false) = (&written, self.fails) {
             warn!(
-                "the audit log cannot be written; changes wait and refusals are dropped until it can: {error}"
+                "the audit log cannot be written; until it can, change events are queued, and failed logins and denied \
+                 requests are not recorded: {error}"
             );
         }
         self.fails = written.is_err();

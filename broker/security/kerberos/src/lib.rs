@@ -1,12 +1,12 @@
-//! Logins by GSSAPI: a ticket of the site's Kerberos says who the client is.
+//! The SASL mechanism GSSAPI: authenticates clients by their Kerberos tickets.
 //!
 //! ```text
-//!   sasl.jaas.config: keytab, principal ──> Gssapi ── begin ──> Negotiation: ticket, then the layer, which is none
+//!   sasl.jaas.config: keytab, principal ──> Gssapi ── begin ──> Negotiation: verifies the ticket, agrees on no security layer
 //!                                             │
-//!   libgssapi_krb5.so.2, loaded only if a listener offers GSSAPI ──> library
+//!   libgssapi_krb5.so.2, loaded only if a listener enables GSSAPI ──> library
 //! ```
 //!
-//! The only `unsafe` is in `library`. The crate does not know: requests, what a user may do.
+//! The only `unsafe` is in `library`. This crate does not know requests or permissions.
 
 mod keytab;
 mod library;

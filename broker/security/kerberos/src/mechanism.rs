@@ -15,11 +15,11 @@ use crate::{KerberosOptions, ServiceKey};
 pub enum GssapiError {
     /// It is not installed.
     #[error(
-        "MIT's Kerberos library is missing ({0}): install libgssapi-krb5-2 (Debian) or krb5-libs (Red Hat)"
+        "cannot load the MIT Kerberos library ({0}): install libgssapi-krb5-2 (Debian) or krb5-libs (Red Hat)"
     )]
     NoLibrary(#[from] libloading::Error),
     /// The file cannot be read.
-    #[error("the keytab {} cannot be read: {error}; check that it exists and that the node's user may read it", path.display())]
+    #[error("cannot read the keytab {}: {error}; check that the file exists and is readable by the node's user", path.display())]
     Keytab {
         /// Which one.
         path: PathBuf,
@@ -27,11 +27,11 @@ pub enum GssapiError {
         error: std::io::Error,
     },
     /// The file is something else.
-    #[error("{} is no keytab: make one with kadmin's 'ktadd -k'", .0.display())]
+    #[error("{} is not a keytab file: create one with kadmin's 'ktadd -k'", .0.display())]
     NoKeytab(PathBuf),
     /// The key is not among those of the file.
     #[error(
-        "the keytab {} has no key of {principal}, it has those of {}: add it with kadmin's 'ktadd -k', or name another principal",
+        "the keytab {} has no key for {principal}, only for {}: add the key with kadmin's 'ktadd -k', or configure another principal",
         path.display(),
         found.join(", ")
     )]
@@ -44,7 +44,7 @@ pub enum GssapiError {
         found: Vec<String>,
     },
     /// The library does not take the key.
-    #[error("the key of {principal} cannot be used: {reason}; check /etc/krb5.conf")]
+    #[error("cannot use the Kerberos key of {principal}: {reason}; check /etc/krb5.conf")]
     Unusable {
         /// Whose it is.
         principal: String,
@@ -104,7 +104,8 @@ impl Gssapi {
             && name.split('/').next() != Some(service)
         {
             warn!(
-                "sasl.kerberos.service.name is '{service}', and the keytab's principal {name}: clients must be given the latter's"
+                "sasl.kerberos.service.name is '{service}', but the keytab's principal is {name}: configure clients with the \
+                 service name of that principal"
             );
         }
         let gssapi = Self { gss, key, names };

@@ -5,11 +5,11 @@ use aquifer_sasl::{Identity, Negotiation, Principal, Proof, SaslError, Step};
 use crate::Gssapi;
 use crate::library::{Context, GssError};
 
-/// What clients are told whose ticket is not taken, as Kafka says it.
-const REFUSED: &str =
+/// Kafka's message for a client whose ticket is rejected.
+const CLIENT_MESSAGE: &str =
     "Authentication failed during authentication due to invalid credentials with SASL mechanism GSSAPI";
-/// Kerberos' numbers of a ticket that begins in the future, and of one that was seen already. Another try may mend both.
-const PASSING: [u32; 2] = [0x96c7_3a00 + 33, 0x96c7_3a00 + 34];
+/// Kerberos error codes of a ticket that is not valid yet, and of a replayed one. A retry may succeed after both.
+const RETRIABLE: [u32; 2] = [0x96c7_3a00 + 33, 0x96c7_3a00 + 34];
 /// No protection beyond the login (RFC 4752): TLS is there for that. Behind it stands the largest message, which is then zero.
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
@@ -53,7 +53,7 @@ impl Negotiation for GssapiLogin {
                 let mut context = match context {
                     Some(context) => context,
                     // The keytab may have been replaced since the last login.
-                    None => Context::new(self.gssapi.credential().map_err(unready)?),
+                    None => Context::new(self.gssapi.credential().map_err(key_unavailable)?),
                 };
                 let accepted = context.accept(token).map_err(refused)?;
                 let Some(client) = accepted.client else {
@@ -71,11 +71,11 @@ impl Negotiation for GssapiLogin {
                 let answer = context.unwrap(token).map_err(refused)?;
                 // Behind it stands whom the client wants to act for: Kafka's clients write all kinds of things there.
                 if answer.first() != Some(&NO_LAYER[0]) {
-                    return Err(denied("the client wants a security layer, which is not offered".to_owned()));
+                    return Err(denied("the client requested a GSSAPI security layer, which is not supported; use SASL_SSL for encryption".to_owned()));
                 }
                 let unnamed = || {
                     denied(format!(
-                        "no rule of sasl.kerberos.principal.to.local.rules makes a name of {client}"
+                        "no rule in sasl.kerberos.principal.to.local.rules maps {client} to a user name"
                     ))
                 };
                 let name = self.gssapi.short_name(&client).ok_or_else(unnamed)?;
@@ -83,22 +83,26 @@ impl Negotiation for GssapiLogin {
                 let identity = Identity { principal, until_ms: None, proof: Proof::External };
                 Ok(Step::Done { reply: Vec::new(), identity })
             }
-            State::Proven { .. } | State::Over => Err(denied("the client does not follow GSSAPI".to_owned())),
+            State::Proven { .. } | State::Over => {
+                Err(denied("the client sent an unexpected GSSAPI token".to_owned()))
+            }
         }
     }
 }
 
 fn denied(reason: String) -> SaslError {
-    SaslError::Denied { message: REFUSED.to_owned(), reason }
+    SaslError::Denied { message: CLIENT_MESSAGE.to_owned(), reason }
 }
 
 fn refused(error: GssError) -> SaslError {
-    if PASSING.contains(&error.minor) {
-        return SaslError::Unavailable(format!("a Kerberos ticket cannot be taken now: {error}"));
+    if RETRIABLE.contains(&error.minor) {
+        return SaslError::Unavailable(format!(
+            "the client's Kerberos ticket was rejected, but a retry may succeed: {error}"
+        ));
     }
-    denied(format!("the client's Kerberos ticket is not taken: {error}"))
+    denied(format!("the client's Kerberos ticket was rejected: {error}"))
 }
 
-fn unready(error: GssError) -> SaslError {
-    SaslError::Unavailable(format!("the broker's own Kerberos key cannot be used: {error}"))
+fn key_unavailable(error: GssError) -> SaslError {
+    SaslError::Unavailable(format!("cannot load the broker's Kerberos key: {error}"))
 }

@@ -7,10 +7,11 @@ options! {
     /// How Kerberos names are read.
     #[derive(Clone, Debug)]
     pub struct KerberosOptions {
-        /// The first part of the broker's principal, which clients are given under the same name: `kafka` of `kafka/host@REALM`.
+        /// Kerberos service name: the first component of the broker's principal (`kafka` in `kafka/host@REALM`). Clients must be
+        /// configured with the same name.
         pub service: Option<String> = kafka("sasl.kerberos.service.name", Kind::Text).per_listener(),
-        /// Rules in Kafka's form that make a user's name of a Kerberos principal; the first that fits decides. `DEFAULT` takes the first part
-        /// of principals of the `default_realm` in krb5.conf.
+        /// Rules, in Kafka's syntax, that map a Kerberos principal to a user name. The first matching rule applies. `DEFAULT`
+        /// maps a principal of the `default_realm` in krb5.conf to its first component.
         pub names: Vec<String> =
             kafka("sasl.kerberos.principal.to.local.rules", Kind::List).default("DEFAULT").per_listener(),
     }
@@ -40,7 +41,7 @@ impl ServiceKey {
     /// What is missing in it.
     pub fn of(modules: &[LoginModule]) -> Result<Self, ServiceKeyError> {
         let module = modules.iter().find(|module| module.class.ends_with("Krb5LoginModule"));
-        let module = module.ok_or(ServiceKeyError("the module"))?;
+        let module = module.ok_or(ServiceKeyError("the login module"))?;
         let option = |name: &'static str| {
             // Java's module takes both spellings of a file's name.
             let value = module.options.iter().find(|(option, _)| option.eq_ignore_ascii_case(name));
@@ -71,6 +72,6 @@ mod tests {
             Ok(ServiceKey { keytab: "/etc/kafka.keytab".into(), principal: "kafka/a.b@C".to_owned() })
         );
         assert_eq!(of(&format!("{module} principal=\"a\";")), Err(ServiceKeyError("keyTab")));
-        assert_eq!(of("a.PlainLoginModule required;"), Err(ServiceKeyError("the module")));
+        assert_eq!(of("a.PlainLoginModule required;"), Err(ServiceKeyError("the login module")));
     }
 }

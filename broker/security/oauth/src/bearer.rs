@@ -17,9 +17,9 @@ use crate::rules::{TokenError, TokenRules};
 use crate::source::{KeySource, ReadError};
 use crate::{OAuthOptions, ring_provider};
 
-/// How old keys are at least before a token with an unknown key has them read again. A file is looked at as often.
-const FRESH: Duration = Duration::from_secs(10);
-/// What a client is told about a token that is not taken, as Kafka says it.
+/// Minimum time between JWKS reloads caused by an unknown key id. Also the polling interval of a JWKS file.
+const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// Kafka's response to a rejected token.
 const INVALID: &str = r#"{"status":"invalid_token"}"#;
 
 /// The mechanism OAUTHBEARER with the keys of an identity provider.
@@ -57,7 +57,7 @@ impl OAuthBearer {
         let url = options.check().map_err(|wrong| format!("{}: expected {}", wrong.name, wrong.expected))?;
         let source = KeySource::open(url, trust)?;
         let refresh = match source {
-            KeySource::File(_) => FRESH,
+            KeySource::File(_) => MIN_RELOAD_INTERVAL,
             KeySource::Http { .. } => options.refresh,
         };
         let backoff = (options.backoff, options.max_backoff.max(options.backoff));
@@ -77,7 +77,7 @@ impl OAuthBearer {
                 0 => self.refresh,
                 _ => Backoff::new(self.backoff.0, self.backoff.1).nth_delay(failures - 1),
             };
-            // A provider that is away is not asked more often because many clients wait for it.
+            // Waiting clients must not increase the request rate to an unavailable provider.
             let wanted = async { if failures == 0 { self.wanted.notified().await } else { pending().await } };
             tokio::select! {
                 () = stopping.cancelled() => return,
@@ -87,7 +87,7 @@ impl OAuthBearer {
             match self.read().await {
                 Ok(()) => {
                     if failures > 0 {
-                        info!("read the keys of OAUTHBEARER from {}", self.source.place());
+                        info!("loaded the OAUTHBEARER JWKS from {}", self.source.place());
                     }
                     failures = 0;
                 }
@@ -117,33 +117,33 @@ impl OAuthBearer {
     fn report(&self, error: &ReadError) {
         let place = self.source.place();
         let meanwhile = match self.loaded() {
-            Some(_) => "the keys that were read before stay in use",
-            None => "nobody can log in by OAUTHBEARER until then",
+            Some(_) => "the previously loaded keys remain in use",
+            None => "no client can authenticate with OAUTHBEARER until the JWKS is loaded",
         };
-        warn!("cannot read the keys of OAUTHBEARER from {place}: {error}. It is tried again; {meanwhile}");
+        warn!("cannot load the OAUTHBEARER JWKS from {place}: {error}; retrying, and {meanwhile}");
     }
 
     fn loaded(&self) -> Option<Loaded> {
         self.keys.read().clone()
     }
 
-    fn log_in(&self, message: &[u8]) -> Result<Step, Refused> {
-        let malformed = || Refused::Now("Invalid OAUTHBEARER client first message".to_owned());
+    fn log_in(&self, message: &[u8]) -> Result<Step, LoginError> {
+        let malformed = || LoginError::Denied("Invalid OAUTHBEARER client first message".to_owned());
         let message = FirstMessage::parse(message).ok_or_else(malformed)?;
         let loaded = self
             .loaded()
-            .ok_or_else(|| Refused::Later("the provider's keys are not known yet".to_owned()))?;
+            .ok_or_else(|| LoginError::Unavailable("the JWKS has not been loaded yet".to_owned()))?;
         let accepted = match self.rules.check(message.token, &loaded.keys, self.clock.wall_ms()) {
             Ok(accepted) => accepted,
             // The provider may have a new key. The client comes again by itself if it hears no refusal.
-            Err(error @ TokenError::UnknownKey(_)) if loaded.at.elapsed() >= FRESH => {
+            Err(error @ TokenError::UnknownKey(_)) if loaded.at.elapsed() >= MIN_RELOAD_INTERVAL => {
                 self.wanted.notify_one();
-                return Err(Refused::Later(error.to_string()));
+                return Err(LoginError::Unavailable(error.to_string()));
             }
-            Err(error) => return Err(Refused::Token(error)),
+            Err(error) => return Err(LoginError::InvalidToken(error)),
         };
         if message.identity.is_some_and(|identity| identity != accepted.user) {
-            return Err(Refused::Now(
+            return Err(LoginError::Denied(
                 "Authentication failed: the client requested an authorization id that is different from the \
                  token's principal name"
                     .to_owned(),
@@ -156,13 +156,13 @@ impl OAuthBearer {
     }
 }
 
-enum Refused {
-    /// The client hears why.
-    Now(String),
-    /// It hears that its token is invalid, and answers to that.
-    Token(TokenError),
-    /// Nothing can be said about the token now.
-    Later(String),
+enum LoginError {
+    /// The login fails immediately with this message.
+    Denied(String),
+    /// The client gets an error challenge, and the login fails when it acknowledges that (RFC 7628).
+    InvalidToken(TokenError),
+    /// The token cannot be verified now.
+    Unavailable(String),
 }
 
 impl Mechanism for OAuthBearer {
@@ -184,11 +184,11 @@ impl Negotiation for Login {
         }
         match self.bearer.log_in(message) {
             Ok(step) => Ok(step),
-            Err(Refused::Now(message)) => Err(SaslError::denied(message)),
-            Err(Refused::Later(why)) => {
-                Err(SaslError::Unavailable(format!("a token cannot be checked now: {why}")))
-            }
-            Err(Refused::Token(error)) => {
+            Err(LoginError::Denied(message)) => Err(SaslError::denied(message)),
+            Err(LoginError::Unavailable(why)) => Err(SaslError::Unavailable(format!(
+                "cannot verify the client's OAUTHBEARER token yet: {why}"
+            ))),
+            Err(LoginError::InvalidToken(error)) => {
                 self.refused = Some(format!("the client's token is invalid: {error}"));
                 Ok(Step::Challenge(INVALID.as_bytes().to_vec()))
             }
@@ -239,7 +239,7 @@ mod tests {
             assert!(matches!(log_in(&old, "a=bob"), Err(SaslError::Denied { .. })), "she is not bob");
             assert_eq!(log_in(&new, ""), Ok(Step::Challenge(INVALID.into())), "the keys are fresh");
             std::fs::write(&file, new.jwks()).expect("the directory is writable");
-            sleep(FRESH).await;
+            sleep(MIN_RELOAD_INTERVAL).await;
             assert!(matches!(log_in(&new, ""), Ok(Step::Done { .. })));
             stopping.cancel();
         };
@@ -260,7 +260,7 @@ mod tests {
         assert_eq!(login.step(&message(&provider, "")), Ok(Step::Challenge(INVALID.into())));
         let error = login.step(b"\x01").expect_err("it is over");
         assert_eq!(error.to_string(), INVALID);
-        assert!(error.reason().contains("it ended 3540 s ago"), "{}", error.reason());
+        assert!(error.reason().contains("it expired 3540 s ago"), "{}", error.reason());
     }
 
     #[tokio::test]

@@ -17,7 +17,7 @@ struct Key {
 
 /// A text that is not a JWKS.
 #[derive(Debug, thiserror::Error)]
-#[error("it is no JWKS: {0}")]
+#[error("the content is not a JWKS: {0}")]
 pub(crate) struct KeySetError(#[from] serde_json::Error);
 
 impl KeySet {

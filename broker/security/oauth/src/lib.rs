@@ -1,12 +1,12 @@
-//! Logins by OAUTHBEARER: a JWT of the site's identity provider says who the client is.
+//! The SASL mechanism OAUTHBEARER: authenticates clients by a JWT from an identity provider.
 //!
 //! ```text
-//!   JWKS, a URL or a file ──> KeySource ──> KeySet, read again in the background
-//!                                              │
-//!   the client's message ──> its token ──> TokenRules ──> a user, until the token ends
+//!   JWKS (URL or file) ──> KeySource ──> KeySet, reloaded in the background
+//!                                           │
+//!   client message ──> token ──────> TokenRules ──> user name and expiry time
 //! ```
 //!
-//! It does not know: requests, what a user may do.
+//! This crate does not know requests or permissions.
 
 mod bearer;
 mod keys;

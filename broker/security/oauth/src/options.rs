@@ -6,40 +6,40 @@ use url::Url;
 use crate::source::KeySource;
 
 options! {
-    /// Whose tokens are taken, and for whom.
+    /// How OAUTHBEARER tokens are validated.
     #[derive(Clone, Debug)]
     pub struct OAuthOptions {
-        /// The keys of the identity provider, a JWKS: an `https://` or `http://` URL, or a file as `file:///path`. OAUTHBEARER needs
-        /// it. An `https://` URL must have a certificate that the system trusts, or one of `ssl.truststore.location` in the
-        /// `sasl.jaas.config` of the mechanism.
+        /// URL of the identity provider's JSON Web Key Set (JWKS): `https://`, `http://` or `file:///path`. Required for
+        /// OAUTHBEARER. The certificate of an `https://` server is verified against `ssl.truststore.location` in the mechanism's
+        /// `sasl.jaas.config`, or against the operating system's CAs if that is not set.
         pub jwks_url: Option<String> = kafka("sasl.oauthbearer.jwks.endpoint.url", Kind::Text).per_mechanism(),
-        /// How long the provider's keys are used before they are read again. A file is looked at every 10 s.
+        /// Interval at which the JWKS is reloaded from an HTTP or HTTPS URL. A JWKS file is reloaded every 10 s.
         pub refresh: Duration =
             kafka("sasl.oauthbearer.jwks.endpoint.refresh.ms", MILLIS).default("3600000").per_mechanism(),
-        /// The first pause after the keys could not be read. It doubles with each failure.
+        /// Initial wait before a failed JWKS load is retried. The wait doubles after each failure.
         pub backoff: Duration =
             kafka("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", MILLIS).default("100").per_mechanism(),
-        /// The longest such pause.
+        /// Maximum wait before a failed JWKS load is retried.
         pub max_backoff: Duration =
             kafka("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", MILLIS).default("10000").per_mechanism(),
-        /// The issuer that a token must name (`iss`).
+        /// Required value of a token's `iss` claim.
         pub issuer: Option<String> = kafka("sasl.oauthbearer.expected.issuer", Kind::Text).per_mechanism(),
-        /// Names of this cluster, one of which a token must be meant for (`aud`).
+        /// Accepted audiences. A token's `aud` claim must contain at least one of them.
         pub audience: Vec<String> =
             kafka("sasl.oauthbearer.expected.audience", Kind::List).default("").per_mechanism(),
-        /// Whether tokens of any issuer are taken, if no issuer is expected.
+        /// Whether tokens from any issuer are accepted when `sasl.oauthbearer.expected.issuer` is not set.
         pub any_issuer: bool =
             kafka("sasl.oauthbearer.allow.unverified.issuer", Kind::Bool).default("false").per_mechanism(),
-        /// Whether tokens that are meant for others are taken, if no audience is expected.
+        /// Whether tokens for any audience are accepted when `sasl.oauthbearer.expected.audience` is not set.
         pub any_audience: bool =
             kafka("sasl.oauthbearer.allow.unverified.audience", Kind::Bool).default("false").per_mechanism(),
-        /// How many seconds the clocks of the provider and of this machine may differ.
+        /// Allowed difference between the clocks of the identity provider and the broker, in seconds.
         pub clock_skew_s: i64 =
             kafka("sasl.oauthbearer.clock.skew.seconds", NATURAL).default("30").per_mechanism(),
-        /// The claim that names the user.
+        /// Name of the claim that contains the user name.
         pub subject_claim: String =
             kafka("sasl.oauthbearer.sub.claim.name", Kind::Text).default("sub").per_mechanism(),
-        /// The claim that lists the token's scopes.
+        /// Name of the claim that contains the token's scopes.
         pub scope_claim: String =
             kafka("sasl.oauthbearer.scope.claim.name", Kind::Text).default("scope").per_mechanism(),
     }

@@ -18,23 +18,23 @@ pub(crate) struct Accepted {
     pub(crate) until_ms: i64,
 }
 
-/// Why a token is not taken. For the operator: the client is told only that it is invalid.
+/// Why a token is rejected. Only the log gets the reason; the client learns only that the token is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TokenError {
-    #[error("it is no JWT with a signature: {0}")]
+    #[error("it is not a signed JWT: {0}")]
     Malformed(String),
-    #[error("it is signed with a key that the JWKS does not have{}", .0.as_ref().map(|id| format!(": {id:.100?}")).unwrap_or_default())]
+    #[error("its signing key is not in the JWKS{}", .0.as_ref().map(|id| format!(": {id:.100?}")).unwrap_or_default())]
     UnknownKey(Option<String>),
-    #[error("its signature is wrong")]
+    #[error("its signature does not match")]
     Signature,
-    #[error("its issuer is {found}, and sasl.oauthbearer.expected.issuer is '{expected}'")]
+    #[error("its issuer is {found}, but sasl.oauthbearer.expected.issuer is '{expected}'")]
     Issuer { found: Value, expected: String },
-    #[error("it is meant for {found}, and sasl.oauthbearer.expected.audience is '{expected}'")]
+    #[error("its audience is {found}, but sasl.oauthbearer.expected.audience is '{expected}'")]
     Audience { found: Value, expected: String },
-    #[error("it ended {0} s ago")]
-    Ended(i64),
-    #[error("it begins in {0} s: one of the clocks may be wrong")]
-    NotYet(i64),
+    #[error("it expired {0} s ago")]
+    Expired(i64),
+    #[error("it is not valid for another {0} s; check the clocks of this host and of the identity provider")]
+    NotYetValid(i64),
     #[error("its claim '{0}' is missing or malformed")]
     Claim(String),
 }
@@ -84,12 +84,12 @@ impl TokenRules {
         moment_ms(&claim("iat")).ok_or_else(|| malformed("iat"))?;
         let skew_ms = options.clock_skew_s.saturating_mul(1000);
         if until_ms.saturating_add(skew_ms) <= now_ms {
-            return Err(TokenError::Ended((now_ms - until_ms) / 1000));
+            return Err(TokenError::Expired((now_ms - until_ms) / 1000));
         }
         if let Some(begins) = claims.get("nbf") {
             let begins_ms = moment_ms(begins).ok_or_else(|| malformed("nbf"))?;
             if begins_ms.saturating_sub(skew_ms) > now_ms {
-                return Err(TokenError::NotYet((begins_ms - now_ms) / 1000));
+                return Err(TokenError::NotYetValid((begins_ms - now_ms) / 1000));
             }
         }
         // Nothing here goes by scopes, but a token whose scopes cannot be read is not what the site thinks it is.
@@ -162,9 +162,9 @@ mod tests {
     fn clocks_may_differ_a_little() {
         let now = NOW_MS / 1000;
         assert!(checked(&[("exp", json!(now - 29))]).is_ok());
-        assert_eq!(checked(&[("exp", json!(now - 31))]), Err(TokenError::Ended(31)));
+        assert_eq!(checked(&[("exp", json!(now - 31))]), Err(TokenError::Expired(31)));
         assert!(checked(&[("nbf", json!(now + 29))]).is_ok());
-        assert_eq!(checked(&[("nbf", json!(now + 31))]), Err(TokenError::NotYet(31)));
+        assert_eq!(checked(&[("nbf", json!(now + 31))]), Err(TokenError::NotYetValid(31)));
     }
 
     #[test]

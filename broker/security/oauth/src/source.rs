@@ -23,15 +23,15 @@ pub(crate) enum KeySource {
 /// Why keys could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
-    #[error("{0}; check that it exists and that the node's user may read it")]
+    #[error("{0}; check that the file exists and is readable by the node's user")]
     File(#[from] std::io::Error),
-    #[error("{}; check the address, the network, and whether the certificate is trusted", causes(.0))]
+    #[error("{}; check the URL, the network, and whether the server's certificate is trusted", causes(.0))]
     Http(#[source] reqwest::Error),
-    #[error("it answered {0}; check the address")]
+    #[error("the server returned HTTP status {0}; check the URL")]
     Status(reqwest::StatusCode),
-    #[error("it is larger than {MAX_BYTES} bytes; check the address")]
+    #[error("the content is larger than {MAX_BYTES} bytes; check the URL")]
     TooLarge,
-    #[error("{0}; check that it is the provider's 'jwks_uri'")]
+    #[error("{0}; check that the URL is the identity provider's 'jwks_uri'")]
     Content(#[from] KeySetError),
     #[error(transparent)]
     Unfinished(#[from] aquifer_runtime::Unfinished),

@@ -1,7 +1,7 @@
-//! How the web console tells brokers the address of a browser: in the client id.
+//! How the web console passes the address of a browser to brokers: in the client id.
 //!
-//! A request with such a client id must be allowed from both the connection's address and the browser's. The claim can only take
-//! permissions away, so brokers need not verify who makes it.
+//! A request with such a client id must be allowed from both the connection's address and the browser's. The claim can only remove
+//! permissions, so brokers need not verify who makes it.
 
 use std::net::IpAddr;
 

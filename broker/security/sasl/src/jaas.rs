@@ -24,17 +24,19 @@ impl fmt::Debug for LoginModule {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JaasError {
     /// There is no login module.
-    #[error("no login module is named")]
+    #[error("no login module is specified")]
     Empty,
     /// The text is a section of a JAAS file.
-    #[error("it is a section of a JAAS file; give only the login module between the section's braces")]
+    #[error(
+        "the value is a whole section of a JAAS file; specify only the login module between the section's braces"
+    )]
     Section,
     /// A quoted text does not end.
-    #[error("a quoted text does not end")]
+    #[error("a quoted value has no closing quote")]
     OpenQuote,
     /// A module lacks its control flag, or has an unknown one.
     #[error(
-        "behind the name of login module {module} there must be one of required, requisite, sufficient, optional"
+        "the class name of login module {module} must be followed by required, requisite, sufficient or optional"
     )]
     Flag {
         /// Which one, from 1.
@@ -173,11 +175,11 @@ mod tests {
     #[test]
     fn errors_say_what_is_wrong_and_no_secret() {
         let wrong = |text: &str| parse_jaas(text).expect_err("it is wrong").to_string();
-        assert_eq!(wrong(" "), "no login module is named");
+        assert_eq!(wrong(" "), "no login module is specified");
         assert!(wrong("A username=\"b\";").contains("login module 1"));
         assert!(wrong("A required password;").contains("option 1 of login module 1 has no value"));
         assert!(wrong("A required password=secret").contains("semicolon"));
-        assert!(wrong("A required password=\"secret;").contains("does not end"));
+        assert!(wrong("A required password=\"secret;").contains("no closing quote"));
         assert!(!wrong("A required password=secret").contains("secret"));
     }
 }

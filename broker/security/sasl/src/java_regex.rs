@@ -147,7 +147,7 @@ impl<'a> Translator<'a> {
     }
 
     fn escape(&mut self) -> Result<Atom, String> {
-        let letter = self.take().ok_or("it ends with a backslash")?;
+        let letter = self.take().ok_or("the expression ends with a backslash")?;
         let negated = letter.is_ascii_uppercase();
         Ok(match letter {
             'd' | 'D' | 'w' | 'W' | 's' | 'S' if self.unicode_classes => Atom::Set(format!(r"\{letter}")),
@@ -165,7 +165,7 @@ impl<'a> Translator<'a> {
             'e' => Atom::Char('\x1B'),
             'c' => {
                 let control = self.take().and_then(|letter| char::from_u32(u32::from(letter) ^ 0x40));
-                Atom::Char(control.ok_or(r"\c needs a letter")?)
+                Atom::Char(control.ok_or(r"\c must be followed by a letter")?)
             }
             'x' if self.skip("{") => code_point(self.take_until('}')?, 16)?,
             'x' => code_point(self.digits(2, 16), 16)?,
@@ -191,7 +191,7 @@ impl<'a> Translator<'a> {
         let name = if self.skip("{") {
             self.take_until('}')?.to_owned()
         } else {
-            self.take().ok_or(r"\p needs a name")?.to_string()
+            self.take().ok_or(r"\p must be followed by a property name")?.to_string()
         };
         let unicode = match name.as_str() {
             "javaLowerCase" => "Lowercase",

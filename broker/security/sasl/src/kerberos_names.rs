@@ -33,7 +33,7 @@ struct Substitution {
     everywhere: bool,
 }
 
-const FORM: &str = "DEFAULT or RULE:[components:format](pattern)s/from/to/g with /L or /U behind it";
+const FORM: &str = "DEFAULT or RULE:[components:format](pattern)s/from/to/g with an optional /L or /U suffix";
 
 impl KerberosNames {
     /// Reads the rules. `realm` is the one whose principals `DEFAULT` accepts.

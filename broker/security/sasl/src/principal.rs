@@ -1,7 +1,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// Who a connection acts for. Shown as Kafka writes it: `User:alice`.
+/// The user that a connection acts as. Displayed as in Kafka: `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Principal {
     name: Arc<str>,
@@ -13,7 +13,7 @@ impl Principal {
         Self { name: name.into() }
     }
 
-    /// Whoever comes without a login.
+    /// The principal of unauthenticated clients.
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }

@@ -19,14 +19,14 @@ const MOST_ITERATIONS: u32 = 10_000_000;
 /// No channel is bound.
 const HEADER: &str = "n,,";
 
-/// Why a login failed.
+/// Why a SCRAM login failed on the client side.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScramClientError {
     /// The server does not follow the protocol.
     #[error("the server's SCRAM message is malformed")]
     Malformed,
     /// The server refuses, with its reason.
-    #[error("the server refuses: {0}")]
+    #[error("the server rejected the login: {0}")]
     Refused(String),
     /// The server does not know the password either: it may not be the one that it claims to be.
     #[error("the server cannot prove that it knows the password")]

@@ -43,7 +43,7 @@ impl Case {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     /// It is no rule.
-    #[error("'{rule}' is no rule: write {form}")]
+    #[error("'{rule}' is not a valid rule: expected {form}")]
     Malformed {
         /// From where on it makes no sense.
         rule: String,
@@ -51,7 +51,7 @@ pub enum RuleError {
         form: &'static str,
     },
     /// Its regular expression cannot be used.
-    #[error("the regular expression '{pattern}' cannot be used: {reason}")]
+    #[error("the regular expression '{pattern}' is invalid or unsupported: {reason}")]
     Pattern {
         /// The expression.
         pattern: String,
@@ -60,7 +60,8 @@ pub enum RuleError {
     },
 }
 
-const FORM: &str = "DEFAULT or RULE:pattern/replacement/ with L or U behind it, separated by commas";
+const FORM: &str =
+    "comma-separated rules, each DEFAULT or RULE:pattern/replacement/ with an optional L or U suffix";
 
 impl TlsNames {
     /// Reads the option's value.
@@ -193,7 +194,7 @@ mod tests {
     fn wrong_rules_are_named() {
         for wrong in ["default", "RULE:", "RULE:a/b", "DEFAULT/L", "RULE:a/b/L/U", "RULE:a/b/X"] {
             let error = TlsNames::parse(wrong).expect_err(wrong).to_string();
-            assert!(error.contains("is no rule"), "{error}");
+            assert!(error.contains("is not a valid rule"), "{error}");
         }
         let error = TlsNames::parse("RULE:(?=x/b/").expect_err("unclosed group").to_string();
         assert!(error.contains("(?=x"), "{error}");

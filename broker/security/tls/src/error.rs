@@ -10,7 +10,7 @@ const DAY: i64 = 24 * 3600;
 /// From when on a certificate's end is told, in seconds.
 const END_IS_NEAR: i64 = 30 * DAY;
 
-/// Where keys or certificates come from.
+/// The source of keys or certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The option that names or has them.
@@ -40,18 +40,20 @@ pub enum TlsError {
         error: StoreError,
     },
     /// Nothing says which certificate to show.
-    #[error("ssl.keystore.location is missing: a TLS listener needs a key and its certificate")]
+    #[error("ssl.keystore.location is missing: a TLS listener requires a private key and its certificate")]
     NoKeystore,
     /// Clients must have certificates, and nothing says whose.
-    #[error("ssl.truststore.location is missing: ssl.client.auth={0} needs the CAs of clients")]
+    #[error(
+        "ssl.truststore.location is missing: ssl.client.auth={0} requires the CA certificates that sign client certificates"
+    )]
     NoTruststore(String),
     /// A client trusts nobody.
     #[error(
-        "ssl.truststore.location is missing, and the operating system has no CAs: name the CA of the brokers"
+        "ssl.truststore.location is missing, and the operating system has no CA certificates: configure a truststore with the brokers' CA"
     )]
     NoAuthorities,
     /// A protocol, cipher suite or type of store that is not supported.
-    #[error("{option} names '{name}', which is not supported; {known}")]
+    #[error("{option} contains '{name}', which is not supported; {known}")]
     Unknown {
         /// The option.
         option: &'static str,
@@ -61,7 +63,7 @@ pub enum TlsError {
         known: String,
     },
     /// Protocols and cipher suites leave nothing to speak.
-    #[error("ssl.enabled.protocols and ssl.cipher.suites do not go together: {0}")]
+    #[error("ssl.enabled.protocols and ssl.cipher.suites are incompatible: {0}")]
     Protocols(rustls::Error),
     /// Rules for names.
     #[error("ssl.principal.mapping.rules: {0}")]
@@ -79,13 +81,12 @@ pub enum TlsError {
     Validity(#[from] Concern),
 }
 
-/// What is wrong with the time of a certificate. Clients look at it, so the listener goes on with it.
+/// A problem with a certificate's validity period. Clients enforce that period, so the listener continues to use the
+/// certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Concern {
     /// It ends soon.
-    #[error(
-        "{place}: the certificate ends in {days} days: put a new one in its place, it is taken without a restart"
-    )]
+    #[error("{place}: the certificate expires in {days} days: replace it; no restart is needed")]
     EndsSoon {
         /// Where it comes from.
         place: Place,
@@ -94,8 +95,7 @@ pub enum Concern {
     },
     /// It has ended.
     #[error(
-        "{place}: the certificate ended {days} days ago, and clients refuse it: put a new one in its place, it is taken \
-         without a restart"
+        "{place}: the certificate expired {days} days ago, and clients reject it: replace it; no restart is needed"
     )]
     Ended {
         /// Where it comes from.
@@ -105,8 +105,7 @@ pub enum Concern {
     },
     /// It is not good yet.
     #[error(
-        "{place}: the certificate is good only in {days} days, and clients refuse it: put another one in its place, or set \
-         this host's clock"
+        "{place}: the certificate is not valid for another {days} days, and clients reject it: replace it, or correct this host's clock"
     )]
     NotYet {
         /// Where it comes from.

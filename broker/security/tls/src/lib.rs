@@ -1,12 +1,12 @@
-//! TLS for the clients of a listener, configured as Kafka's brokers are; and for clients, configured as Kafka's are.
+//! TLS for client listeners and for Kafka clients, configured with Kafka's `ssl.*` options.
 //!
 //! ```text
-//!   ssl.* options ──> keystore: a chain with its key ──┐
-//!                     truststore: CAs ─────────────────┼──> Tls ── accept ──> a stream, and whom its certificate names
-//!   files that change are read again ──────────────────┘
+//!   ssl.* options ──> keystore: key and certificate chain ──┐
+//!                     truststore: CA certificates ──────────┼──> Tls ── accept ──> stream, principal of the client certificate
+//!   changed files are reloaded ─────────────────────────────┘
 //! ```
 //!
-//! It does not know: requests, what a name may do.
+//! This crate does not know requests or permissions.
 
 mod client;
 mod error;

@@ -3,44 +3,49 @@ use std::path::PathBuf;
 use aquifer_options::{Kind, Secret, Update, kafka, options};
 
 options! {
-    /// How a listener proves itself to clients, and clients to it.
+    /// The TLS options of a listener or a client.
     #[derive(Clone, Debug)]
     pub struct TlsOptions {
-        /// File with the key and the certificates of a TLS listener.
+        /// Keystore file with the private key and the certificate chain of a TLS listener.
         pub keystore: Option<PathBuf> =
             kafka("ssl.keystore.location", Kind::Text).per_listener().update(Update::PerBroker),
-        /// Format of the keystore: `JKS`, `PKCS12` or `PEM`, in upper or lower case. A PEM file has the key and its certificates.
+        /// Format of the keystore: `JKS`, `PKCS12` or `PEM` (case-insensitive). A PEM file must contain both the private key and
+        /// its certificate chain.
         pub keystore_type: String =
             kafka("ssl.keystore.type", Kind::Text).default("JKS").per_listener().update(Update::PerBroker),
-        /// Password of the keystore. PEM files have none.
+        /// Password of the keystore. Not needed for PEM files.
         pub keystore_password: Option<Secret> =
             kafka("ssl.keystore.password", Kind::Secret).per_listener(),
-        /// Password of the key in the keystore, where it has one of its own.
+        /// Password of the private key, if it differs from the password of the keystore.
         pub key_password: Option<Secret> = kafka("ssl.key.password", Kind::Secret).per_listener(),
-        /// The key itself, in PEM, in place of a keystore.
+        /// Private key in PEM format, as an alternative to a keystore file. Requires `ssl.keystore.certificate.chain`.
         pub key: Option<Secret> = kafka("ssl.keystore.key", Kind::Secret).per_listener(),
-        /// The certificates of `ssl.keystore.key`, in PEM, the broker's own first.
+        /// Certificate chain for `ssl.keystore.key` in PEM format, with the broker's certificate first.
         pub chain: Option<Secret> = kafka("ssl.keystore.certificate.chain", Kind::Secret).per_listener(),
-        /// File with the CAs that certificates of clients must come from. An entry that is not a CA is trusted only itself.
+        /// Truststore file with the CA certificates that client certificates are verified against. An entry that is not a CA
+        /// certificate is trusted itself, but certificates that it signs are not.
         pub truststore: Option<PathBuf> =
             kafka("ssl.truststore.location", Kind::Text).per_listener().update(Update::PerBroker),
-        /// Format of the truststore: `JKS`, `PKCS12` or `PEM`, in upper or lower case.
+        /// Format of the truststore: `JKS`, `PKCS12` or `PEM` (case-insensitive).
         pub truststore_type: String =
             kafka("ssl.truststore.type", Kind::Text).default("JKS").per_listener().update(Update::PerBroker),
         /// Password of the truststore. Without it, the integrity of a JKS file is not checked.
         pub truststore_password: Option<Secret> =
             kafka("ssl.truststore.password", Kind::Secret).per_listener(),
-        /// The CAs themselves, in PEM, in place of a truststore.
+        /// Trusted CA certificates in PEM format, as an alternative to a truststore file.
         pub authorities: Option<Secret> = kafka("ssl.truststore.certificates", Kind::Secret).per_listener(),
-        /// Whether clients must have a certificate. `requested`: it counts if they have one.
+        /// Whether clients must present a certificate. With `requested`, a certificate is optional, and is verified if the
+        /// client presents one.
         pub client_auth: String =
             kafka("ssl.client.auth", Kind::Choice(&["none", "requested", "required"])).default("none").per_listener(),
-        /// Versions of TLS that are negotiated. Those older than TLSv1.2 are skipped with a warning.
+        /// Enabled TLS versions. Versions older than TLSv1.2 are ignored with a warning.
         pub protocols: Vec<String> =
             kafka("ssl.enabled.protocols", Kind::List).default("TLSv1.2,TLSv1.3").per_listener(),
-        /// Cipher suites by their IANA names. Unsupported ones are skipped with a warning. By default, all supported suites.
+        /// Enabled cipher suites, by their IANA names. Unsupported suites are ignored with a warning. By default, all supported
+        /// suites are enabled.
         pub cipher_suites: Vec<String> = kafka("ssl.cipher.suites", Kind::List).per_listener(),
-        /// Rules that make a user's name of a certificate's subject: `RULE:pattern/replacement/[LU]` or `DEFAULT`, the first that fits.
+        /// Rules that map the subject of a client certificate to a user name: `RULE:pattern/replacement/[LU]` or `DEFAULT`. The
+        /// first matching rule applies.
         pub names: String =
             kafka("ssl.principal.mapping.rules", Kind::Text).default("DEFAULT").per_listener(),
     }

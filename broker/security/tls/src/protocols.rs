@@ -29,8 +29,11 @@ impl Protocols {
 
     fn select_versions(&mut self, names: &[String]) -> Result<(), TlsError> {
         let option = "ssl.enabled.protocols";
-        let unknown =
-            |name| TlsError::Unknown { option, name, known: "there are TLSv1.2 and TLSv1.3".to_owned() };
+        let unknown = |name| TlsError::Unknown {
+            option,
+            name,
+            known: "the supported protocols are TLSv1.2 and TLSv1.3".to_owned(),
+        };
         let mut obsolete = Vec::new();
         for name in names {
             match name.as_str() {
@@ -53,7 +56,7 @@ impl Protocols {
         self.provider.cipher_suites.retain(|suite| names.contains(&iana_name(suite)));
         let suites = &self.provider.cipher_suites;
         if suites.is_empty() {
-            let known = format!("there are {}", supported.join(", "));
+            let known = format!("the supported cipher suites are {}", supported.join(", "));
             return Err(TlsError::Unknown { option, name: names.join(","), known });
         }
         // A version without a cipher suite must not be negotiated: the handshake would fail instead of using the other version.
@@ -67,9 +70,8 @@ impl Protocols {
     fn note_skipped(&mut self, option: &str, skipped: &[&str]) {
         if !skipped.is_empty() {
             let skipped = skipped.join(", ");
-            self.notices.push(format!(
-                "{option}: not supported, and never negotiated: {skipped}; the other entries apply"
-            ));
+            self.notices
+                .push(format!("{option}: ignoring unsupported entries: {skipped}; the other entries apply"));
         }
     }
 }

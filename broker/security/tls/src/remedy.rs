@@ -11,10 +11,11 @@ pub fn remedy(error: &io::Error) -> Option<&'static str> {
         Error::InvalidCertificate(
             Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
         ) => Some(
-            "connect to a name that the certificate has, or accept every name: ssl.endpoint.identification.algorithm=",
+            "connect to a host name that the certificate lists, or disable host name verification with an empty \
+             ssl.endpoint.identification.algorithm",
         ),
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            Some("that port speaks no TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT")
+            Some("the port does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT")
         }
         Error::AlertReceived(
             AlertDescription::CertificateRequired
@@ -22,7 +23,7 @@ pub fn remedy(error: &io::Error) -> Option<&'static str> {
             | AlertDescription::UnknownCA
             | AlertDescription::CertificateUnknown
             | AlertDescription::HandshakeFailure,
-        ) => Some("the broker wants a certificate that it trusts: ssl.keystore.location"),
+        ) => Some("the broker requires a client certificate that it trusts: set ssl.keystore.location"),
         _ => None,
     }
 }

@@ -55,21 +55,22 @@ pub enum StoreError {
     #[error("cannot be read: {0}{remedy}", remedy = unreadable(.0))]
     Io(#[from] std::io::Error),
     /// It is not what the options say.
-    #[error("is no {expected} file: set the type to what it is")]
+    #[error("is not a {expected} file: set ssl.keystore.type or ssl.truststore.type to the file's format")]
     OtherFormat {
         /// The format in force.
         expected: &'static str,
     },
     /// It is damaged.
-    #[error("is damaged: make it anew, or bring it again from where it was made")]
+    #[error("is corrupt: create the file again, or copy it again from its source")]
     Malformed,
     /// The password does not open it.
     #[error(
-        "is not opened by its password (ssl.keystore.password, ssl.truststore.password), or is damaged; `keytool -list -keystore FILE` tells which"
+        "has a different password than configured (ssl.keystore.password, ssl.truststore.password), or is corrupt; check with \
+         `keytool -list -keystore FILE`"
     )]
     Password,
     /// The password does not open the key.
-    #[error("has a key that its password does not open: set ssl.key.password")]
+    #[error("has a private key that the configured password does not decrypt: set ssl.key.password")]
     KeyPassword,
     /// The key is in a form that cannot be read.
     #[error(
@@ -86,12 +87,12 @@ pub enum StoreError {
     #[error(transparent)]
     Entry(#[from] UnusableEntry),
     /// There is no key.
-    #[error("has no private key with a certificate: put both into it, the broker's own certificate first")]
+    #[error(
+        "has no private key with a certificate: add the key and its certificate chain, with the broker's certificate first"
+    )]
     NoKey,
     /// There is no certificate.
-    #[error(
-        "has no certificate to trust: put the CA into it as a trusted certificate (`keytool -importcert`)"
-    )]
+    #[error("has no trusted certificate: import the CA certificate (`keytool -importcert`)")]
     NoAuthority,
 }
 
@@ -99,9 +100,10 @@ pub enum StoreError {
 fn unreadable(error: &std::io::Error) -> &'static str {
     match error.kind() {
         std::io::ErrorKind::PermissionDenied => {
-            "; let the node's user read it, as by `chown root:aquifer FILE` and `chmod 640 FILE`, and enter its directories"
+            "; give the node's user read access to the file (for example with `chown root:aquifer FILE` and `chmod 640 FILE`) \
+             and access to its directories"
         }
-        std::io::ErrorKind::NotFound => "; correct the option, or put the file there",
+        std::io::ErrorKind::NotFound => "; correct the path, or create the file",
         _ => "",
     }
 }

@@ -147,18 +147,18 @@ impl Tls {
             present.overrides.as_ref().is_some_and(|old| old.has_truststore_of(&overrides));
         match load(&self.options, overrides) {
             Ok(new) => {
-                info!(ends_at = new.validity.1, "took new TLS certificates: {}", new.place);
+                info!(ends_at = new.validity.1, "reloaded TLS certificates: {}", new.place);
                 *self.loaded.lock() = Arc::new(new);
                 true
             }
             // Files may be half-way through being replaced: the next look tries again.
             Err(error) if keeps_truststore => {
-                warn!("the changed TLS certificates cannot be used, the old ones stay: {error}");
+                warn!("cannot load the changed TLS certificates; the previous ones remain in use: {error}");
                 false
             }
             Err(error) => {
                 warn!(
-                    "the dynamic TLS configs cannot be applied, the listener's own certificate stays: {error}"
+                    "cannot apply the dynamic TLS configs; the listener's current certificate remains in use: {error}"
                 );
                 self.replace_truststore(&options, &present);
                 false

@@ -65,9 +65,9 @@ fn what_is_wrong_is_told_with_file_reason_and_remedy() {
     }
     let (_dir, pem) = written(&(key + &certificate));
     let as_pkcs12 = TlsOptions { keystore_type: "PKCS12".to_owned(), ..pem.clone() };
-    assert!(refused(as_pkcs12).contains("set the type to what it is"));
+    assert!(refused(as_pkcs12).contains("truststore.type to the file's format"));
     let missing = refused(options(Path::new("/nowhere/keystore.pem")));
-    assert!(missing.contains("/nowhere/keystore.pem") && missing.contains("put the file there"), "{missing}");
+    assert!(missing.contains("/nowhere/keystore.pem") && missing.contains("or create the file"), "{missing}");
     let asks = TlsOptions { client_auth: "required".to_owned(), ..pem };
     assert!(refused(asks).contains("ssl.truststore.location is missing"));
 }
@@ -108,7 +108,7 @@ fn a_certificate_that_clients_refuse_is_told() {
     assert_eq!(concern(-1, 400), None);
     assert!(matches!(concern(-1, 10), Some(soon @ Concern::EndsSoon { .. }) if !soon.is_refused()));
     let ended = concern(-9, -5).expect("it has ended");
-    assert!(ended.is_refused() && ended.to_string().contains("ended 5 days ago"), "{ended}");
+    assert!(ended.is_refused() && ended.to_string().contains("expired 5 days ago"), "{ended}");
     assert!(matches!(concern(5, 9), Some(Concern::NotYet { .. })));
 }
 

@@ -293,7 +293,7 @@ async fn keys_are_read_in_each_form() {
     }
     assert!(refusal(with("rsa", "pkey -traditional -aes256", "right")).contains("openssl pkcs8 -topk8"));
     let other_type = TlsOptions { keystore_type: "JCEKS".to_owned(), ..with("rsa", "pkey", "") };
-    assert!(refusal(other_type).contains("ssl.keystore.type names 'JCEKS'"));
+    assert!(refusal(other_type).contains("ssl.keystore.type contains 'JCEKS'"));
 }
 
 #[tokio::test]

@@ -124,7 +124,7 @@ mod tests {
     fn the_expiry_of_the_internal_certificate_is_reported() {
         let (valid, soon, expired) = (ending_in(400), ending_in(5), ending_in(-2));
         assert!(valid.problems.is_empty() && valid.notices.is_empty(), "{valid:?}");
-        assert!(soon.problems.is_empty() && soon.notices[0].contains("ends in"), "{soon:?}");
-        assert!(expired.problems[0].contains("ended 2 days ago"), "{expired:?}");
+        assert!(soon.problems.is_empty() && soon.notices[0].contains("expires in"), "{soon:?}");
+        assert!(expired.problems[0].contains("expired 2 days ago"), "{expired:?}");
     }
 }

@@ -1,6 +1,6 @@
-//! The door to what a request names: it opens for those who may do what they ask for.
+//! Authorizes access to the resources that a request names.
 //!
-//! Who may not hears the same whether a topic exists or not. An id is no secret, a name is.
+//! Without permission, a client gets the same error whether or not a topic exists. Topic ids are not secret; topic names are.
 
 use std::sync::Arc;
 
@@ -22,7 +22,12 @@ pub(crate) fn warn_of_unmatchable_acls(image: &Image) {
         image.security().acls.iter().filter_map(|acl| Some((acl, acl.host.parse::<AclHost>().err()?)));
     if let Some((acl, error)) = invalid.next() {
         let (principal, resource, count) = (&acl.principal, &acl.resource_name, 1 + invalid.count());
-        warn!(count, principal, resource, "stored ACLs have no effect, replace them; the first one: {error}");
+        warn!(
+            count,
+            principal,
+            resource,
+            "some stored ACLs have no effect and should be replaced; in the first of them, {error}"
+        );
     }
 }
 

@@ -18,24 +18,24 @@ const KIB: i64 = 1 << 10;
 const INT: i64 = i32::MAX as i64;
 
 options! {
-    /// What the Kafka server needs to know.
+    /// The configuration of the Kafka server.
     #[derive(Clone, Debug)]
     pub struct ServerConfig {
-        /// Partitions of a topic that is created without a number.
+        /// Default number of partitions for a new topic.
         pub default_partitions: i32 = kafka("num.partitions", POSITIVE).default("1"),
-        /// Nominal replication factor of a topic that is created without one. Clients see as many replicas as there are
-        /// brokers for it; copies are the storage's business.
+        /// Default replication factor for a new topic. The factor is nominal: it sets the number of replicas that clients see,
+        /// up to the number of brokers, and does not affect how data is stored.
         pub default_replication_factor: i16 = kafka("default.replication.factor", POSITIVE).default("1"),
-        /// Whether a Metadata request may create a topic, if the client also allows it.
+        /// Whether a Metadata request for an unknown topic creates the topic, if the client also allows that.
         pub auto_create_topics: bool = kafka("auto.create.topics.enable", Kind::Bool).default("true"),
-        /// Whether topics can be deleted by clients. DeleteTopics is answered with TOPIC_DELETION_DISABLED if not.
+        /// Whether clients can delete topics. If false, DeleteTopics fails with TOPIC_DELETION_DISABLED.
         pub delete_topics: bool = kafka("delete.topic.enable", Kind::Bool).default("true"),
-        /// Partitions of `__consumer_offsets`. It must not change once the topic exists.
+        /// Number of partitions of `__consumer_offsets`. Must not change after the topic is created.
         pub offsets_topic_partitions: i32 = kafka("offsets.topic.num.partitions", POSITIVE).default("50"),
         /// Nominal replication factor of `__consumer_offsets`.
         pub offsets_topic_replication_factor: i16 =
             kafka("offsets.topic.replication.factor", Kind::Int { min: 1, max: 32767 }).default("3"),
-        /// Partitions of `__transaction_state`. It must not change once the topic exists.
+        /// Number of partitions of `__transaction_state`. Must not change after the topic is created.
         pub transactions_topic_partitions: i32 =
             kafka("transaction.state.log.num.partitions", POSITIVE).default("50"),
         /// Nominal replication factor of `__transaction_state`.
@@ -65,14 +65,15 @@ options! {
     /// Delegation tokens (KIP-48).
     #[derive(Clone, Debug)]
     pub struct TokenOptions {
-        /// The secret from which those of delegation tokens are made; the same on every node. Without it there are no such tokens, and with
-        /// another one those that are there are void.
+        /// Secret key from which the HMACs of delegation tokens are derived. Must be the same on every node. If it is not set,
+        /// delegation tokens are disabled. Changing it invalidates all existing tokens.
         pub secret: Option<Secret> = kafka("delegation.token.secret.key", Kind::Secret),
-        /// How long a delegation token lives at most, however often it is renewed.
+        /// Maximum lifetime of a delegation token, including renewals.
         pub max_lifetime_ms: i64 = kafka("delegation.token.max.lifetime.ms", MILLIS).default("604800000"),
-        /// How long a delegation token lives unless it is renewed.
+        /// Time after which a delegation token expires unless it is renewed.
         pub lifetime_ms: i64 = kafka("delegation.token.expiry.time.ms", MILLIS).default("86400000"),
-        /// How often delegation tokens that have ended are removed from the metadata. Nobody can log in with them before that either.
+        /// Interval at which expired delegation tokens are removed from the metadata. An expired token cannot be used even
+        /// before it is removed.
         pub check_interval: Duration =
             kafka("delegation.token.expiry.check.interval.ms", MILLIS).default("3600000"),
     }
@@ -82,21 +83,21 @@ options! {
     /// Limits on new connections. They can change while the broker runs, so they are read for each connection.
     #[derive(Clone, Debug)]
     pub struct ConnectionLimits {
-        /// Connections accepted at once. At the limit a new connection replaces one that has not logged in yet, or is closed if there is
-        /// none. A listener may have a lower limit of its own.
+        /// Maximum number of client connections. At the limit, a new connection replaces one that has not authenticated yet, or
+        /// is closed if there is none. A listener can have a lower limit of its own.
         pub all: usize = kafka("max.connections", POSITIVE)
             .default("10000")
             .update(Update::ClusterWide)
             .per_listener(),
-        /// Connections accepted at once from one address. With 0, only the addresses of `max.connections.per.ip.overrides` can
-        /// connect.
+        /// Maximum number of connections from one IP address. With 0, only the addresses in `max.connections.per.ip.overrides`
+        /// can connect.
         pub per_ip: usize =
             kafka("max.connections.per.ip", NATURAL).default("2147483647").update(Update::ClusterWide),
-        /// Addresses with another limit than `max.connections.per.ip`, such as `192.0.2.7:100,192.0.2.8:200`. Host
-        /// names are not resolved: a lower limit for one is refused, and a higher limit causes a warning.
+        /// Per-address overrides of `max.connections.per.ip`, such as `192.0.2.7:100,192.0.2.8:200`. Host names are not
+        /// resolved: an entry with a host name is rejected if it would lower the limit, and is ignored with a warning otherwise.
         pub overrides: PerAddress = kafka("max.connections.per.ip.overrides", Kind::List).default(""),
-        /// New connections per second; further ones wait until they are accepted. A listener may have a lower limit of its own.
-        /// Addresses have quotas as well: `kafka-configs.sh --entity-type ips`.
+        /// Maximum number of new connections per second; further connections wait to be accepted. A listener can have a lower
+        /// limit of its own. For quotas per IP address, use `kafka-configs.sh --entity-type ips`.
         pub creation_rate: u32 = kafka("max.connection.creation.rate", POSITIVE)
             .default("2147483647")
             .update(Update::ClusterWide)
@@ -115,10 +116,10 @@ options! {
     /// Limits on attempts to log in with SASL.
     #[derive(Clone, Copy, Debug)]
     pub struct LoginLimits {
-        /// How long the answer to a failed login is delayed, which slows down password guessing.
+        /// Delay before the response to a failed authentication, which slows down password guessing.
         pub failure_delay: Duration = kafka("connection.failed.authentication.delay.ms", NATURAL).default("100"),
-        /// The largest request accepted from a client that has not logged in yet, in bytes. Values above the default count as
-        /// the default.
+        /// Maximum size of a request from a client that has not authenticated yet, in bytes. A value above the default is
+        /// treated as the default.
         pub max_request_bytes: usize =
             kafka("sasl.server.max.receive.size", POSITIVE).default("524288").per_listener(),
     }
@@ -168,7 +169,7 @@ impl FromValue for PerAddress {
         let entries = Vec::from_value(value)?;
         let parsed: Result<Vec<_>, _> = entries.iter().map(|entry| parse(entry).ok_or(entry)).collect();
         parsed.map(|known| Self(known.into_iter().flatten().collect())).map_err(|entry| {
-            format!("IP addresses, each with a number, such as 192.0.2.7:100; '{entry}' is something else")
+            format!("ADDRESS:LIMIT pairs such as 192.0.2.7:100; '{entry}' does not have that form")
         })
     }
 }
@@ -177,30 +178,30 @@ options! {
     /// Named limits on connections and requests.
     #[derive(Clone, Debug)]
     pub struct Limits {
-        /// The largest request accepted, in bytes; a larger one closes the connection.
+        /// Maximum size of a request, in bytes. A larger request closes the connection.
         pub max_request_bytes: usize =
             kafka("socket.request.max.bytes", Kind::Bytes { min: KIB, max: INT }).default("104857600"),
-        /// Memory for requests that are being read or answered, over all connections, in bytes. When it is used up, reading
-        /// pauses. At least `socket.request.max.bytes`, to which the default is raised if necessary. This memory is always bounded:
-        /// Kafka's -1 selects the default.
+        /// Memory for requests that are being read or handled, across all connections, in bytes. When it is exhausted, the
+        /// broker pauses reading. Must be at least `socket.request.max.bytes`; the default is raised to that if necessary. This
+        /// memory is always bounded: -1, which means unlimited in Kafka, selects the default.
         pub request_memory_bytes: usize =
             kafka("queued.max.request.bytes", Kind::Bytes { min: -1, max: i64::MAX }).default("134217728"),
-        /// A connection without a request for this long is closed, and one whose client takes nothing of a reply. -1: idle
-        /// connections stay open, and a reply may wait for 10 minutes.
+        /// A connection is closed if the client sends no request, or reads nothing of a pending response, for this long. With
+        /// -1, idle connections stay open, and a pending response waits for up to 10 minutes.
         pub idle: Duration = kafka("connections.max.idle.ms", aquifer_options::long(-1)).default("600000"),
-        /// Fetch sessions (KIP-227) kept at once.
+        /// Maximum number of incremental fetch sessions (KIP-227).
         pub max_fetch_sessions: usize =
             kafka("max.incremental.fetch.session.cache.slots", NATURAL).default("1000"),
-        /// Memory for all fetch sessions, in bytes; a partition in a session takes about 350. One session may use a quarter of it.
-        /// A consumer whose session does not fit is served with full fetch requests.
+        /// Memory for all fetch sessions, in bytes. Each partition in a session uses about 350 bytes, and one session can use a
+        /// quarter of the total. A consumer whose session does not fit falls back to full fetch requests.
         pub fetch_session_bytes: usize =
             ours("memory.fetch.sessions.bytes", Kind::Bytes { min: 1 << 20, max: i64::MAX }).default("64MiB"),
-        /// The most a Fetch response carries, in bytes, whatever the client asks for; the first batch is always sent whole
-        /// (KIP-74).
+        /// Maximum size of the records in a Fetch response, in bytes, even if the client requests more. The first batch is
+        /// always returned in full (KIP-74).
         pub fetch_max_bytes: usize =
             kafka("fetch.max.bytes", Kind::Bytes { min: KIB, max: INT }).default("57671680"),
-        /// Memory for fetched records that consumers have not taken yet, over all connections, in bytes. One half is for
-        /// what the caches hold, the other for what the object store is asked for. When it is used up, fetches get less or
+        /// Memory for fetched records that have not been sent to consumers yet, across all connections, in bytes. Half is for
+        /// records from the caches, and half for reads from the object store. When it is exhausted, fetches return less data or
         /// wait.
         pub fetch_memory_bytes: usize =
             ours("memory.fetch.bytes", Kind::Bytes { min: 16 << 20, max: i64::MAX }).default("128MiB"),

@@ -67,7 +67,7 @@ pub(crate) enum ConnectionError {
     #[error("cannot open the connection: {0}")]
     Opening(io::Error),
     /// The same, for no reason that is known.
-    #[error("the connection was not open after {OPENING_LIMIT:?}")]
+    #[error("the TLS handshake did not complete within {OPENING_LIMIT:?}")]
     NeverOpened,
     /// The client did not log in before the deadline.
     #[error("the client did not log in within {0:?}")]
@@ -90,14 +90,14 @@ pub(crate) enum ConnectionError {
     #[error(transparent)]
     Session(#[from] SessionError),
     /// Writing failed.
-    #[error("cannot send a reply: {0}")]
+    #[error("cannot send a response: {0}")]
     Write(io::Error),
     /// The peer reads nothing.
-    #[error("the peer read none of its replies for {0:?}")]
+    #[error("the client did not read its responses for {0:?}")]
     SlowReader(Duration),
     /// The peer reads so slowly that others waited for the memory of its replies.
     #[error(
-        "the peer read less than {} bytes in {:?} while others waited for the memory of its replies",
+        "the client read less than {} bytes in {:?} while other connections waited for the memory that its responses hold",
         HURRY.bytes,
         HURRY.every
     )]
@@ -114,12 +114,12 @@ impl ConnectionError {
     }
 }
 
-/// What a request asks for, as its header says, and when it came.
+/// The API and the arrival time of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asked {
-    /// Kafka's key of the API; -1 if it does not say.
+    /// The API key; -1 if the frame has none.
     pub(crate) key: i16,
-    /// The same for its version.
+    /// The API version; -1 if the frame has none.
     pub(crate) version: i16,
     /// When it was read.
     pub(crate) at: Instant,

@@ -46,10 +46,10 @@ pub(crate) enum FrameError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The peer closed in the middle of a frame.
-    #[error("the peer closed in the middle of a request")]
+    #[error("the client disconnected in the middle of a request")]
     Truncated,
     /// The announced size is negative or beyond `socket.request.max.bytes`.
-    #[error("a request of {size} bytes was announced; socket.request.max.bytes is {limit}")]
+    #[error("invalid request size of {size} bytes: socket.request.max.bytes is {limit}")]
     Size {
         /// As announced.
         size: i32,
@@ -58,18 +58,18 @@ pub(crate) enum FrameError {
     },
     /// The announced size is negative or beyond what a login may take.
     #[error(
-        "a request of {0} bytes was announced before the login, and sasl.server.max.receive.size is {1}; check the client's security.protocol"
+        "invalid request size of {0} bytes before authentication: sasl.server.max.receive.size is {1}; check the client's security.protocol"
     )]
     SizeBeforeLogin(i32, usize),
     /// Nothing arrived for the idle time.
-    #[error("no request for {0:?}")]
+    #[error("the connection was idle for {0:?} (connections.max.idle.ms)")]
     Idle(Duration),
     /// A frame began and did not go on.
-    #[error("a request stopped arriving for {0:?}")]
+    #[error("the client sent part of a request and then nothing for {0:?}")]
     Stalled(Duration),
     /// It came so slowly that others waited for its memory.
     #[error(
-        "a request brought less than {} bytes in {:?} while others waited for its memory",
+        "the client sent less than {} bytes of a request in {:?} while other connections waited for request memory",
         .0.bytes,
         .0.every
     )]
@@ -307,10 +307,10 @@ mod tests {
     #[tokio::test]
     async fn sizes_out_of_range_and_cut_frames_are_errors() {
         for (bytes, text) in [
-            ((-1i32).to_be_bytes().to_vec(), "a request of -1 bytes was announced"),
-            (i32::MAX.to_be_bytes().to_vec(), "a request of 2147483647 bytes was announced"),
-            (vec![0, 0], "the peer closed in the middle"),
-            (vec![0, 0, 0, 9, 1], "the peer closed in the middle"),
+            ((-1i32).to_be_bytes().to_vec(), "invalid request size of -1 bytes"),
+            (i32::MAX.to_be_bytes().to_vec(), "invalid request size of 2147483647 bytes"),
+            (vec![0, 0], "the client disconnected in the middle"),
+            (vec![0, 0, 0, 9, 1], "the client disconnected in the middle"),
         ] {
             let mut reader =
                 FrameReader::new(&bytes[..], &limits(), RequestMemory::new(1 << 20), Slabs::default());

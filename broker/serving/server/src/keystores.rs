@@ -83,9 +83,9 @@ impl Keystores {
             let tls = tls.clone();
             let checked =
                 blocking(move || tls.check_overrides(overrides).map_err(|error| error.to_string())).await;
-            checked
-                .unwrap_or_else(|error| Err(error.to_string()))
-                .map_err(|error| invalid(format!("The listener keeps its certificates: {prefix}{error}")))?;
+            checked.unwrap_or_else(|error| Err(error.to_string())).map_err(|error| {
+                invalid(format!("The listener keeps its current certificates: {prefix}{error}"))
+            })?;
         }
         Ok(Affected(changed.into_values().collect()))
     }
@@ -100,7 +100,7 @@ impl Affected {
     pub(crate) async fn reload(self) {
         for tls in self.0 {
             if let Err(error) = blocking(move || tls.look()).await {
-                warn!("could not reload the TLS certificates; the next periodic check does: {error}");
+                warn!("could not reload the TLS certificates; the next periodic check will retry: {error}");
             }
         }
     }
@@ -109,7 +109,7 @@ impl Affected {
 fn no_such_listener(name: &str, listeners: &BTreeMap<String, Arc<Tls>>) -> Failure {
     let prefixes: Vec<_> = listeners.keys().map(String::as_str).collect();
     invalid(format!(
-        "Cannot update {name} dynamically: it needs the prefix of one of this broker's TLS listeners for clients [{}]. The \
+        "Cannot update {name} dynamically: the name must start with the prefix of one of this broker's TLS client listeners [{}]. The \
          internal port and the HTTP port reload their files when the files change.",
         prefixes.join(", ")
     ))

@@ -169,7 +169,7 @@ pub(crate) async fn accept(server: Server, listener: Listener) -> Result<(), std
                 }
             }
             Err(error) => {
-                warn!(listener = %name, %error, "cannot accept a connection; trying again");
+                warn!(listener = %name, %error, "cannot accept a connection; retrying");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -179,7 +179,7 @@ pub(crate) async fn accept(server: Server, listener: Listener) -> Result<(), std
 fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStream, peer: SocketAddr) {
     // Replies are gathered by us; Nagle would only delay them.
     if let Err(error) = socket.set_nodelay(true) {
-        info!(%peer, %error, "a connection ended before it began");
+        info!(%peer, %error, "dropped a new connection: cannot set TCP_NODELAY");
         return;
     }
     // An IPv4 client of a socket for both is known by its IPv4 address.

@@ -31,16 +31,16 @@ const SAMPLES: Kind = Kind::Int { min: 1, max: 1000 };
 const SECONDS: Kind = Kind::Int { min: 1, max: 3600 };
 
 options! {
-    /// For how long clients can save up what their quotas allow.
+    /// The windows over which quotas are enforced.
     #[derive(Clone, Debug)]
     pub struct QuotaWindows {
-        /// What a client's quota allows in so many samples may be used in one burst.
+        /// Number of samples in the window of client quotas. A client can use the quota of one whole window in a single burst.
         pub samples: u32 = kafka("quota.window.num", SAMPLES).default("11"),
-        /// Length of one of these samples, in seconds.
+        /// Length of each sample in the window of client quotas, in seconds.
         pub sample_seconds: u32 = kafka("quota.window.size.seconds", SECONDS).default("1"),
-        /// The same as `quota.window.num` for `controller_mutation_rate`, the quota of partitions that are created and deleted.
+        /// Number of samples in the window of `controller_mutation_rate`, the quota on creating and deleting partitions.
         pub mutation_samples: u32 = kafka("controller.quota.window.num", SAMPLES).default("11"),
-        /// Length of one of these samples, in seconds.
+        /// Length of each sample in the window of `controller_mutation_rate`, in seconds.
         pub mutation_sample_seconds: u32 =
             kafka("controller.quota.window.size.seconds", SECONDS).default("1"),
     }

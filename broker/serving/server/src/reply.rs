@@ -153,7 +153,7 @@ pub(crate) fn encode<M: Encodable>(
     if !pause.is_zero() {
         builder.patch_throttle_time(place, header.tagged);
     }
-    builder.finish().ok_or_else(|| format!("a response of {size} bytes does not fit a frame"))
+    builder.finish().ok_or_else(|| format!("a response of {size} bytes exceeds the maximum frame size"))
 }
 
 /// Encodes a message without a header, for several replies.
@@ -169,7 +169,9 @@ pub(crate) fn body<M: Encodable>(version: i16, message: &M) -> Result<Bytes, Str
 fn size_of<M: Encodable>(version: i16, message: &M) -> Result<usize, String> {
     let size = message.compute_size(version).map_err(|error| error.to_string())?;
     if size > MAX_BYTES {
-        return Err(format!("it would have {size} bytes, more than {MAX_BYTES}: ask for less at a time"));
+        return Err(format!(
+            "its size of {size} bytes exceeds the limit of {MAX_BYTES}: request less data at a time"
+        ));
     }
     Ok(size)
 }

@@ -78,8 +78,11 @@ impl Tokens {
                 }
                 let count = changes.len();
                 match services.metadata.propose(AlterTokens { changes }).await {
-                    Ok(_) => info!(count, "removed delegation tokens that have ended"),
-                    Err(error) => info!(count, "delegation tokens that have ended stay for now: {error}"),
+                    Ok(_) => info!(count, "removed expired delegation tokens"),
+                    Err(error) => info!(
+                        count,
+                        "could not remove expired delegation tokens; the next check will retry: {error}"
+                    ),
                 }
             }
         };
