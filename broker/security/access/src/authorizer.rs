@@ -7,7 +7,7 @@ use crate::{Operation, Resource};
 
 /// The origin of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker<'a> {
+pub struct Requester<'a> {
     /// The authenticated user.
     pub principal: &'a Principal,
     /// The client's address.
@@ -19,12 +19,12 @@ pub struct Asker<'a> {
 /// It is asked for each resource of each request, on the threads that serve clients: an answer comes from memory, at once. An answer
 /// holds for this request; the next one asks again, so that changed rules hold for connections that are open.
 pub trait Authorizer: fmt::Debug + Send + Sync {
-    /// Whether `asker` may do this now.
-    fn allows(&self, asker: Asker<'_>, operation: Operation, resource: Resource<'_>) -> bool;
+    /// Whether `requester` may do this now.
+    fn allows(&self, requester: Requester<'_>, operation: Operation, resource: Resource<'_>) -> bool;
 
-    /// Whether `asker` may do this with some resource of that kind. `kind` has the name that means all, `*`.
-    fn allows_any(&self, asker: Asker<'_>, operation: Operation, kind: Resource<'_>) -> bool {
-        self.allows(asker, operation, kind)
+    /// Whether `requester` may do this with some resource of that kind. `kind` has the name that means all, `*`.
+    fn allows_any(&self, requester: Requester<'_>, operation: Operation, kind: Resource<'_>) -> bool {
+        self.allows(requester, operation, kind)
     }
 
     /// Whether it decides by the cluster's ACLs, so that they can be read and changed.
@@ -32,8 +32,8 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
         false
     }
 
-    /// Whether `asker` may do everything with every resource. All such principals may be given the same answer.
-    fn is_unlimited(&self, asker: Asker<'_>) -> bool;
+    /// Whether `requester` may do everything with every resource. All such principals may be given the same answer.
+    fn is_unlimited(&self, requester: Requester<'_>) -> bool;
 }
 
 /// Everybody may do everything: a cluster without an authorizer.
@@ -41,11 +41,11 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
 pub struct AllowAll;
 
 impl Authorizer for AllowAll {
-    fn allows(&self, _: Asker<'_>, _: Operation, _: Resource<'_>) -> bool {
+    fn allows(&self, _: Requester<'_>, _: Operation, _: Resource<'_>) -> bool {
         true
     }
 
-    fn is_unlimited(&self, _: Asker<'_>) -> bool {
+    fn is_unlimited(&self, _: Requester<'_>) -> bool {
         true
     }
 }

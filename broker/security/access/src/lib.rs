@@ -18,7 +18,7 @@ mod resource;
 mod rules;
 
 pub use acl_host::{AclHost, InvalidAclHost};
-pub use authorizer::{AllowAll, Asker, Authorizer};
+pub use authorizer::{AllowAll, Authorizer, Requester};
 pub use bucket::{Allowance, Bucket};
 pub use new_user::{NewUser, NewUserError, SALT_BYTES, scram_keys};
 pub use operation::Operation;

@@ -125,7 +125,9 @@ fn parse(text: &str) -> Result<(NewUser, &str), &'static str> {
             "salt" => salt = Some(decode(value, "salt must be base64-encoded")?),
             "saltedpassword" => salted = Some(decode(value, "saltedpassword must be base64-encoded")?),
             _ => {
-                return Err("unknown key; valid keys are name, password, iterations, salt and saltedpassword");
+                return Err(
+                    "unknown key; valid keys are name, password, iterations, salt and saltedpassword",
+                );
             }
         }
         match behind.strip_prefix(',') {

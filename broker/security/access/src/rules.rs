@@ -8,7 +8,7 @@ use aquifer_image::{Acl, Image};
 use aquifer_types::LogIndex;
 use parking_lot::RwLock;
 
-use crate::{AclHost, Asker, Authorizer, Operation, Resource};
+use crate::{AclHost, Authorizer, Operation, Requester, Resource};
 
 /// Kafka's numbers in ACLs.
 pub mod acl {
@@ -76,22 +76,24 @@ impl AclAuthorizer {
 }
 
 impl Authorizer for AclAuthorizer {
-    fn allows(&self, asker: Asker<'_>, operation: Operation, resource: Resource<'_>) -> bool {
-        self.is_unlimited(asker)
-            || self.index().decide(asker, operation, resource).unwrap_or(self.config.allow_if_none)
+    fn allows(&self, requester: Requester<'_>, operation: Operation, resource: Resource<'_>) -> bool {
+        self.is_unlimited(requester)
+            || self.index().decide(requester, operation, resource).unwrap_or(self.config.allow_if_none)
     }
 
-    fn allows_any(&self, asker: Asker<'_>, operation: Operation, kind: Resource<'_>) -> bool {
+    fn allows_any(&self, requester: Requester<'_>, operation: Operation, kind: Resource<'_>) -> bool {
         // `kind` is named `*`: rules for all names decide first, and without any the default does.
-        self.allows(asker, operation, kind) || self.index().allows_some(asker, operation, kind.number())
+        self.allows(requester, operation, kind)
+            || self.index().allows_some(requester, operation, kind.number())
     }
 
     fn keeps_acls(&self) -> bool {
         true
     }
 
-    fn is_unlimited(&self, asker: Asker<'_>) -> bool {
-        !self.config.super_users.is_empty() && self.config.super_users.contains(&asker.principal.to_string())
+    fn is_unlimited(&self, requester: Requester<'_>) -> bool {
+        !self.config.super_users.is_empty()
+            && self.config.super_users.contains(&requester.principal.to_string())
     }
 }
 
@@ -142,16 +144,16 @@ impl Index {
     }
 
     /// One rule that denies is enough; without one, one that allows. `None` if no ACL names the resource.
-    fn decide(&self, asker: Asker<'_>, operation: Operation, resource: Resource<'_>) -> Option<bool> {
+    fn decide(&self, requester: Requester<'_>, operation: Operation, resource: Resource<'_>) -> Option<bool> {
         let (kind, name) = (self.kinds.get(&resource.number())?, resource.name());
         let beginnings = kind.lengths.iter().filter_map(|length| name.get(..*length));
         let prefixed = beginnings.filter_map(|beginning| kind.prefixed.get(beginning));
         let literal = [name, acl::ANY].into_iter().filter_map(|name| kind.literal.get(name));
         let (mut named, mut allowed) = (false, false);
-        let principal = asker.principal.to_string();
+        let principal = requester.principal.to_string();
         for rule in prefixed.chain(literal).flatten() {
             named = true;
-            if rule.concerns(&principal, asker.host, operation) {
+            if rule.concerns(&principal, requester.host, operation) {
                 if !rule.allows {
                     return Some(false);
                 }
@@ -162,12 +164,12 @@ impl Index {
     }
 
     /// Whether a rule allows this for a name, or for names, that no rule denies.
-    fn allows_some(&self, asker: Asker<'_>, operation: Operation, kind: i8) -> bool {
+    fn allows_some(&self, requester: Requester<'_>, operation: Operation, kind: i8) -> bool {
         let Some(kind) = self.kinds.get(&kind) else { return false };
-        let principal = asker.principal.to_string();
+        let principal = requester.principal.to_string();
         let named = |names: &HashMap<String, Vec<Rule>>, allows: bool| -> Vec<String> {
             let concerns =
-                |rule: &Rule| rule.allows == allows && rule.concerns(&principal, asker.host, operation);
+                |rule: &Rule| rule.allows == allows && rule.concerns(&principal, requester.host, operation);
             names
                 .iter()
                 .filter(|(_, rules)| rules.iter().any(concerns))
@@ -228,8 +230,8 @@ mod tests {
 
     fn decide(acls: &[Acl], who: &str, operation: Operation, topic: &str) -> Option<bool> {
         let principal = Principal::user(who);
-        let asker = Asker { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
-        Index::of(acls.iter()).decide(asker, operation, Resource::Topic(topic))
+        let requester = Requester { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
+        Index::of(acls.iter()).decide(requester, operation, Resource::Topic(topic))
     }
 
     #[test]
@@ -289,16 +291,16 @@ mod tests {
         let mut rule = acl("ann", "t", acl::LITERAL, Read as i8, acl::ALLOW);
         rule.host = "2001:db8:0:0:0:0:0:1".to_owned();
         let (index, principal) = (Index::of([rule].iter()), Principal::user("ann"));
-        let asker = Asker { principal: &principal, host: "2001:db8::1".parse().expect("an address") };
-        assert_eq!(index.decide(asker, Read, Resource::Topic("t")), Some(true));
+        let requester = Requester { principal: &principal, host: "2001:db8::1".parse().expect("an address") };
+        assert_eq!(index.decide(requester, Read, Resource::Topic("t")), Some(true));
     }
 
     #[test]
     fn any_resource_of_a_kind_is_enough() {
         let may = |acls: &[Acl]| {
             let principal = Principal::user("ann");
-            let asker = Asker { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
-            Index::of(acls.iter()).allows_some(asker, Write, Resource::Topic("").number())
+            let requester = Requester { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
+            Index::of(acls.iter()).allows_some(requester, Write, Resource::Topic("").number())
         };
         let allowed = acl("ann", "a-", acl::PREFIXED, Write as i8, acl::ALLOW);
         let denied = |name: &str, pattern| acl("ann", name, pattern, Write as i8, acl::DENY);
@@ -323,8 +325,8 @@ mod tests {
         let authorizer = AclAuthorizer::new(config, Box::new(move || images.lock().clone()));
         let allows = |who: &str| {
             let principal = Principal::user(who);
-            let asker = Asker { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
-            authorizer.allows(asker, Read, Resource::Topic("t"))
+            let requester = Requester { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
+            authorizer.allows(requester, Read, Resource::Topic("t"))
         };
         assert!(!allows("ann") && allows("root"));
         let mut next = Image::clone(&shared.lock());

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use aquifer_access::{AclAuthorizer, Asker, Authorizer, Operation, Resource, RulesConfig, acl};
+use aquifer_access::{AclAuthorizer, Authorizer, Operation, Requester, Resource, RulesConfig, acl};
 use aquifer_image::{Acl, AlterAcls, Bootstrap, Command, Image};
 use aquifer_sasl::Principal;
 use aquifer_types::ClusterId;
@@ -34,8 +34,8 @@ fn ann_may_write_somewhere(add: Vec<Acl>) -> bool {
     let config = RulesConfig { allow_if_none: true, ..RulesConfig::default() };
     let authorizer = AclAuthorizer::new(config, Box::new(move || image.clone()));
     let principal = Principal::user("ann");
-    let asker = Asker { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
-    authorizer.allows_any(asker, Operation::Write, Resource::Topic(acl::ANY))
+    let requester = Requester { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
+    authorizer.allows_any(requester, Operation::Write, Resource::Topic(acl::ANY))
 }
 
 #[test]

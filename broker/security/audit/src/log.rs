@@ -154,7 +154,7 @@ impl Audit {
     }
 
     /// Adds an event, which is made only if there is a log. Never waits. A change is never folded or dropped; other events are refusals.
-    pub fn tell(&self, event: impl FnOnce() -> Event) {
+    pub fn record(&self, event: impl FnOnce() -> Event) {
         let Some(inner) = &self.0 else { return };
         let event = event();
         match event.kind {
@@ -164,7 +164,7 @@ impl Audit {
     }
 
     /// Adds a change that was refused and certainly had no effect. Any client can cause these, so they are folded like other refusals.
-    pub fn tell_refused(&self, event: impl FnOnce() -> Event) {
+    pub fn record_refused(&self, event: impl FnOnce() -> Event) {
         if let Some(inner) = &self.0 {
             inner.add_refusal(event().shortened());
         }
@@ -338,8 +338,8 @@ mod tests {
         let path = dir.path().join("audit.log").display().to_string();
         let (audit, tasks) = start(&path);
         for _ in 0..3 {
-            audit.tell(|| event(Kind::Access, "Write"));
-            audit.tell(|| event(Kind::Change, "DeleteTopics"));
+            audit.record(|| event(Kind::Access, "Write"));
+            audit.record(|| event(Kind::Change, "DeleteTopics"));
         }
         tasks.shutdown(Duration::from_secs(5)).await.expect("it ends");
         let lines = read(&path);
@@ -363,9 +363,9 @@ mod tests {
         let (audit, tasks) = start(&path);
         // The writer does not run before the first await.
         for number in 0..10_000 {
-            audit.tell(|| event(Kind::Access, &number.to_string()));
-            audit.tell_refused(|| Event { kind: Kind::Change, ..event(Kind::Access, &number.to_string()) });
-            audit.tell(|| event(Kind::Change, &number.to_string()));
+            audit.record(|| event(Kind::Access, &number.to_string()));
+            audit.record_refused(|| Event { kind: Kind::Change, ..event(Kind::Access, &number.to_string()) });
+            audit.record(|| event(Kind::Change, &number.to_string()));
         }
         tasks.shutdown(Duration::from_secs(5)).await.expect("it ends");
         let (done, refused): (Vec<_>, Vec<_>) =
@@ -384,7 +384,7 @@ mod tests {
         let (audit, tasks) = start(&path);
         fs::remove_dir_all(&logs).expect("removed");
         for (kind, action) in [(Kind::Change, "a"), (Kind::Access, "b"), (Kind::Change, "c")] {
-            audit.tell(|| event(kind, action));
+            audit.record(|| event(kind, action));
             sleep(Duration::from_secs(2)).await;
         }
         fs::create_dir(&logs).expect("created");
@@ -401,7 +401,7 @@ mod tests {
         let (audit, tasks) = start("/dev/full");
         let large = || Event { details: "d".repeat(1000), ..event(Kind::Change, &"a".repeat(1000)) };
         let kept = MAX_CHANGE_BYTES.div_ceil(large().bytes()) as u64;
-        (0..kept + 5).for_each(|_| audit.tell(large));
+        (0..kept + 5).for_each(|_| audit.record(large));
         sleep(Duration::from_secs(2)).await;
         assert_eq!(audit.counts(), (kept + 5, 5));
         tasks.shutdown(Duration::from_secs(5)).await.expect("it ends");
@@ -418,6 +418,6 @@ mod tests {
 
     #[test]
     fn without_a_log_no_event_is_made() {
-        Audit::default().tell(|| panic!("nobody reads it"));
+        Audit::default().record(|| panic!("nobody reads it"));
     }
 }

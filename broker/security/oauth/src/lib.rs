@@ -19,4 +19,4 @@ mod source;
 mod testing;
 
 pub use bearer::OAuthBearer;
-pub use options::{OAuthOptions, WrongOption};
+pub use options::{InvalidOption, OAuthOptions};

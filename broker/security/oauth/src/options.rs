@@ -47,7 +47,7 @@ options! {
 
 /// An option that is missing or wrong, and what is expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WrongOption {
+pub struct InvalidOption {
     /// Its name.
     pub name: &'static str,
     /// What it should be.
@@ -59,9 +59,9 @@ impl OAuthOptions {
     ///
     /// # Errors
     /// The first option that is missing or wrong.
-    pub fn check(&self) -> Result<Url, WrongOption> {
+    pub fn check(&self) -> Result<Url, InvalidOption> {
         let url = KeySource::parse(self.jwks_url.as_deref())?;
-        let wrong = |name, expected: &str| Err(WrongOption { name, expected: expected.to_owned() });
+        let wrong = |name, expected: &str| Err(InvalidOption { name, expected: expected.to_owned() });
         if self.issuer.is_none() && !self.any_issuer {
             return wrong(
                 "sasl.oauthbearer.expected.issuer",

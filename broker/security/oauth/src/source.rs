@@ -5,7 +5,7 @@ use aquifer_runtime::blocking;
 use aquifer_tls::{TlsOptions, https_client_config};
 use url::Url;
 
-use crate::WrongOption;
+use crate::InvalidOption;
 use crate::keys::{KeySet, KeySetError};
 
 /// A provider that has not answered by then is asked again later.
@@ -57,13 +57,13 @@ fn causes(error: &reqwest::Error) -> String {
 
 impl KeySource {
     /// Reads the address.
-    pub(crate) fn parse(url: Option<&str>) -> Result<Url, WrongOption> {
+    pub(crate) fn parse(url: Option<&str>) -> Result<Url, InvalidOption> {
         let url = url.and_then(|url| Url::parse(url).ok());
         let is_known = |url: &Url| match url.scheme() {
             "file" => url.to_file_path().is_ok(),
             scheme => ["http", "https"].contains(&scheme) && url.has_host(),
         };
-        url.filter(is_known).ok_or_else(|| WrongOption {
+        url.filter(is_known).ok_or_else(|| InvalidOption {
             name: "sasl.oauthbearer.jwks.endpoint.url",
             expected: "the identity provider's JWKS, as https://host/path or file:///path".to_owned(),
         })

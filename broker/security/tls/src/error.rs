@@ -12,14 +12,14 @@ const END_IS_NEAR: i64 = 30 * DAY;
 
 /// The source of keys or certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct StoreSource {
     /// The option that names or has them.
     pub option: &'static str,
     /// The file, if it is one.
     pub path: Option<PathBuf>,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for StoreSource {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.path {
             Some(path) => write!(formatter, "{} '{}'", self.option, path.display()),
@@ -35,7 +35,7 @@ pub enum TlsError {
     #[error("{place}: {error}")]
     Store {
         /// Where it is named.
-        place: Place,
+        place: StoreSource,
         /// What is wrong with it.
         error: StoreError,
     },
@@ -72,24 +72,24 @@ pub enum TlsError {
     #[error("{place}: {error}")]
     Key {
         /// Where it is named.
-        place: Place,
+        place: StoreSource,
         /// What is wrong, and what to do.
         error: KeyError,
     },
     /// A replacement certificate is outside its validity period.
     #[error(transparent)]
-    Validity(#[from] Concern),
+    Validity(#[from] ValidityProblem),
 }
 
 /// A problem with a certificate's validity period. Clients enforce that period, so the listener continues to use the
 /// certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Concern {
+pub enum ValidityProblem {
     /// It ends soon.
     #[error("{place}: the certificate expires in {days} days: replace it; no restart is needed")]
-    EndsSoon {
+    ExpiresSoon {
         /// Where it comes from.
-        place: Place,
+        place: StoreSource,
         /// Whole days that are left.
         days: i64,
     },
@@ -97,9 +97,9 @@ pub enum Concern {
     #[error(
         "{place}: the certificate expired {days} days ago, and clients reject it: replace it; no restart is needed"
     )]
-    Ended {
+    Expired {
         /// Where it comes from.
-        place: Place,
+        place: StoreSource,
         /// Whole days since.
         days: i64,
     },
@@ -107,24 +107,24 @@ pub enum Concern {
     #[error(
         "{place}: the certificate is not valid for another {days} days, and clients reject it: replace it, or correct this host's clock"
     )]
-    NotYet {
+    NotYetValid {
         /// Where it comes from.
-        place: Place,
+        place: StoreSource,
         /// Whole days until then.
         days: i64,
     },
 }
 
-impl Concern {
+impl ValidityProblem {
     /// Of a certificate that is good between two times, at another one; all in seconds since 1970.
-    pub fn of(place: &Place, (from, until): (i64, i64), now: i64) -> Option<Self> {
+    pub fn of(place: &StoreSource, (from, until): (i64, i64), now: i64) -> Option<Self> {
         let place = place.clone();
         if now > until {
-            Some(Self::Ended { place, days: (now - until) / DAY })
+            Some(Self::Expired { place, days: (now - until) / DAY })
         } else if now < from {
-            Some(Self::NotYet { place, days: (from - now) / DAY })
+            Some(Self::NotYetValid { place, days: (from - now) / DAY })
         } else if until - now < END_IS_NEAR {
-            Some(Self::EndsSoon { place, days: (until - now) / DAY })
+            Some(Self::ExpiresSoon { place, days: (until - now) / DAY })
         } else {
             None
         }
@@ -132,6 +132,6 @@ impl Concern {
 
     /// Whether clients refuse the certificate now.
     pub fn is_refused(&self) -> bool {
-        !matches!(self, Self::EndsSoon { .. })
+        !matches!(self, Self::ExpiresSoon { .. })
     }
 }

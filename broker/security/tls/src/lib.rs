@@ -25,7 +25,7 @@ mod tls;
 
 pub use aquifer_pki::RejectedCertificate;
 pub use client::{ClientTls, https_client_config};
-pub use error::{Concern, Place, TlsError};
+pub use error::{StoreSource, TlsError, ValidityProblem};
 pub use http::{http_client, http_failure};
 pub use java::JAVA_TLS_OPTIONS;
 pub use material::{Certificate, first_certificate};

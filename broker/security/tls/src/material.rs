@@ -9,11 +9,11 @@ use rustls::pki_types::CertificateDer;
 use rustls::sign::SingleCertAndKey;
 
 use crate::store::{self, Format, StoreError};
-use crate::{Place, TlsError, TlsOptions, pem};
+use crate::{StoreSource, TlsError, TlsOptions, pem};
 
 /// A key with its certificates.
 pub(crate) struct Identity {
-    pub(crate) place: Place,
+    pub(crate) place: StoreSource,
     pub(crate) key: Arc<SingleCertAndKey>,
     /// Start and end of the own certificate, in seconds since 1970.
     pub(crate) validity: (i64, i64),
@@ -25,11 +25,11 @@ pub(crate) fn identity(options: &TlsOptions) -> Result<Identity, TlsError> {
     let (place, found) = match (&options.key, &options.chain, &options.keystore) {
         (Some(key), Some(chain), _) => {
             let password = key_password.map_or("", |password| password.reveal());
-            let place = Place { option: "ssl.keystore.key", path: None };
+            let place = StoreSource { option: "ssl.keystore.key", path: None };
             (place, pem::key_chain(key.reveal(), chain.reveal(), password))
         }
         (_, _, Some(path)) => {
-            let place = Place { option: "ssl.keystore.location", path: Some(path.clone()) };
+            let place = StoreSource { option: "ssl.keystore.location", path: Some(path.clone()) };
             (place, store::key_chain(path, format, options.keystore_password.as_ref(), key_password))
         }
         _ => return Err(TlsError::NoKeystore),
@@ -46,11 +46,12 @@ pub(crate) fn identity(options: &TlsOptions) -> Result<Identity, TlsError> {
 pub(crate) fn truststore(options: &TlsOptions) -> Result<Option<Arc<Truststore>>, TlsError> {
     let format = Format::named("ssl.truststore.type", &options.truststore_type)?;
     let (place, found) = match (&options.authorities, &options.truststore) {
-        (Some(text), _) => {
-            (Place { option: "ssl.truststore.certificates", path: None }, pem::certificates(text.reveal()))
-        }
+        (Some(text), _) => (
+            StoreSource { option: "ssl.truststore.certificates", path: None },
+            pem::certificates(text.reveal()),
+        ),
         (None, Some(path)) => {
-            let place = Place { option: "ssl.truststore.location", path: Some(path.clone()) };
+            let place = StoreSource { option: "ssl.truststore.location", path: Some(path.clone()) };
             (place, store::trusted(path, format, options.truststore_password.as_ref()))
         }
         (None, None) => return Ok(None),

@@ -7,7 +7,7 @@ use aquifer_runtime::blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{error, warn};
 
-use crate::Concern;
+use crate::ValidityProblem;
 
 /// How often files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -20,7 +20,7 @@ pub trait Renewable: Send + Sync + 'static {
     fn renew(&self) -> bool;
 
     /// What is wrong with the validity period of the port's own certificate, now or soon.
-    fn expiry_concern(&self) -> Option<Concern>;
+    fn expiry_concern(&self) -> Option<ValidityProblem>;
 }
 
 /// Runs until it is dropped.
@@ -29,7 +29,7 @@ pub async fn keep_current(certificates: Arc<impl Renewable>) {
     loop {
         if warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
             match certificates.expiry_concern() {
-                Some(concern @ Concern::EndsSoon { .. }) => warn!("{concern}"),
+                Some(concern @ ValidityProblem::ExpiresSoon { .. }) => warn!("{concern}"),
                 Some(concern) => error!("{concern}"),
                 None => {}
             }

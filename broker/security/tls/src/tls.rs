@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
 
-use crate::error::{Concern, Place, TlsError};
+use crate::error::{StoreSource, TlsError, ValidityProblem};
 use crate::material::{Identity, identity, truststore};
 use crate::protocols::Protocols;
 use crate::renewal::{Renewable, keep_current};
@@ -34,7 +34,7 @@ pub struct Tls {
 
 struct Loaded {
     config: Arc<ServerConfig>,
-    place: Place,
+    place: StoreSource,
     /// From when until when the listener's own certificate is good, in seconds since 1970.
     validity: (i64, i64),
     /// `None` while only the truststore of the overrides is applied, so that every check tries them again.
@@ -85,7 +85,7 @@ impl Tls {
     }
 
     /// What is wrong with the time of the listener's certificate, now or soon.
-    pub fn concern(&self) -> Option<Concern> {
+    pub fn concern(&self) -> Option<ValidityProblem> {
         self.concern_of(&self.loaded())
     }
 
@@ -105,7 +105,7 @@ impl Tls {
         keep_current(self).await;
     }
 
-    /// Has every later [`look`](Self::look) apply the overrides that `source` returns then. A listener has one source; the first stays.
+    /// Has every later [`reload`](Self::reload) apply the overrides that `source` returns then. A listener has one source; the first stays.
     pub fn follow(&self, source: impl Fn() -> StoreOverrides + Send + Sync + 'static) {
         self.overrides.get_or_init(|| Box::new(source));
     }
@@ -118,7 +118,7 @@ impl Tls {
         // Opening a pipe or a device could block for ever.
         for (option, path) in overrides.paths() {
             if path.metadata().is_ok_and(|file| !file.is_file()) {
-                let place = Place { option, path: Some(path.to_owned()) };
+                let place = StoreSource { option, path: Some(path.to_owned()) };
                 return Err(TlsError::Store { place, error: StoreError::NotAFile });
             }
         }
@@ -135,7 +135,7 @@ impl Tls {
     }
 
     /// Takes new certificates if files or overrides have changed, and says whether it did. Blocks.
-    pub fn look(&self) -> bool {
+    pub fn reload(&self) -> bool {
         let _reloading = self.reloading.lock();
         let overrides = self.overrides.get().map(|source| source()).unwrap_or_default();
         let present = self.loaded();
@@ -151,7 +151,7 @@ impl Tls {
                 *self.loaded.lock() = Arc::new(new);
                 true
             }
-            // Files may be half-way through being replaced: the next look tries again.
+            // Files may be half-way through being replaced: the next reload tries again.
             Err(error) if keeps_truststore => {
                 warn!("cannot load the changed TLS certificates; the previous ones remain in use: {error}");
                 false
@@ -187,8 +187,8 @@ impl Tls {
         });
     }
 
-    fn concern_of(&self, loaded: &Loaded) -> Option<Concern> {
-        Concern::of(&loaded.place, loaded.validity, self.clock.wall_ms() / 1000)
+    fn concern_of(&self, loaded: &Loaded) -> Option<ValidityProblem> {
+        ValidityProblem::of(&loaded.place, loaded.validity, self.clock.wall_ms() / 1000)
     }
 
     /// Held no longer than a copy takes: who reads files does so before.
@@ -199,10 +199,10 @@ impl Tls {
 
 impl Renewable for Tls {
     fn renew(&self) -> bool {
-        self.look()
+        self.reload()
     }
 
-    fn expiry_concern(&self) -> Option<Concern> {
+    fn expiry_concern(&self) -> Option<ValidityProblem> {
         self.concern()
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use aquifer_options::{Nothing, Options, Secret};
 use aquifer_runtime::Clock;
-use aquifer_tls::{Concern, Tls, TlsOptions};
+use aquifer_tls::{Tls, TlsOptions, ValidityProblem};
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use tempfile::TempDir;
@@ -106,10 +106,12 @@ fn a_certificate_that_clients_refuse_is_told() {
         Tls::load(options, Clock::system()).expect("clients decide about the time").concern()
     };
     assert_eq!(concern(-1, 400), None);
-    assert!(matches!(concern(-1, 10), Some(soon @ Concern::EndsSoon { .. }) if !soon.is_refused()));
+    assert!(
+        matches!(concern(-1, 10), Some(soon @ ValidityProblem::ExpiresSoon { .. }) if !soon.is_refused())
+    );
     let ended = concern(-9, -5).expect("it has ended");
     assert!(ended.is_refused() && ended.to_string().contains("expired 5 days ago"), "{ended}");
-    assert!(matches!(concern(5, 9), Some(Concern::NotYet { .. })));
+    assert!(matches!(concern(5, 9), Some(ValidityProblem::NotYetValid { .. })));
 }
 
 /// The certificate that a new connection is shown.
@@ -144,11 +146,11 @@ async fn new_files_are_taken_while_it_serves_and_broken_ones_are_not() {
     assert!(shown(&tls, address, &listener, &old).await);
 
     fs::write(&path, "half").expect("written");
-    assert!(!tls.look(), "the old one stays");
+    assert!(!tls.reload(), "the old one stays");
     assert!(shown(&tls, address, &listener, &old).await);
     fs::write(&path, new_key + &new).expect("written");
-    assert!(tls.look(), "the new one is taken");
-    assert!(!tls.look(), "once");
+    assert!(tls.reload(), "the new one is taken");
+    assert!(!tls.reload(), "once");
     assert!(shown(&tls, address, &listener, &new).await);
     assert!(!shown(&tls, address, &listener, &old).await);
     assert!(tls.ends_at() > ends);

@@ -190,17 +190,17 @@ async fn a_replaced_truststore_is_not_used_while_dynamic_files_are_missing() {
         (ann.is_ok(), bob.is_ok())
     };
     assert_eq!(admitted().await, (true, false));
-    assert!(!tls.look());
+    assert!(!tls.reload());
     assert_eq!(admitted().await, (false, false), "both files are missing");
 
     site.write("ssl.truststore", site.read("next.crt"));
-    assert!(!tls.look());
+    assert!(!tls.reload());
     assert_eq!(admitted().await, (false, true), "only the keystore is missing");
 
     site.write("ssl.keystore", site.read("broker.key") + &site.read("broker.crt"));
-    assert!(tls.look());
+    assert!(tls.reload());
     site.write("ssl.truststore", "half written");
-    assert!(!tls.look());
+    assert!(!tls.reload());
     assert_eq!(admitted().await, (false, true), "a damaged file keeps its last good contents");
 }
 

@@ -181,7 +181,7 @@ impl Host for ConsoleHost {
         // A browser that goes away ends its request, but neither the change nor its line in the audit log.
         tasks.spawn("console change", OnEnd::Continue, async move {
             let result = operations.ask(Request { node: NodeId(node), action }).await.map(drop);
-            audit.tell(|| Event {
+            audit.record(|| Event {
                 kind: Kind::Change,
                 actor,
                 action: name.to_owned(),
@@ -224,7 +224,7 @@ impl Host for ConsoleHost {
     }
 
     fn refused(&self, user: &str, address: &str, reason: &str) {
-        self.audit.tell(|| Event::refused_login(actor(user, address), reason.to_owned()));
+        self.audit.record(|| Event::refused_login(actor(user, address), reason.to_owned()));
     }
 }
 

@@ -161,7 +161,7 @@ impl HttpPort {
         let Protection { tls, password } = &self.protection;
         let auth = authenticate(&request, password.as_ref());
         if auth == HttpAuth::Wrong {
-            self.audit.tell(|| {
+            self.audit.record(|| {
                 let (address, listener) = (from.to_canonical().to_string(), "http".to_owned());
                 let actor = Actor { address, listener, ..Actor::default() };
                 Event::refused_login(actor, "wrong http.password".to_owned())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aquifer_peer::NodeTls;
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
-use aquifer_tls::{Concern, Place, Renewable, keep_current};
+use aquifer_tls::{Renewable, StoreSource, ValidityProblem, keep_current};
 use tracing::{info, warn};
 
 struct InternalCertificate(Arc<NodeTls>);
@@ -20,12 +20,12 @@ pub(crate) fn watch(tls: Arc<NodeTls>, tasks: &TaskGroup) {
 }
 
 /// What is wrong with the certificate's validity period, now or soon.
-pub(crate) fn concern(tls: &NodeTls) -> Option<Concern> {
-    Concern::of(&place(tls), tls.validity(), Clock::system().wall_ms() / 1000)
+pub(crate) fn concern(tls: &NodeTls) -> Option<ValidityProblem> {
+    ValidityProblem::of(&place(tls), tls.validity(), Clock::system().wall_ms() / 1000)
 }
 
-fn place(tls: &NodeTls) -> Place {
-    Place {
+fn place(tls: &NodeTls) -> StoreSource {
+    StoreSource {
         option: "listener.name.controller.ssl.keystore.location",
         path: Some(tls.files().certificate.clone()),
     }
@@ -48,7 +48,7 @@ impl Renewable for InternalCertificate {
         }
     }
 
-    fn expiry_concern(&self) -> Option<Concern> {
+    fn expiry_concern(&self) -> Option<ValidityProblem> {
         concern(&self.0)
     }
 }

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use aquifer_peer::{NodeTls, Security, SetupError};
 use aquifer_settings::{InternalPort, Settings};
-use aquifer_tls::Concern;
+use aquifer_tls::ValidityProblem;
 use aquifer_types::NodeId;
 
 use crate::internal_certificate;
@@ -59,7 +59,7 @@ pub fn check(settings: &Settings) -> Findings {
 }
 
 impl Findings {
-    fn add_concern(&mut self, listener: &str, concern: Option<Concern>) {
+    fn add_concern(&mut self, listener: &str, concern: Option<ValidityProblem>) {
         let Some(concern) = concern else { return };
         let list = if concern.is_refused() { &mut self.problems } else { &mut self.notices };
         list.push(format!("listener '{listener}': {concern}"));

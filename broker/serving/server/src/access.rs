@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use aquifer_access::{AclHost, Asker, Operation, Resource};
+use aquifer_access::{AclHost, Operation, Requester, Resource};
 use aquifer_image::{Image, Topic};
 use aquifer_partition::Partition;
 use aquifer_sasl::browser_address;
@@ -33,19 +33,21 @@ pub(crate) fn warn_of_unmatchable_acls(image: &Image) {
 
 impl Call {
     /// Whether `allows` holds for the connection's address and, for a request of the web console, also for the browser's.
-    fn at_every_address(&self, allows: impl Fn(Asker<'_>) -> bool) -> bool {
-        let from = |host| allows(Asker { principal: self.peer.principal(), host });
+    fn at_every_address(&self, allows: impl Fn(Requester<'_>) -> bool) -> bool {
+        let from = |host| allows(Requester { principal: self.peer.principal(), host });
         from(self.peer.ip) && self.client_id.as_deref().and_then(browser_address).is_none_or(from)
     }
 
     /// Whether the caller may do this.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.at_every_address(|asker| self.context.services.authorizer.allows(asker, operation, resource))
+        self.at_every_address(|requester| {
+            self.context.services.authorizer.allows(requester, operation, resource)
+        })
     }
 
     /// Whether the caller may do everything, so that its answers are those of all others who may.
     pub(crate) fn is_unlimited(&self) -> bool {
-        self.at_every_address(|asker| self.context.services.authorizer.is_unlimited(asker))
+        self.at_every_address(|requester| self.context.services.authorizer.is_unlimited(requester))
     }
 
     /// Goes on only if the caller may do this.
@@ -129,8 +131,9 @@ impl Call {
     /// Goes on only if the caller may write somewhere: producers ask for an id before they name a topic.
     pub(crate) fn allow_producer_id(&self) -> Result<(), Failure> {
         let authorizer = &self.context.services.authorizer;
-        if self.at_every_address(|asker| authorizer.allows_any(asker, Operation::Write, Resource::Topic("*")))
-        {
+        if self.at_every_address(|requester| {
+            authorizer.allows_any(requester, Operation::Write, Resource::Topic("*"))
+        }) {
             return Ok(());
         }
         self.allow(Operation::IdempotentWrite, Resource::Cluster)

@@ -54,7 +54,7 @@ pub(crate) fn may_change(key: i16) -> bool {
 
 /// Records a refused login or TLS handshake. `user` is the name that the client gave, if any.
 pub(crate) fn refused_login(audit: &Audit, ip: IpAddr, listener: &str, user: &str, reason: String) {
-    audit.tell(|| {
+    audit.record(|| {
         let user = if user.is_empty() { String::new() } else { format!("User:{user}") };
         let (address, listener) = (ip.to_string(), listener.to_owned());
         Event::refused_login(Actor { user, address, listener, client_id: String::new() }, reason)
@@ -91,15 +91,15 @@ impl Call {
         };
         let audit = &self.context.services.audit;
         if code == NONE || UNCERTAIN.iter().any(|uncertain| uncertain.code() == code) {
-            audit.tell(event);
+            audit.record(event);
         } else {
-            audit.tell_refused(event);
+            audit.record_refused(event);
         }
     }
 
     /// Tells that the caller may not do this.
     pub(crate) fn audit_denial(&self, operation: Operation, resource: Resource<'_>) {
-        self.context.services.audit.tell(|| {
+        self.context.services.audit.record(|| {
             let resource = match resource {
                 Resource::Cluster => "cluster".to_owned(),
                 Resource::Topic(name) => format!("topic:{name}"),

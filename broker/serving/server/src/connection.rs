@@ -32,9 +32,9 @@ use crate::budget::Claim;
 use crate::dispatch::{self, Answer, ClientId, Refusal};
 use crate::frame::{Frame, FrameError, FrameReader};
 use crate::handlers::sasl;
-use crate::listener::Arrival;
+use crate::listener::NewConnection;
 use crate::login::{Login, SessionError};
-use crate::pace::{HURRY, Pace, Verdict};
+use crate::pace::{MIN_RATE, TransferMonitor, Verdict};
 use crate::peer::Activity;
 use crate::reply::Reply;
 use crate::server::Context;
@@ -82,7 +82,7 @@ pub(crate) enum ConnectionError {
     #[error("{refusal}")]
     Refused {
         /// What was asked for.
-        asked: Asked,
+        info: RequestInfo,
         /// Why.
         refusal: Refusal,
     },
@@ -98,10 +98,10 @@ pub(crate) enum ConnectionError {
     /// The peer reads so slowly that others waited for the memory of its replies.
     #[error(
         "the client read less than {} bytes in {:?} while other connections waited for the memory that its responses hold",
-        HURRY.bytes,
-        HURRY.every
+        MIN_RATE.bytes,
+        MIN_RATE.every
     )]
-    HoldsUp,
+    TooSlow,
 }
 
 impl ConnectionError {
@@ -116,7 +116,7 @@ impl ConnectionError {
 
 /// The API and the arrival time of a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct RequestInfo {
     /// The API key; -1 if the frame has none.
     pub(crate) key: i16,
     /// The API version; -1 if the frame has none.
@@ -125,14 +125,14 @@ pub(crate) struct Asked {
     pub(crate) at: Instant,
 }
 
-impl Asked {
+impl RequestInfo {
     fn of(frame: &[u8]) -> Self {
         let (key, version) = parse_prefix(frame).map_or((-1, -1), |(key, version, _)| (key, version));
         Self { key, version, at: Instant::now() }
     }
 
     fn refused(self, refusal: Refusal) -> ConnectionError {
-        ConnectionError::Refused { asked: self, refusal }
+        ConnectionError::Refused { info: self, refusal }
     }
 }
 
@@ -146,13 +146,13 @@ struct Outgoing {
     pending: Pending,
     /// Of its frame, and of what it was decoded to.
     claims: [Claim; 3],
-    asked: Asked,
+    info: RequestInfo,
 }
 
 /// Serves a connection until either side ends it. It holds `slot` until its client has authenticated.
 pub(crate) async fn serve<R, W>(
     context: Arc<Context>,
-    arrival: Arrival,
+    incoming: NewConnection,
     slot: Option<PendingSlot>,
     opening: impl Future<Output = io::Result<(R, W)>> + Send,
     stopping: CancellationToken,
@@ -167,7 +167,7 @@ where
         () = evicted(slot.as_ref()) => return Err(ConnectionError::Evicted),
     };
     let (reader, writer) = opened.map_err(ConnectionError::Opening)?;
-    let login = Login::new(context.clone(), arrival.sasl.clone(), arrival.peer());
+    let login = Login::new(context.clone(), incoming.sasl.clone(), incoming.peer());
     let (on_login, mut logged_in) = oneshot::channel();
     let (queue, replies) = mpsc::channel(MAX_PENDING_REPLIES);
     let (unsent, changing) = (Unsent::default(), AtomicBool::new(false));
@@ -204,7 +204,7 @@ where
         }
     };
     tokio::pin!(served);
-    if arrival.sasl.is_some() {
+    if incoming.sasl.is_some() {
         let limit = context.config.limits.login.min(context.config.limits.idle);
         let until_login = std::future::poll_fn(|waker| match served.as_mut().poll(waker) {
             Poll::Pending if logged_in.try_recv().is_ok() => Poll::Ready(None),
@@ -218,7 +218,7 @@ where
         }
     }
     drop(slot);
-    measured(&context, &arrival.activity, served).await
+    measured(&context, &incoming.activity, served).await
 }
 
 async fn evicted(slot: Option<&PendingSlot>) {
@@ -297,27 +297,27 @@ impl Requests<'_> {
 
     /// Handles a frame that is a SASL token without a request header.
     async fn raw_token(&mut self, Frame { bytes, claim: _claim, .. }: Frame) -> Next {
-        let asked = Asked { key: sasl::AUTHENTICATE, version: -1, at: Instant::now() };
+        let info = RequestInfo { key: sasl::AUTHENTICATE, version: -1, at: Instant::now() };
         let reply = match sasl::raw_token(&mut self.login, bytes.freeze()).await {
             Ok(reply) => reply,
             Err(refusal) => {
                 sleep(self.login.failure_delay()).await;
-                return Err(asked.refused(refusal));
+                return Err(info.refused(refusal));
             }
         };
         self.announce_login();
         let Some(reply) = reply else { return Ok(Continue(())) };
         self.unsent.add(reply.bytes);
-        let outgoing = Outgoing { pending: Pending::Ready(reply), claims: Default::default(), asked };
+        let outgoing = Outgoing { pending: Pending::Ready(reply), claims: Default::default(), info };
         Ok(if self.queue.send(outgoing).await.is_ok() { Continue(()) } else { Break(()) })
     }
 
     /// Handles a request and queues its reply.
     async fn request(&mut self, Frame { bytes, alone, claim }: Frame, stopped: &mut impl Stopped) -> Next {
-        let (context, asked) = (self.context, Asked::of(&bytes));
+        let (context, info) = (self.context, RequestInfo::of(&bytes));
         let request = dispatch::admit(context, self.login.peer(), &mut self.client_id, bytes, alone);
-        let request = request.map_err(|refusal| asked.refused(refusal))?;
-        self.login.check_request(asked.key)?;
+        let request = request.map_err(|refusal| info.refused(refusal))?;
+        self.login.check_request(info.key)?;
         let decoded = request.decoded_bytes();
         let [memory, turn] = claim;
         let mut claims = [memory, turn, Claim::default()];
@@ -330,8 +330,8 @@ impl Requests<'_> {
                 claim = budget.claim(decoded) => claim,
             };
         }
-        let outcome = self.complete(request.handle(), asked.key, &mut claims, stopped).await;
-        let Some((pending, pause)) = outcome.map_err(|refusal| asked.refused(refusal))? else {
+        let outcome = self.complete(request.handle(), info.key, &mut claims, stopped).await;
+        let Some((pending, pause)) = outcome.map_err(|refusal| info.refused(refusal))? else {
             return Ok(Break(()));
         };
         if let Some(Pending::Ready(reply)) = &pending {
@@ -341,7 +341,7 @@ impl Requests<'_> {
             sleep(self.login.failure_delay()).await;
         }
         if let Some(pending) = pending
-            && self.queue.send(Outgoing { pending, claims, asked }).await.is_err()
+            && self.queue.send(Outgoing { pending, claims, info }).await.is_err()
         {
             return Ok(Break(()));
         }
@@ -438,14 +438,14 @@ async fn write<W: AsyncWrite + Unpin>(
             },
         };
         let mut gathered = 0;
-        let refused = |refusal| outgoing.asked.refused(refusal);
+        let refused = |refusal| outgoing.info.refused(refusal);
         let reply = outgoing.pending.resolve(unsent).await.map_err(refused)?;
         gathered += gather(reply, &mut parts, &mut claims);
         claims.extend(outgoing.claims);
-        context.metrics.answered(outgoing.asked);
+        context.metrics.answered(outgoing.info);
         while gathered < GATHER_BYTES {
             let Ok(mut next) = replies.try_recv() else { break };
-            let refused = |refusal| next.asked.refused(refusal);
+            let refused = |refusal| next.info.refused(refusal);
             if !next.pending.poll_now(unsent).map_err(refused)? {
                 oldest = Some(next);
                 break;
@@ -453,7 +453,7 @@ async fn write<W: AsyncWrite + Unpin>(
             let reply = next.pending.resolve(unsent).await.map_err(refused)?;
             gathered += gather(reply, &mut parts, &mut claims);
             claims.extend(next.claims);
-            context.metrics.answered(next.asked);
+            context.metrics.answered(next.info);
         }
         write_all(&mut writer, &mut parts, &claims, context.config.limits.reply_stall()).await?;
         context.metrics.sent_bytes.add(gathered);
@@ -476,10 +476,10 @@ async fn write_all<W: AsyncWrite + Unpin>(
     idle: Duration,
 ) -> Result<(), ConnectionError> {
     // A consumer that works on what it has may take nothing for long: only idle connections end, as with Kafka. What it keeps others
-    // from is another matter, which `Pace` judges.
-    let mut pace = Pace::new(idle, HURRY, Instant::now());
+    // from is another matter, which `TransferMonitor` judges.
+    let mut pace = TransferMonitor::new(idle, MIN_RATE, Instant::now());
     while !parts.is_empty() {
-        let mut wrote = match timeout(pace.patience(), write_some(writer, parts)).await {
+        let mut wrote = match timeout(pace.check_interval(), write_some(writer, parts)).await {
             Ok(wrote) => match wrote.map_err(ConnectionError::Write)? {
                 0 => return Err(ConnectionError::Write(io::ErrorKind::WriteZero.into())),
                 wrote => wrote,
@@ -487,9 +487,9 @@ async fn write_all<W: AsyncWrite + Unpin>(
             Err(_) => 0,
         };
         match pace.judge(Instant::now(), wrote, claims.iter().any(Claim::is_wanted)) {
-            Verdict::GoOn => {}
+            Verdict::Continue => {}
             Verdict::Stalled => return Err(ConnectionError::SlowReader(idle)),
-            Verdict::HoldsUp => return Err(ConnectionError::HoldsUp),
+            Verdict::TooSlow => return Err(ConnectionError::TooSlow),
         }
         while let Some(first) = parts.front_mut() {
             if wrote < first.len() {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::budget::{Claim, FrameClaim, LoginMemory, RequestMemory};
 use crate::config::Limits;
-use crate::pace::{HURRY, HURRY_SMALL, Hurry, Pace, Verdict};
+use crate::pace::{MIN_RATE, MIN_RATE_SMALL, MinTransferRate, TransferMonitor, Verdict};
 use crate::slabs::Slabs;
 
 /// Frames up to this size go through the connection's read buffer.
@@ -73,7 +73,7 @@ pub(crate) enum FrameError {
         .0.bytes,
         .0.every
     )]
-    HoldsUp(Hurry),
+    TooSlow(MinTransferRate),
 }
 
 /// Reads frames in order.
@@ -179,7 +179,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if self.buffer.len() >= wanted {
             return Ok(());
         }
-        let mut pace = Pace::new(self.stall, HURRY_SMALL, Instant::now());
+        let mut pace = TransferMonitor::new(self.stall, MIN_RATE_SMALL, Instant::now());
         loop {
             let more = some(&pace, self.read_more(wanted - self.buffer.len())).await?;
             if self.buffer.len() >= wanted {
@@ -220,7 +220,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut bytes = slab.unwrap_or_else(|| BytesMut::with_capacity(size.min(arrived * GROWTH)));
         bytes.extend_from_slice(&self.buffer[..arrived]);
         self.buffer.advance(arrived);
-        let mut pace = Pace::new(self.stall, HURRY, Instant::now());
+        let mut pace = TransferMonitor::new(self.stall, MIN_RATE, Instant::now());
         while bytes.len() < size {
             if bytes.len() == bytes.capacity() {
                 bytes.reserve((bytes.len() * (GROWTH - 1)).min(size - bytes.len()));
@@ -240,8 +240,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 }
 
 /// What one `read` brings of a frame that began; 0 if nothing comes for a while.
-async fn some(pace: &Pace, read: impl Future<Output = io::Result<usize>>) -> Result<usize, FrameError> {
-    match timeout(pace.patience(), read).await {
+async fn some(
+    pace: &TransferMonitor,
+    read: impl Future<Output = io::Result<usize>>,
+) -> Result<usize, FrameError> {
+    match timeout(pace.check_interval(), read).await {
         Ok(read) => match read? {
             0 => Err(FrameError::Truncated),
             more => Ok(more),
@@ -251,11 +254,11 @@ async fn some(pace: &Pace, read: impl Future<Output = io::Result<usize>>) -> Res
 }
 
 /// Whether the frame may go on to come, after `more` bytes of it.
-fn judge(pace: &mut Pace, more: usize, claim: &FrameClaim) -> Result<(), FrameError> {
+fn judge(pace: &mut TransferMonitor, more: usize, claim: &FrameClaim) -> Result<(), FrameError> {
     match pace.judge(Instant::now(), more, claim.iter().any(Claim::is_wanted)) {
-        Verdict::GoOn => Ok(()),
+        Verdict::Continue => Ok(()),
         Verdict::Stalled => Err(FrameError::Stalled(pace.stall())),
-        Verdict::HoldsUp => Err(FrameError::HoldsUp(pace.hurry())),
+        Verdict::TooSlow => Err(FrameError::TooSlow(pace.min_rate())),
     }
 }
 
@@ -354,18 +357,18 @@ mod tests {
         tokio::io::AsyncWriteExt::write_all(&mut client, &begun).await.expect("open");
         let trickle = async {
             for _ in 0..300 {
-                tokio::time::sleep(HURRY.every).await;
+                tokio::time::sleep(MIN_RATE.every).await;
                 if tokio::io::AsyncWriteExt::write_u8(&mut client, 0).await.is_err() {
                     break;
                 }
             }
         };
         let other = async {
-            tokio::time::sleep(HURRY.every * 100).await;
+            tokio::time::sleep(MIN_RATE.every * 100).await;
             memory.of_frame(0).claim(1 << 20, false).await
         };
         let (slow, _, _) = tokio::join!(slow.next(), trickle, other);
-        assert!(matches!(slow, Err(FrameError::HoldsUp(_))), "{slow:?}");
+        assert!(matches!(slow, Err(FrameError::TooSlow(_))), "{slow:?}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -34,7 +34,7 @@ impl Keystores {
             let configs = image.configs(&ConfigResource::Broker(Some(node)));
             StoreOverrides::read(|name| configs?.get(&format!("{prefix}{name}")).cloned())
         });
-        in_place(|| tls.look());
+        in_place(|| tls.reload());
     }
 
     /// Whether `name=value` repeats a password of the configuration file. Renewal scripts send those along with the location.
@@ -99,7 +99,7 @@ impl Affected {
     /// Loads the new stores, so that they are in use when the change is acknowledged.
     pub(crate) async fn reload(self) {
         for tls in self.0 {
-            if let Err(error) = blocking(move || tls.look()).await {
+            if let Err(error) = blocking(move || tls.reload()).await {
                 warn!("could not reload the TLS certificates; the next periodic check will retry: {error}");
             }
         }

@@ -36,7 +36,7 @@ pub struct Listener {
 
 /// An accepted connection from which nothing was read yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct NewConnection {
     /// Name of the listener that accepted it.
     pub(crate) listener: Arc<str>,
     /// The client's address.
@@ -50,7 +50,7 @@ pub(crate) struct Arrival {
     certified: Arc<OnceLock<Principal>>,
 }
 
-impl Arrival {
+impl NewConnection {
     pub(crate) fn new(listener: Arc<str>, ip: IpAddr, sasl: Option<Arc<Sasl>>) -> Self {
         Self { listener, ip, sasl, activity: Arc::default(), encrypted: false, certified: Arc::default() }
     }
@@ -99,11 +99,11 @@ impl Open {
     /// Counts a connection, or says which option forbids it. At `max.connections` it replaces one that has not authenticated.
     pub(crate) fn admit(
         self: &Arc<Self>,
-        arrival: &Arrival,
+        incoming: &NewConnection,
         limits: &ConnectionLimits,
         own: ListenerLimits,
     ) -> Result<OpenGuard, &'static str> {
-        let (ip, listener) = (arrival.ip, arrival.listener.clone());
+        let (ip, listener) = (incoming.ip, incoming.listener.clone());
         let counts = &mut *self.inner.lock();
         let of_ip = counts.per_ip.get(&ip).copied().unwrap_or(0);
         if of_ip >= limits.overrides.get(ip).unwrap_or(limits.per_ip) {
@@ -129,7 +129,7 @@ impl Open {
         counts.per_ip.insert(ip, of_ip + 1);
         *of_listener += 1;
         counts.total += 1;
-        let slot = arrival.must_authenticate().then(|| pending.add(Some(ip)));
+        let slot = incoming.must_authenticate().then(|| pending.add(Some(ip)));
         Ok(OpenGuard { open: self.clone(), listener, ip, slot })
     }
 }
@@ -184,14 +184,14 @@ fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStrea
     }
     // An IPv4 client of a socket for both is known by its IPv4 address.
     let ip = peer.ip().to_canonical();
-    let mut arrival = Arrival::new(name.clone(), ip, listener.sasl.clone());
-    arrival.encrypted = listener.tls.is_some();
+    let mut incoming = NewConnection::new(name.clone(), ip, listener.sasl.clone());
+    incoming.encrypted = listener.tls.is_some();
     let Some(tls) = listener.tls.clone() else {
         // Halves that own the socket need no lock, and take many parts of a reply at once.
-        return server.receive(arrival, ready(Ok(socket.into_split())));
+        return server.receive(incoming, ready(Ok(socket.into_split())));
     };
-    let certified = arrival.certified.clone();
-    server.receive(arrival, async move {
+    let certified = incoming.certified.clone();
+    server.receive(incoming, async move {
         let (stream, principal) = tls.accept(socket).await?;
         if let Some(principal) = principal {
             certified.get_or_init(|| principal);
@@ -206,8 +206,8 @@ mod tests {
 
     use super::*;
 
-    fn from(listener: &str, last: u8) -> Arrival {
-        Arrival::new(listener.into(), IpAddr::from([10, 0, 0, last]), None)
+    fn from(listener: &str, last: u8) -> NewConnection {
+        NewConnection::new(listener.into(), IpAddr::from([10, 0, 0, last]), None)
     }
 
     #[test]
@@ -228,9 +228,9 @@ mod tests {
     fn a_full_listener_evicts_only_its_own_unauthenticated_connections() {
         let (open, limits) = (Arc::new(Open::default()), ConnectionLimits::default());
         let admit = |listener| {
-            let mut arrival = from(listener, 1);
-            arrival.encrypted = true;
-            open.admit(&arrival, &limits, ListenerLimits { all: Some(1), creation_rate: None })
+            let mut incoming = from(listener, 1);
+            incoming.encrypted = true;
+            open.admit(&incoming, &limits, ListenerLimits { all: Some(1), creation_rate: None })
         };
         let (_other, first) = (admit("B").expect("room"), admit("A").expect("room"));
         let mut second = admit("A").expect("it replaces the first");

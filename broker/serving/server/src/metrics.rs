@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use aquifer_runtime::{Histogram, Times};
 
 use crate::api::{ApiSpec, ApiTable};
-use crate::connection::Asked;
+use crate::connection::RequestInfo;
 
 /// What the server counts about itself.
 #[derive(Debug, Default)]
@@ -64,9 +64,9 @@ impl Metrics {
     }
 
     /// The reply to a request is ready.
-    pub(crate) fn answered(&self, asked: Asked) {
-        if let Some((_, times)) = self.answers.iter().find(|(api, _)| api.key == asked.key) {
-            times.add(asked.at.elapsed());
+    pub(crate) fn answered(&self, info: RequestInfo) {
+        if let Some((_, times)) = self.answers.iter().find(|(api, _)| api.key == info.key) {
+            times.add(info.at.elapsed());
         }
     }
 

@@ -1,54 +1,56 @@
-//! How fast a peer must be while it holds memory.
+//! The minimum transfer rate of a client that holds memory.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// What a peer must do while others wait for the memory that it holds.
+/// The rate that a client must sustain while other connections wait for the memory that it holds.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Hurry {
-    /// It is looked at this often...
+pub(crate) struct MinTransferRate {
+    /// Interval between checks.
     pub(crate) every: Duration,
-    /// ...and must have brought or taken this many bytes since the last look.
+    /// Bytes that must be transferred in each interval.
     pub(crate) bytes: usize,
 }
 
-/// Slower than any link that a broker is used over, and faster than a peer that only wants to stay.
-pub(crate) const HURRY: Hurry = Hurry { every: Duration::from_secs(1), bytes: 64 << 10 };
+/// Below the rate of any realistic link, and above that of a client that only keeps its connection alive.
+pub(crate) const MIN_RATE: MinTransferRate =
+    MinTransferRate { every: Duration::from_secs(1), bytes: 64 << 10 };
 
-/// For a small request, which a bad moment of a slow link may hold up longer than it takes.
-pub(crate) const HURRY_SMALL: Hurry = Hurry { every: Duration::from_secs(5), bytes: 8 << 10 };
+/// For small requests, where a short stall of a slow link can exceed the transfer time.
+pub(crate) const MIN_RATE_SMALL: MinTransferRate =
+    MinTransferRate { every: Duration::from_secs(5), bytes: 8 << 10 };
 
-/// The bytes that come from a peer, or go to it, over time.
+/// Tracks the progress of one transfer.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct TransferMonitor {
     stall: Duration,
-    hurry: Hurry,
+    min_rate: MinTransferRate,
     last_byte: Instant,
-    look: Instant,
+    last_check: Instant,
     bytes: usize,
 }
 
-/// What is to be done with the peer.
+/// Whether the connection stays open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nothing.
-    GoOn,
-    /// No byte for the whole stall time: it ends.
+    /// The transfer continues.
+    Continue,
+    /// No byte for the whole stall time.
     Stalled,
-    /// Too few bytes while others wait: it ends.
-    HoldsUp,
+    /// Too few bytes while other connections wait.
+    TooSlow,
 }
 
-impl Pace {
-    /// Of a peer that may be silent for `stall`, and must `hurry` if others wait.
-    pub(crate) fn new(stall: Duration, hurry: Hurry, now: Instant) -> Self {
-        Self { stall, hurry, last_byte: now, look: now, bytes: 0 }
+impl TransferMonitor {
+    /// For a client that may be silent for `stall`, and must sustain `min_rate` while other connections wait.
+    pub(crate) fn new(stall: Duration, min_rate: MinTransferRate, now: Instant) -> Self {
+        Self { stall, min_rate, last_byte: now, last_check: now, bytes: 0 }
     }
 
-    /// What it must do if others wait.
-    pub(crate) fn hurry(&self) -> Hurry {
-        self.hurry
+    /// The rate that is required while other connections wait.
+    pub(crate) fn min_rate(&self) -> MinTransferRate {
+        self.min_rate
     }
 
     /// How long the peer may be silent.
@@ -57,8 +59,8 @@ impl Pace {
     }
 
     /// How long to wait for bytes before it is judged.
-    pub(crate) fn patience(&self) -> Duration {
-        self.hurry.every.min(self.stall)
+    pub(crate) fn check_interval(&self) -> Duration {
+        self.min_rate.every.min(self.stall)
     }
 
     /// Judges the peer after `bytes` more (none, if the wait was in vain). `wanted`: others wait for what it holds.
@@ -69,12 +71,12 @@ impl Pace {
         } else if now - self.last_byte >= self.stall {
             return Verdict::Stalled;
         }
-        if now - self.look < self.hurry.every {
-            return Verdict::GoOn;
+        if now - self.last_check < self.min_rate.every {
+            return Verdict::Continue;
         }
-        self.look = now;
-        let slow = std::mem::take(&mut self.bytes) < self.hurry.bytes;
-        if slow && wanted { Verdict::HoldsUp } else { Verdict::GoOn }
+        self.last_check = now;
+        let slow = std::mem::take(&mut self.bytes) < self.min_rate.bytes;
+        if slow && wanted { Verdict::TooSlow } else { Verdict::Continue }
     }
 }
 
@@ -87,21 +89,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_trickling_peer_stays_until_others_wait_for_its_memory() {
         let start = Instant::now();
-        let mut pace = Pace::new(STALL, HURRY, start);
+        let mut pace = TransferMonitor::new(STALL, MIN_RATE, start);
         for second in 1..100 {
-            assert_eq!(pace.judge(start + HURRY.every * second, 1, false), Verdict::GoOn);
+            assert_eq!(pace.judge(start + MIN_RATE.every * second, 1, false), Verdict::Continue);
         }
-        assert_eq!(pace.judge(start + HURRY.every * 100, 1, true), Verdict::HoldsUp);
+        assert_eq!(pace.judge(start + MIN_RATE.every * 100, 1, true), Verdict::TooSlow);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_moves_goes_on_whoever_waits_and_a_silent_one_ends_in_its_time() {
         let start = Instant::now();
-        let mut pace = Pace::new(STALL, HURRY, start);
+        let mut pace = TransferMonitor::new(STALL, MIN_RATE, start);
         for second in 1..100 {
-            assert_eq!(pace.judge(start + HURRY.every * second, HURRY.bytes, true), Verdict::GoOn);
+            assert_eq!(pace.judge(start + MIN_RATE.every * second, MIN_RATE.bytes, true), Verdict::Continue);
         }
-        assert_eq!(pace.judge(start + HURRY.every * 128, 0, false), Verdict::GoOn);
-        assert_eq!(pace.judge(start + HURRY.every * 129, 0, false), Verdict::Stalled);
+        assert_eq!(pace.judge(start + MIN_RATE.every * 128, 0, false), Verdict::Continue);
+        assert_eq!(pace.judge(start + MIN_RATE.every * 129, 0, false), Verdict::Stalled);
     }
 }

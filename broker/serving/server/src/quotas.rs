@@ -62,13 +62,13 @@ pub(crate) struct Quotas {
     rules: RwLock<Arc<QuotaRules>>,
     /// By [`Quota`]: whether anybody has it.
     limited: [AtomicBool; Quota::ALL.len()],
-    clients: Recent<Sharers>,
-    connections: Recent<Arrivals>,
+    clients: Recent<QuotaKey>,
+    connections: Recent<ConnectionScope>,
 }
 
 /// Who uses one quota together.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Sharers {
+struct QuotaKey {
     quota: Quota,
     user: Option<String>,
     client_id: Option<String>,
@@ -76,7 +76,7 @@ struct Sharers {
 
 /// New connections that are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Arrivals {
+enum ConnectionScope {
     At(Arc<str>),
     All,
     From(IpAddr),
@@ -164,12 +164,12 @@ impl Quotas {
     /// Notes a new connection at a listener that takes `own` per second, and all of them together `all`. How long it waits until it takes
     /// another one.
     pub(crate) fn accept(&self, listener: &Arc<str>, own: Option<u32>, all: u32) -> Duration {
-        let of_listener = own.map(|own| (Arrivals::At(listener.clone()), own));
-        let of_all = (all < i32::MAX.unsigned_abs()).then_some((Arrivals::All, all));
+        let of_listener = own.map(|own| (ConnectionScope::At(listener.clone()), own));
+        let of_all = (all < i32::MAX.unsigned_abs()).then_some((ConnectionScope::All, all));
         let now_ms = self.now_ms();
-        let waits = of_listener.into_iter().chain(of_all).filter_map(|(arrivals, limit)| {
+        let waits = of_listener.into_iter().chain(of_all).filter_map(|(scope, limit)| {
             let allowance = self.allowance(f64::from(limit));
-            self.connections.with(arrivals, allowance, now_ms, |bucket| {
+            self.connections.with(scope, allowance, now_ms, |bucket| {
                 bucket.take(allowance, now_ms, 1.0);
                 bucket.wait_ms(allowance, now_ms)
             })
@@ -181,7 +181,7 @@ impl Quotas {
     pub(crate) fn connect(&self, ip: IpAddr) -> Duration {
         let Some(limit) = self.rules().connections(ip) else { return Duration::ZERO };
         let (allowance, now_ms) = (self.allowance(limit), self.now_ms());
-        let wait = self.connections.with(Arrivals::From(ip), allowance, now_ms, |bucket| {
+        let wait = self.connections.with(ConnectionScope::From(ip), allowance, now_ms, |bucket| {
             let wait = bucket.wait_ms(allowance, now_ms);
             if wait == 0 {
                 bucket.take(allowance, now_ms, 1.0);
@@ -197,12 +197,12 @@ impl Quotas {
         client: Client<'_>,
         work: impl FnOnce(&mut Bucket, Allowance, i64) -> T,
     ) -> Option<T> {
-        let (sharers, allowance) = self.find(quota, client)?;
+        let (key, allowance) = self.find(quota, client)?;
         let now_ms = self.now_ms();
-        self.clients.with(sharers, allowance, now_ms, |bucket| work(bucket, allowance, now_ms))
+        self.clients.with(key, allowance, now_ms, |bucket| work(bucket, allowance, now_ms))
     }
 
-    fn find(&self, quota: Quota, Client { user, client_id }: Client<'_>) -> Option<(Sharers, Allowance)> {
+    fn find(&self, quota: Quota, Client { user, client_id }: Client<'_>) -> Option<(QuotaKey, Allowance)> {
         if !self.limits(quota) {
             return None;
         }
@@ -215,7 +215,7 @@ impl Quotas {
             _ => self.allowance(per_second),
         };
         let (user, client_id) = (user.map(str::to_owned), client_id.map(str::to_owned));
-        Some((Sharers { quota, user, client_id }, allowance))
+        Some((QuotaKey { quota, user, client_id }, allowance))
     }
 
     fn allowance(&self, per_second: f64) -> Allowance {

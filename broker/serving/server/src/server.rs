@@ -32,10 +32,10 @@ use crate::dispatch::Refusal;
 use crate::handlers::metadata::AllTopicsCache;
 use crate::health::HealthCheck;
 use crate::keystores::Keystores;
-use crate::listener::{self, Arrival, Listener, Open};
+use crate::listener::{self, Listener, NewConnection, Open};
+use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
 use crate::quotas::Quotas;
-use crate::refusals::Refusals;
 use crate::sessions::FetchSessions;
 use crate::slabs::Slabs;
 use crate::tokens::Tokens;
@@ -95,7 +95,7 @@ pub(crate) struct Context {
     pub(crate) sessions: FetchSessions,
     pub(crate) all_topics_metadata: AllTopicsCache,
     pub(crate) metrics: Metrics,
-    pub(crate) refusals: Refusals,
+    pub(crate) log_limiter: LogLimiter,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) tokens: Tokens,
     pub(crate) keystores: Keystores,
@@ -152,7 +152,7 @@ impl Server {
             sessions,
             all_topics_metadata: AllTopicsCache::default(),
             metrics,
-            refusals: Refusals::default(),
+            log_limiter: LogLimiter::default(),
             quotas,
             tokens,
             keystores: Keystores::default(),
@@ -201,7 +201,7 @@ impl Server {
         R: AsyncRead + Send + Unpin + 'static,
         W: AsyncWrite + Send + Unpin + 'static,
     {
-        self.receive(Arrival::new(listener, ip, None), opening);
+        self.receive(NewConnection::new(listener, ip, None), opening);
     }
 
     /// Serves one byte stream in a task of its own.
@@ -210,17 +210,17 @@ impl Server {
     /// limited in time, and the connection counts meanwhile.
     pub(crate) fn receive<R, W>(
         &self,
-        arrival: Arrival,
+        incoming: NewConnection,
         opening: impl Future<Output = io::Result<(R, W)>> + Send + 'static,
     ) where
         R: AsyncRead + Send + Unpin + 'static,
         W: AsyncWrite + Send + Unpin + 'static,
     {
-        let ip = arrival.ip;
+        let ip = incoming.ip;
         let inner = &self.0;
-        let (limits, own) = inner.context.connection_limits(&arrival.listener);
+        let (limits, own) = inner.context.connection_limits(&incoming.listener);
         let metrics = &inner.context.metrics;
-        let mut counted = match inner.open.admit(&arrival, &limits, own) {
+        let mut counted = match inner.open.admit(&incoming, &limits, own) {
             Ok(counted) => counted,
             Err(option) => {
                 metrics.connections_refused.add(1);
@@ -239,12 +239,12 @@ impl Server {
         }
         inner.tasks.spawn("kafka connection", OnEnd::Continue, async move {
             let _counted = counted;
-            let served = connection::serve(context.clone(), arrival.clone(), slot, opening, stopping);
-            let activity = arrival.activity.clone();
+            let served = connection::serve(context.clone(), incoming.clone(), slot, opening, stopping);
+            let activity = incoming.activity.clone();
             let served = context.services.readers.run(served, move || activity.fetches());
             match AssertUnwindSafe(served).catch_unwind().await {
-                Ok(Ok(())) => debug!(peer = %arrival.ip, "connection closed"),
-                Ok(Err(error)) => report(&context, &arrival, &error),
+                Ok(Ok(())) => debug!(peer = %incoming.ip, "connection closed"),
+                Ok(Err(error)) => report(&context, &incoming, &error),
                 Err(panic) => {
                     context.metrics.connection_panics.add(1);
                     context.metrics.connections_closed.add(1);
@@ -306,14 +306,14 @@ impl Server {
     }
 }
 
-fn report(context: &Context, Arrival { ip, listener, .. }: &Arrival, error: &ConnectionError) {
+fn report(context: &Context, NewConnection { ip, listener, .. }: &NewConnection, error: &ConnectionError) {
     // Other kinds mean that the peer went away, as the probes of load balancers do.
     if let ConnectionError::Opening(reason) = error
         && matches!(reason.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)
     {
         refused_login(&context.services.audit, *ip, listener, "", format!("TLS handshake failed: {reason}"));
     }
-    if let ConnectionError::Refused { asked, refusal } = error {
+    if let ConnectionError::Refused { info, refusal } = error {
         match refusal {
             Refusal::UnknownApi { .. } | Refusal::UnknownVersion { .. } => {
                 context.metrics.unsupported_requests.add(1);
@@ -323,7 +323,7 @@ fn report(context: &Context, Arrival { ip, listener, .. }: &Arrival, error: &Con
             }
             Refusal::Encode { .. } | Refusal::Close(_) => {}
         }
-        if let Some(times) = context.refusals.note((*ip, asked.key, asked.version), Instant::now()) {
+        if let Some(times) = context.log_limiter.note((*ip, info.key, info.version), Instant::now()) {
             warn!(peer = %ip, %listener, times, "closed a connection: {refusal}");
         }
     } else if matches!(error, ConnectionError::Evicted | ConnectionError::LoginTimeout(_)) {

@@ -27,9 +27,9 @@ pub(crate) enum TopicKey {
     Id(Uuid),
 }
 
-/// What a consumer wants of one partition.
+/// One partition of a Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct RequestedPartition {
     pub(crate) topic: TopicKey,
     pub(crate) index: i32,
     pub(crate) offset: i64,
@@ -38,9 +38,9 @@ pub(crate) struct Wanted {
     pub(crate) last_fetched_epoch: i32,
 }
 
-/// What an answer told about a partition; an incremental answer leaves it out while it stays so.
+/// The offsets that a response reported for a partition. An incremental response omits the partition while they are unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct ReportedOffsets {
     pub(crate) high_watermark: i64,
     pub(crate) log_start_offset: i64,
 }
@@ -52,19 +52,19 @@ pub(crate) struct SessionRequest {
     pub(crate) epoch: i32,
     /// The request names topics by id.
     pub(crate) topic_ids: bool,
-    pub(crate) wanted: Vec<Wanted>,
+    pub(crate) wanted: Vec<RequestedPartition>,
     pub(crate) forgotten: Vec<(TopicKey, i32)>,
 }
 
 /// How a request is to be answered.
 #[derive(Clone, Debug)]
-pub(crate) struct Fetching {
+pub(crate) struct FetchPlan {
     /// 0 without a session.
     pub(crate) session: i32,
     /// Leave out partitions of which there is nothing new.
     pub(crate) incremental: bool,
     /// In the order in which they are served.
-    pub(crate) wanted: Vec<Wanted>,
+    pub(crate) wanted: Vec<RequestedPartition>,
 }
 
 /// All sessions of the server, limited in number and in memory. A consumer that gets no session is served with full fetches.
@@ -83,7 +83,7 @@ struct Session {
     /// Estimated memory of its partitions.
     bytes: usize,
     /// By turn: whoever got records goes to the end, so that none starves.
-    turns: BTreeMap<u64, (Wanted, Option<Told>)>,
+    turns: BTreeMap<u64, (RequestedPartition, Option<ReportedOffsets>)>,
     by_key: HashMap<(TopicKey, i32), u64>,
     next_turn: u64,
 }
@@ -108,27 +108,27 @@ impl FetchSessions {
     }
 
     /// Takes up a request: what to fetch, and under which session.
-    pub(crate) fn begin(&self, owner: &Principal, request: SessionRequest) -> Result<Fetching, Code> {
+    pub(crate) fn begin(&self, owner: &Principal, request: SessionRequest) -> Result<FetchPlan, Code> {
         match request.epoch {
             FINAL_EPOCH => {
                 self.close(owner, request.id);
-                Ok(Fetching { session: 0, incremental: false, wanted: request.wanted })
+                Ok(FetchPlan { session: 0, incremental: false, wanted: request.wanted })
             }
             INITIAL_EPOCH => {
                 self.close(owner, request.id);
                 let session = self.open(owner, &request).unwrap_or(0);
-                Ok(Fetching { session, incremental: false, wanted: request.wanted })
+                Ok(FetchPlan { session, incremental: false, wanted: request.wanted })
             }
-            _ => self.go_on(owner, request),
+            _ => self.resume(owner, request),
         }
     }
 
     /// Notes what an answer tells; `told` also says which partitions had records. Says which of them are
     /// worth telling in an incremental answer.
-    pub(crate) fn tell(&self, session: i32, told: &[Telling<'_>]) -> Vec<bool> {
+    pub(crate) fn record_response(&self, session: i32, told: &[PartitionUpdate<'_>]) -> Vec<bool> {
         let Some(session) = self.lock().get(session).cloned() else { return vec![true; told.len()] };
         let mut session = session.lock();
-        told.iter().map(|telling| session.tell(telling)).collect()
+        told.iter().map(|telling| session.record_response(telling)).collect()
     }
 
     /// Open sessions.
@@ -187,7 +187,7 @@ impl FetchSessions {
         Some(id)
     }
 
-    fn go_on(&self, owner: &Principal, request: SessionRequest) -> Result<Fetching, Code> {
+    fn resume(&self, owner: &Principal, request: SessionRequest) -> Result<FetchPlan, Code> {
         let id = request.id;
         let session = self.lock().owned(owner, id).cloned().ok_or(Code::FetchSessionIdNotFound)?;
         let mut session = session.lock();
@@ -213,26 +213,26 @@ impl FetchSessions {
         let wanted = session.turns.values().map(|(wanted, _)| wanted.clone()).collect();
         if session.turns.is_empty() {
             self.close(owner, id);
-            return Ok(Fetching { session: 0, incremental: false, wanted });
+            return Ok(FetchPlan { session: 0, incremental: false, wanted });
         }
-        Ok(Fetching { session: id, incremental: true, wanted })
+        Ok(FetchPlan { session: id, incremental: true, wanted })
     }
 }
 
-/// What is about to be told about a partition.
+/// What the next response has to report about a partition.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Telling<'a> {
+pub(crate) struct PartitionUpdate<'a> {
     pub(crate) topic: &'a TopicKey,
     pub(crate) index: i32,
     /// `None` for an error, which is always told and makes the next success new.
-    pub(crate) told: Option<Told>,
+    pub(crate) told: Option<ReportedOffsets>,
     pub(crate) has_records: bool,
     /// Something else that must be told, a diverging epoch say.
     pub(crate) urgent: bool,
 }
 
 impl Session {
-    fn want(&mut self, wanted: Wanted) {
+    fn want(&mut self, wanted: RequestedPartition) {
         let key = (wanted.topic.clone(), wanted.index);
         if let Some(turn) = self.by_key.get(&key) {
             if let Some(entry) = self.turns.get_mut(turn) {
@@ -256,7 +256,7 @@ impl Session {
         }
     }
 
-    fn tell(&mut self, telling: &Telling<'_>) -> bool {
+    fn record_response(&mut self, telling: &PartitionUpdate<'_>) -> bool {
         let Some(turn) = self.by_key.get_mut(&(telling.topic.clone(), telling.index)) else { return true };
         let Some((wanted, before)) = self.turns.remove(turn) else { return true };
         let new = telling.has_records || telling.urgent || telling.told.is_none() || before != telling.told;
@@ -278,13 +278,20 @@ mod tests {
         FetchSessions::new(slots, 1 << 20, Random::seeded(1))
     }
 
-    fn begin(sessions: &FetchSessions, request: SessionRequest) -> Result<Fetching, Code> {
+    fn begin(sessions: &FetchSessions, request: SessionRequest) -> Result<FetchPlan, Code> {
         sessions.begin(&Principal::anonymous(), request)
     }
 
-    fn wanted(index: i32, offset: i64) -> Wanted {
+    fn wanted(index: i32, offset: i64) -> RequestedPartition {
         let topic = TopicKey::Name(StrBytes::from_static_str("t"));
-        Wanted { topic, index, offset, max_bytes: 100, current_leader_epoch: -1, last_fetched_epoch: -1 }
+        RequestedPartition {
+            topic,
+            index,
+            offset,
+            max_bytes: 100,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+        }
     }
 
     fn request(id: i32, epoch: i32, indexes: &[i32]) -> SessionRequest {
@@ -292,17 +299,23 @@ mod tests {
         SessionRequest { id, epoch, wanted, ..SessionRequest::default() }
     }
 
-    fn indexes(fetching: &Fetching) -> Vec<i32> {
+    fn indexes(fetching: &FetchPlan) -> Vec<i32> {
         fetching.wanted.iter().map(|wanted| wanted.index).collect()
     }
 
-    fn told(high_watermark: i64) -> Option<Told> {
-        Some(Told { high_watermark, log_start_offset: 0 })
+    fn told(high_watermark: i64) -> Option<ReportedOffsets> {
+        Some(ReportedOffsets { high_watermark, log_start_offset: 0 })
     }
 
-    fn tell(sessions: &FetchSessions, id: i32, index: i32, told: Option<Told>, has_records: bool) -> bool {
+    fn record_response(
+        sessions: &FetchSessions,
+        id: i32,
+        index: i32,
+        told: Option<ReportedOffsets>,
+        has_records: bool,
+    ) -> bool {
         let topic = &TopicKey::Name(StrBytes::from_static_str("t"));
-        sessions.tell(id, &[Telling { topic, index, told, has_records, urgent: false }])[0]
+        sessions.record_response(id, &[PartitionUpdate { topic, index, told, has_records, urgent: false }])[0]
     }
 
     #[tokio::test]
@@ -382,7 +395,7 @@ mod tests {
         let id = begin(&sessions, request(0, 0, &[1])).expect("opens").session;
         let before = sessions.bytes();
         let topic = TopicKey::Name(StrBytes::from_string("n".repeat(30_000)));
-        let long = vec![Wanted { topic: topic.clone(), ..wanted(0, 0) }];
+        let long = vec![RequestedPartition { topic: topic.clone(), ..wanted(0, 0) }];
         begin(&sessions, SessionRequest { wanted: long, ..request(id, 1, &[]) }).expect("fits");
         assert!(sessions.bytes() > before + 30_000);
         begin(&sessions, SessionRequest { forgotten: vec![(topic, 0)], ..request(id, 2, &[]) })

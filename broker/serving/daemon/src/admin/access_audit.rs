@@ -31,6 +31,13 @@ impl Change {
 pub(super) fn record(audit: &Audit, actor: &Actor, changes: Vec<Change>, error: Option<&String>) {
     for Change(action, resource, details) in changes {
         let (actor, action) = (actor.clone(), action.to_owned());
-        audit.tell(|| Event { kind: Kind::Change, actor, action, resource, details, error: error.cloned() });
+        audit.record(|| Event {
+            kind: Kind::Change,
+            actor,
+            action,
+            resource,
+            details,
+            error: error.cloned(),
+        });
     }
 }

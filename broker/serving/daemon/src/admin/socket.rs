@@ -172,7 +172,7 @@ async fn respond(router: &Router, audit: &Audit, actor: Actor, request: Request<
     };
     info!(%method, path, status = reply.status.as_u16(), "admin request");
     if method != Method::GET && !path.ends_with("/preview") {
-        audit.tell(|| changed(actor, &path, &reply));
+        audit.record(|| changed(actor, &path, &reply));
     }
     reply
 }

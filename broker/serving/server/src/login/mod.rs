@@ -174,7 +174,7 @@ impl Login {
         self.context.metrics.failed_logins.add(1);
         self.audit_failure(user, reason.to_owned());
         let key = (peer.ip, ApiKey::SaslAuthenticate as i16, -1);
-        if let Some(times) = self.context.refusals.note(key, Instant::now()) {
+        if let Some(times) = self.context.log_limiter.note(key, Instant::now()) {
             info!(peer = %peer.ip, listener = %peer.listener, ?user, times, "a login was refused: {reason}");
         }
     }

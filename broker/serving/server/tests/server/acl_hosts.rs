@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aquifer_access::{Asker, Authorizer, Operation, Resource};
+use aquifer_access::{Authorizer, Operation, Requester, Resource};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -15,8 +15,8 @@ use crate::node::{LISTENER, Node, Setup};
 pub(crate) struct ByAddress;
 
 impl Authorizer for ByAddress {
-    fn allows(&self, asker: Asker<'_>, _: Operation, _: Resource<'_>) -> bool {
-        let host = asker.host.to_string();
+    fn allows(&self, requester: Requester<'_>, _: Operation, _: Resource<'_>) -> bool {
+        let host = requester.host.to_string();
         host == "127.0.0.1" || host.starts_with("192.0.2.")
     }
 
@@ -24,7 +24,7 @@ impl Authorizer for ByAddress {
         true
     }
 
-    fn is_unlimited(&self, _: Asker<'_>) -> bool {
+    fn is_unlimited(&self, _: Requester<'_>) -> bool {
         false
     }
 }

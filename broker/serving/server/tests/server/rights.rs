@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aquifer_access::Operation::{self, *};
-use aquifer_access::{Asker, Authorizer, Resource};
+use aquifer_access::{Authorizer, Requester, Resource};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::*;
 use kafka_protocol::messages::{
@@ -34,12 +34,12 @@ impl Rights {
 }
 
 impl Authorizer for Rights {
-    fn allows(&self, _: Asker<'_>, operation: Operation, resource: Resource<'_>) -> bool {
+    fn allows(&self, _: Requester<'_>, operation: Operation, resource: Resource<'_>) -> bool {
         let right = format!("{:?}", (operation, resource));
         self.0.lock().contains(&right)
     }
 
-    fn is_unlimited(&self, _: Asker<'_>) -> bool {
+    fn is_unlimited(&self, _: Requester<'_>) -> bool {
         false
     }
 }

@@ -14,7 +14,7 @@ use self::read::{Limits, ReadPass};
 use crate::dispatch::{Answer, Call, Refusal};
 use crate::login::check_not_revoked;
 use crate::reply::Reply;
-use crate::sessions::{Fetching, SessionRequest, TopicKey, Wanted};
+use crate::sessions::{FetchPlan, RequestedPartition, SessionRequest, TopicKey};
 use crate::view;
 
 /// From here on requests have sessions.
@@ -58,7 +58,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
 
 async fn answer(
     call: &Arc<Call>,
-    fetching: &Fetching,
+    fetching: &FetchPlan,
     limits: Limits,
     wait: Duration,
 ) -> Result<Reply, Refusal> {
@@ -89,7 +89,7 @@ async fn answer(
 }
 
 /// Sends what was read, unless others of the same quota have used it up meanwhile.
-fn respond(call: &Call, fetching: &Fetching, pass: ReadPass) -> Result<Reply, Refusal> {
+fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, Refusal> {
     match call.context.quotas.spend(Quota::Fetched, call.client(), pass.bytes as f64) {
         Ok(pause) => {
             call.throttle(pause);
@@ -100,7 +100,7 @@ fn respond(call: &Call, fetching: &Fetching, pass: ReadPass) -> Result<Reply, Re
 }
 
 /// As in Kafka a consumer that has to pause first gets nothing, and asks again.
-fn nothing_before(pause: Duration, call: &Call, fetching: &Fetching) -> Result<Reply, Refusal> {
+fn nothing_before(pause: Duration, call: &Call, fetching: &FetchPlan) -> Result<Reply, Refusal> {
     call.throttle(pause);
     if fetching.incremental {
         return respond::nothing(call, fetching.session);
@@ -119,7 +119,7 @@ fn session_request(version: i16, request: FetchRequest) -> SessionRequest {
     let mut wanted = Vec::new();
     for topic in request.topics {
         let topic_key = key(topic.topic, topic.topic_id);
-        wanted.extend(topic.partitions.into_iter().map(|partition| Wanted {
+        wanted.extend(topic.partitions.into_iter().map(|partition| RequestedPartition {
             topic: topic_key.clone(),
             index: partition.partition,
             offset: partition.fetch_offset,

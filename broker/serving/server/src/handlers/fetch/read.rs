@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::budget::Claim;
 use crate::dispatch::Call;
 use crate::errors::Failure;
-use crate::sessions::{TopicKey, Wanted};
+use crate::sessions::{RequestedPartition, TopicKey};
 
 /// Reads from the object store that one fetch has in flight.
 const COLD_READS: usize = 8;
@@ -82,7 +82,7 @@ pub(super) struct ReadPass {
 impl ReadPass {
     /// What memory holds, and what the store gives within a moment. What comes later is in memory for the next fetch: a store that is
     /// away keeps back only what it has.
-    pub(super) async fn read(call: &Call, wanted: &[Wanted], limits: Limits) -> Self {
+    pub(super) async fn read(call: &Call, wanted: &[RequestedPartition], limits: Limits) -> Self {
         let asked = wanted.iter().map(|wanted| usize::try_from(wanted.max_bytes).unwrap_or(0));
         let most = asked.fold(0usize, usize::saturating_add).min(limits.max_bytes);
         let memory = &call.context.fetches;
@@ -198,7 +198,7 @@ async fn read((position, partition, request): PendingRead) -> (usize, Outcome) {
 }
 
 impl Reading {
-    fn warm(&mut self, wanted: &Wanted, found: Result<Arc<Partition>, PartitionFailure>) {
+    fn warm(&mut self, wanted: &RequestedPartition, found: Result<Arc<Partition>, PartitionFailure>) {
         let partition = match found {
             Ok(partition) => partition,
             Err(refused) => return self.outcomes.push(Err(refused)),
@@ -293,7 +293,7 @@ fn nothing(partition: &Partition, read_committed: bool) -> ReadResult {
     }
 }
 
-fn find(call: &Call, wanted: &Wanted) -> Result<Arc<Partition>, PartitionFailure> {
+fn find(call: &Call, wanted: &RequestedPartition) -> Result<Arc<Partition>, PartitionFailure> {
     let partitions = &call.context.services.partitions;
     // Each pass asks again: rights may have gone since the session began.
     let found = match &wanted.topic {

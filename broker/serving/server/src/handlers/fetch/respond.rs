@@ -12,7 +12,7 @@ use super::read::{Outcome, PartitionFailure, ReadPass};
 use crate::dispatch::{Call, Refusal};
 use crate::errors::NONE;
 use crate::reply::{Reply, ReplyBuilder};
-use crate::sessions::{Fetching, Telling, Told, TopicKey};
+use crate::sessions::{FetchPlan, PartitionUpdate, ReportedOffsets, TopicKey};
 use crate::wire;
 
 const LOG_START_FROM: i16 = 5;
@@ -43,14 +43,14 @@ fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, Refusal> {
 }
 
 /// The answer with the outcomes of a pass, in the order of `fetching`.
-pub(super) fn respond(call: &Call, fetching: &Fetching, pass: ReadPass) -> Result<Reply, Refusal> {
+pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, Refusal> {
     pass.count_sent();
     let ReadPass { outcomes, bytes, claims, .. } = pass;
     let tellings: Vec<_> = fetching.wanted.iter().zip(&outcomes).map(telling).collect();
     let news = if fetching.session == 0 {
         vec![true; tellings.len()]
     } else {
-        call.context.sessions.tell(fetching.session, &tellings)
+        call.context.sessions.record_response(fetching.session, &tellings)
     };
     let told: Vec<(&TopicKey, i32, &Outcome)> = fetching
         .wanted
@@ -79,16 +79,20 @@ pub(super) fn respond(call: &Call, fetching: &Fetching, pass: ReadPass) -> Resul
     Ok(reply)
 }
 
-fn telling<'a>((wanted, outcome): (&'a crate::sessions::Wanted, &Outcome)) -> Telling<'a> {
+fn telling<'a>(
+    (wanted, outcome): (&'a crate::sessions::RequestedPartition, &Outcome),
+) -> PartitionUpdate<'a> {
     let (told, has_records, urgent) = match outcome {
         Ok(result) => {
-            let told =
-                Told { high_watermark: result.high_watermark, log_start_offset: result.log_start_offset };
+            let told = ReportedOffsets {
+                high_watermark: result.high_watermark,
+                log_start_offset: result.log_start_offset,
+            };
             (Some(told), result.bytes > 0, result.diverging_epoch.is_some())
         }
         Err(_) => (None, false, true),
     };
-    Telling { topic: &wanted.topic, index: wanted.index, told, has_records, urgent }
+    PartitionUpdate { topic: &wanted.topic, index: wanted.index, told, has_records, urgent }
 }
 
 struct Writer<'a> {
