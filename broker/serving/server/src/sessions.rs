@@ -307,7 +307,7 @@ mod tests {
         Some(ReportedOffsets { high_watermark, log_start_offset: 0 })
     }
 
-    fn record_response(
+    fn respond(
         sessions: &FetchSessions,
         id: i32,
         index: i32,
@@ -363,12 +363,12 @@ mod tests {
     async fn only_news_is_told_and_records_go_round() {
         let sessions = sessions(10);
         let id = begin(&sessions, request(0, 0, &[1, 2])).expect("opens").session;
-        assert!(tell(&sessions, id, 1, told(5), false));
-        assert!(!tell(&sessions, id, 1, told(5), false));
-        assert!(tell(&sessions, id, 1, told(6), false));
-        assert!(tell(&sessions, id, 1, None, false), "an error is told");
-        assert!(tell(&sessions, id, 1, told(6), false), "and so is its end");
-        assert!(tell(&sessions, id, 1, told(6), true));
+        assert!(respond(&sessions, id, 1, told(5), false));
+        assert!(!respond(&sessions, id, 1, told(5), false));
+        assert!(respond(&sessions, id, 1, told(6), false));
+        assert!(respond(&sessions, id, 1, None, false), "an error is told");
+        assert!(respond(&sessions, id, 1, told(6), false), "and so is its end");
+        assert!(respond(&sessions, id, 1, told(6), true));
         assert_eq!(indexes(&begin(&sessions, request(id, 1, &[])).expect("goes on")), [2, 1]);
     }
 

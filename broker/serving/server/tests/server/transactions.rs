@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use aquifer_access::{Asker, Authorizer, Operation, Resource};
+use aquifer_access::{Authorizer, Operation, Requester, Resource};
 use aquifer_record::Batches;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -324,7 +324,7 @@ impl WriteChecks {
 }
 
 impl Authorizer for WriteChecks {
-    fn allows(&self, _: Asker<'_>, operation: Operation, resource: Resource<'_>) -> bool {
+    fn allows(&self, _: Requester<'_>, operation: Operation, resource: Resource<'_>) -> bool {
         let counter = match (operation, resource) {
             (Operation::Write, Resource::Topic(_)) => &self.topics,
             (Operation::Write, Resource::TransactionalId(_)) => &self.transactional_ids,
@@ -334,7 +334,7 @@ impl Authorizer for WriteChecks {
         true
     }
 
-    fn is_unlimited(&self, _: Asker<'_>) -> bool {
+    fn is_unlimited(&self, _: Requester<'_>) -> bool {
         false
     }
 }

@@ -1,0 +1,201 @@
+//! The reading half of a connection: reads frames, checks the login, and runs the handlers.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use aquifer_runtime::CancellationToken;
+use tokio::io::AsyncRead;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::writer::{Outgoing, Pending, Unsent};
+use super::{ConnectionError, RequestInfo};
+use crate::audit;
+use crate::budget::Claim;
+use crate::dispatch::{self, Answer, ClientId, Refusal};
+use crate::frame::{Frame, FrameReader};
+use crate::handlers::sasl;
+use crate::login::Login;
+use crate::server::Context;
+
+/// How long a change in progress may take once the node stops, so that the audit log gets its outcome.
+const CHANGE_DRAIN: Duration = Duration::from_secs(3);
+
+/// The state of the reading half. It owns the login, so each request sees the outcome of all requests before it.
+pub(super) struct Requests<'a> {
+    pub(super) context: &'a Arc<Context>,
+    pub(super) login: Login,
+    /// Ends the login deadline.
+    pub(super) on_login: Option<oneshot::Sender<()>>,
+    pub(super) client_id: ClientId,
+    pub(super) queue: mpsc::Sender<Outgoing>,
+    pub(super) unsent: &'a Unsent,
+    /// Set while a request is in progress that may make an audited change.
+    pub(super) changing: &'a AtomicBool,
+}
+
+/// Completes when the node shuts down.
+trait Stopped: Future<Output = ()> + Unpin {}
+
+impl<F: Future<Output = ()> + Unpin> Stopped for F {}
+
+/// Whether the connection reads another request.
+type Next = Result<ControlFlow<()>, ConnectionError>;
+
+impl Requests<'_> {
+    pub(super) async fn read<R: AsyncRead + Unpin>(
+        mut self,
+        reader: R,
+        stopping: &CancellationToken,
+    ) -> Result<(), ConnectionError> {
+        let (context, unsent) = (self.context, self.unsent);
+        let mut frames =
+            FrameReader::new(reader, &context.config.limits, context.requests.clone(), context.slabs.clone());
+        let stopped = stopping.cancelled();
+        tokio::pin!(stopped);
+        loop {
+            frames.before_login(self.login.frame_limits());
+            let frame = tokio::select! {
+                biased;
+                () = &mut stopped => return Ok(()),
+                frame = async { unsent.room().await; frames.next().await } => frame?,
+            };
+            let Some(frame) = frame else { return Ok(()) };
+            context.metrics.requests.add(1);
+            context.metrics.received_bytes.add(frame.bytes.len() + 4);
+            let next = match self.login.expects_raw_token() {
+                true => self.raw_token(frame).await?,
+                false => self.request(frame, &mut stopped).await?,
+            };
+            if next.is_break() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Handles a frame that is a SASL token without a request header.
+    async fn raw_token(&mut self, Frame { bytes, claim: _claim, .. }: Frame) -> Next {
+        let info = RequestInfo { key: sasl::AUTHENTICATE, version: -1, at: Instant::now() };
+        let reply = match sasl::raw_token(&mut self.login, bytes.freeze()).await {
+            Ok(reply) => reply,
+            Err(refusal) => {
+                sleep(self.login.failure_delay()).await;
+                return Err(info.refused(refusal));
+            }
+        };
+        self.announce_login();
+        let Some(reply) = reply else { return Ok(Continue(())) };
+        self.unsent.add(reply.bytes);
+        let outgoing = Outgoing { pending: Pending::Ready(reply), claims: Default::default(), info };
+        Ok(if self.queue.send(outgoing).await.is_ok() { Continue(()) } else { Break(()) })
+    }
+
+    /// Handles a request and queues its reply.
+    async fn request(&mut self, Frame { bytes, alone, claim }: Frame, stopped: &mut impl Stopped) -> Next {
+        let (context, info) = (self.context, RequestInfo::of(&bytes));
+        let request = dispatch::admit(context, self.login.peer(), &mut self.client_id, bytes, alone);
+        let request = request.map_err(|refusal| info.refused(refusal))?;
+        self.login.check_request(info.key)?;
+        let decoded = request.decoded_bytes();
+        let [memory, turn] = claim;
+        let mut claims = [memory, turn, Claim::default()];
+        if decoded > 0 {
+            let is_known = self.login.peer().is_known();
+            let budget = if is_known { context.requests.decoded() } else { context.login_memory.decoded() };
+            claims[2] = tokio::select! {
+                biased;
+                () = &mut *stopped => return Ok(Break(())),
+                claim = budget.claim(decoded) => claim,
+            };
+        }
+        let outcome = self.complete(request.handle(), info.key, &mut claims, stopped).await;
+        let Some((pending, pause)) = outcome.map_err(|refusal| info.refused(refusal))? else {
+            return Ok(Break(()));
+        };
+        if let Some(Pending::Ready(reply)) = &pending {
+            self.unsent.add(reply.bytes);
+        }
+        if self.login.has_failed() {
+            sleep(self.login.failure_delay()).await;
+        }
+        if let Some(pending) = pending
+            && self.queue.send(Outgoing { pending, claims, info }).await.is_err()
+        {
+            return Ok(Break(()));
+        }
+        if self.login.has_failed() {
+            return Ok(Break(()));
+        }
+        if !pause.is_zero() {
+            context.metrics.muted_requests.add(1);
+            tokio::select! {
+                () = sleep(pause) => {}
+                () = &mut *stopped => return Ok(Break(())),
+            }
+        }
+        Ok(Continue(()))
+    }
+
+    /// Waits for the part of an answer that must precede the next request. Returns the reply, if there is one, and the pause after it;
+    /// `None` if the node shuts down first.
+    async fn complete(
+        &mut self,
+        mut answer: Answer,
+        key: i16,
+        claims: &mut [Claim; 3],
+        stopped: &mut impl Stopped,
+    ) -> Result<Option<(Option<Pending>, Duration)>, Refusal> {
+        while let Answer::Held(held) = answer {
+            answer = tokio::select! {
+                biased;
+                answer = held => answer,
+                () = &mut *stopped => return Ok(None),
+            };
+        }
+        if matches!(answer, Answer::Detached(_)) {
+            *claims = Default::default();
+        }
+        Ok(Some(match answer {
+            Answer::Ready(reply) => Pending::now(reply?),
+            Answer::Later(mut answer) | Answer::Detached(mut answer) => {
+                self.changing.store(audit::may_change(key), Ordering::Relaxed);
+                let reply = tokio::select! {
+                    biased;
+                    reply = &mut answer => reply?,
+                    () = &mut *stopped => {
+                        if self.changing.load(Ordering::Relaxed) {
+                            let _ = timeout(CHANGE_DRAIN, answer).await;
+                        }
+                        return Ok(None);
+                    }
+                };
+                self.changing.store(false, Ordering::Relaxed);
+                Pending::now(reply)
+            }
+            Answer::Login(call) => {
+                let reply = tokio::select! {
+                    biased;
+                    // Boxed, so that idle connections do not carry the memory of this future.
+                    reply = Box::pin(sasl::answer(&mut self.login, call)) => reply,
+                    () = &mut *stopped => return Ok(None),
+                };
+                self.announce_login();
+                Pending::now(reply?)
+            }
+            Answer::Pipelined { reply, pause } => (Some(Pending::Waiting(reply)), pause),
+            Answer::Nothing { pause } => (None, pause),
+            Answer::Held(_) => unreachable!("awaited above"),
+        }))
+    }
+
+    fn announce_login(&mut self) {
+        if self.login.peer().is_known()
+            && let Some(on_login) = self.on_login.take()
+        {
+            // The receiver outlives the reading half.
+            let _ = on_login.send(());
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! The writing half of a connection: sends responses in request order.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, timeout};
+
+use super::{ConnectionError, RequestInfo};
+use crate::budget::Claim;
+use crate::dispatch::Refusal;
+use crate::pace::{MIN_RATE, TransferMonitor, Verdict};
+use crate::reply::Reply;
+use crate::server::Context;
+
+/// The reader pauses while more than this many reply bytes wait for a slow peer.
+const MAX_UNSENT_BYTES: usize = 64 << 10;
+
+/// Most parts in one `writev`.
+const MAX_PARTS: usize = 256;
+
+/// Replies gathered for one write end at this size.
+const GATHER_BYTES: usize = 1 << 20;
+
+pub(super) enum Pending {
+    Ready(Reply),
+    Waiting(BoxFuture<'static, Result<Reply, Refusal>>),
+}
+
+/// A reply on its way, with the request memory it holds.
+pub(super) struct Outgoing {
+    pub(super) pending: Pending,
+    /// Of its frame, and of what it was decoded to.
+    pub(super) claims: [Claim; 3],
+    pub(super) info: RequestInfo,
+}
+
+pub(super) async fn write<W: AsyncWrite + Unpin>(
+    context: &Context,
+    mut writer: W,
+    mut replies: mpsc::Receiver<Outgoing>,
+    unsent: &Unsent,
+) -> Result<(), ConnectionError> {
+    let mut parts: VecDeque<Bytes> = VecDeque::new();
+    let mut claims: Vec<Claim> = Vec::new();
+    let mut oldest: Option<Outgoing> = None;
+    loop {
+        let outgoing = match oldest.take() {
+            Some(outgoing) => outgoing,
+            None => match replies.recv().await {
+                Some(outgoing) => outgoing,
+                None => break,
+            },
+        };
+        let mut gathered = 0;
+        let refused = |refusal| outgoing.info.refused(refusal);
+        let reply = outgoing.pending.resolve(unsent).await.map_err(refused)?;
+        gathered += gather(reply, &mut parts, &mut claims);
+        claims.extend(outgoing.claims);
+        context.metrics.answered(outgoing.info);
+        while gathered < GATHER_BYTES {
+            let Ok(mut next) = replies.try_recv() else { break };
+            let refused = |refusal| next.info.refused(refusal);
+            if !next.pending.poll_now(unsent).map_err(refused)? {
+                oldest = Some(next);
+                break;
+            }
+            let reply = next.pending.resolve(unsent).await.map_err(refused)?;
+            gathered += gather(reply, &mut parts, &mut claims);
+            claims.extend(next.claims);
+            context.metrics.answered(next.info);
+        }
+        write_all(&mut writer, &mut parts, &claims, context.config.limits.reply_stall()).await?;
+        context.metrics.sent_bytes.add(gathered);
+        unsent.sent(gathered);
+        claims.clear();
+    }
+    writer.shutdown().await.map_err(ConnectionError::Write)
+}
+
+fn gather(reply: Reply, parts: &mut VecDeque<Bytes>, claims: &mut Vec<Claim>) -> usize {
+    parts.extend(reply.parts);
+    claims.extend(reply.claims);
+    reply.bytes
+}
+
+async fn write_all<W: AsyncWrite + Unpin>(
+    writer: &mut W,
+    parts: &mut VecDeque<Bytes>,
+    claims: &[Claim],
+    idle: Duration,
+) -> Result<(), ConnectionError> {
+    // A consumer that works on what it has may take nothing for long: only idle connections end, as with Kafka. What it keeps others
+    // from is another matter, which `TransferMonitor` judges.
+    let mut pace = TransferMonitor::new(idle, MIN_RATE, Instant::now());
+    while !parts.is_empty() {
+        let mut wrote = match timeout(pace.check_interval(), write_some(writer, parts)).await {
+            Ok(wrote) => match wrote.map_err(ConnectionError::Write)? {
+                0 => return Err(ConnectionError::Write(io::ErrorKind::WriteZero.into())),
+                wrote => wrote,
+            },
+            Err(_) => 0,
+        };
+        match pace.judge(Instant::now(), wrote, claims.iter().any(Claim::is_wanted)) {
+            Verdict::Continue => {}
+            Verdict::Stalled => return Err(ConnectionError::SlowReader(idle)),
+            Verdict::TooSlow => return Err(ConnectionError::TooSlow),
+        }
+        while let Some(first) = parts.front_mut() {
+            if wrote < first.len() {
+                first.advance(wrote);
+                break;
+            }
+            wrote -= first.len();
+            parts.pop_front();
+        }
+    }
+    timeout(idle, writer.flush())
+        .await
+        .map_err(|_| ConnectionError::SlowReader(idle))?
+        .map_err(ConnectionError::Write)
+}
+
+/// Writes from the first parts, as many bytes as the peer takes.
+async fn write_some<W: AsyncWrite + Unpin>(writer: &mut W, parts: &VecDeque<Bytes>) -> io::Result<usize> {
+    // The slices are made for each try, so that an idle connection does not carry their room.
+    std::future::poll_fn(|context| {
+        let mut slices = [IoSlice::new(&[]); MAX_PARTS];
+        let count = parts.len().min(MAX_PARTS);
+        for (slice, part) in slices.iter_mut().zip(parts) {
+            *slice = IoSlice::new(part);
+        }
+        Pin::new(&mut *writer).poll_write_vectored(context, &slices[..count])
+    })
+    .await
+}
+
+impl Pending {
+    /// A reply that is there, and how long the connection pauses after it.
+    pub(super) fn now(reply: Reply) -> (Option<Self>, Duration) {
+        let pause = reply.pause;
+        (Some(Self::Ready(reply)), pause)
+    }
+
+    /// Whether the reply is there; takes it from a future that is done.
+    fn poll_now(&mut self, unsent: &Unsent) -> Result<bool, Refusal> {
+        if let Self::Waiting(answer) = self {
+            let Some(reply) = answer.now_or_never() else { return Ok(false) };
+            let reply = reply?;
+            unsent.add(reply.bytes);
+            *self = Self::Ready(reply);
+        }
+        Ok(true)
+    }
+
+    async fn resolve(self, unsent: &Unsent) -> Result<Reply, Refusal> {
+        match self {
+            Self::Ready(reply) => Ok(reply),
+            Self::Waiting(answer) => {
+                let reply = answer.await?;
+                unsent.add(reply.bytes);
+                Ok(reply)
+            }
+        }
+    }
+}
+
+/// Reply bytes that the peer has not taken yet.
+#[derive(Default)]
+pub(super) struct Unsent {
+    bytes: AtomicUsize,
+    less: Notify,
+}
+
+impl Unsent {
+    pub(super) fn add(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn sent(&self, bytes: usize) {
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.less.notify_one();
+    }
+
+    pub(super) async fn room(&self) {
+        while self.bytes.load(Ordering::Relaxed) > MAX_UNSENT_BYTES {
+            self.less.notified().await;
+        }
+    }
+}
