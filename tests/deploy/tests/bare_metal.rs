@@ -149,6 +149,12 @@ async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
     each_host_writes_and_the_next_reads(&hosts, "first").await;
 
     let with_data = ["-e", "aquifer_host=h3", "-e", "aquifer_remove_data=true"];
+    let spooled = "/var/lib/aquifer/wal/spool/00000000009999999999.object";
+    let _ = hosts.host(3).shell(&format!("touch {spooled}"));
+    let refused =
+        play(&inventory, "uninstall", &with_data).expect_err("a spooled object may be the only copy");
+    assert!(refused.contains("the spool holds"), "{refused}");
+    let _ = hosts.host(3).shell(&format!("rm {spooled} && systemctl start aquifer"));
     played(&inventory, "uninstall", &with_data);
     let left =
         hosts.host(3).shell("ls -d /var/lib/aquifer /etc/aquifer /usr/bin/aquifer 2>/dev/null || true");

@@ -52,6 +52,28 @@
         - aquifer_remove_data | default(false) | bool
         - not aquifer_accept_loss | default(false) | bool
 
+    # During an object store outage, a graceful shutdown succeeds with records that are only in spools.
+    - name: Check that the spool holds no objects
+      when:
+        - aquifer_is_broker
+        - aquifer_remove_data | default(false) | bool
+        - not aquifer_accept_loss | default(false) | bool
+      block:
+        - name: Find spooled objects
+          ansible.builtin.find:
+            paths: "{{ aquifer_effective_options['wal.dir'] }}/spool"
+            patterns: "*.object"
+          register: uninstall_spool
+
+        - name: Require an empty spool
+          ansible.builtin.assert:
+            that: uninstall_spool.matched == 0
+            fail_msg: >-
+              the spool holds {{ uninstall_spool.matched }} objects that may not be in the object store yet. The node is stopped, and
+              nothing was removed. Start the node, wait until `aquifer node status` reports no spooled objects, and run this playbook
+              again, or add -e aquifer_accept_loss=true to remove the data anyway.
+            quiet: true
+
     - name: Remove the package, if it is installed
       ansible.builtin.command:
         argv: [dpkg, --purge, aquifer]
