@@ -150,7 +150,7 @@ fn judge(subject: &str, info: &DeviceInfo, findings: &mut Findings) {
         };
         findings.warn(subject, found, remedy);
     } else if !["ext4", "xfs"].contains(&info.filesystem.as_str()) {
-        findings.warn(subject, found, "use ext4 or XFS; other file systems are not tested");
+        findings.warn(subject, found, "use ext4 or XFS; Aquifer is designed for these, and tested on ext4");
     } else {
         findings.fine(subject, found);
     }

@@ -215,7 +215,7 @@ impl Status {
                 pages.row([
                     page.address.clone(),
                     cell(page.waiting_bytes.map(BinaryBytes)),
-                    cell(page.waiting_limit_bytes.map(BinaryBytes)),
+                    cell(page.waiting_limit_bytes.map(blocking_backlog)),
                     cell(page.log_copies),
                 ]);
             }
@@ -277,7 +277,7 @@ fn concerns(page: &NodePage) -> Vec<String> {
             "{}: the upload backlog is {}, and producers are blocked when it reaches {}: check the object store",
             page.address,
             BinaryBytes(bytes),
-            BinaryBytes(limit)
+            blocking_backlog(limit)
         ));
     }
     found
@@ -289,6 +289,11 @@ fn spool_concerns(page: &NodePage) -> Vec<String> {
         [page.store_away_s, page.spool_room_bytes, page.unreadable_objects].map(Option::unwrap_or_default);
     let of_spool = aquifer_kafka_client::spool_concerns(away_s > 0, room_bytes, unreadable);
     of_spool.iter().map(|concern| format!("{}: {concern}", page.address)).collect()
+}
+
+/// The upload backlog at which a broker rejects produce requests: 90 % of `wal.unoffloaded.max.bytes`.
+fn blocking_backlog(limit_bytes: u64) -> BinaryBytes {
+    BinaryBytes(limit_bytes / 10 * 9)
 }
 
 #[cfg(test)]

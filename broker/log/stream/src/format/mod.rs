@@ -17,7 +17,7 @@
 //!
 //! All integers are little-endian and 64-bit, so that no size or offset of a later release
 //! needs another layout. Every block, the index and the footer carry a CRC32C and say which
-//! stream, object and cluster they belong to: a cluster can be rebuilt by scanning objects alone.
+//! stream, object and cluster they belong to, so that a misplaced object is detected.
 
 mod block;
 mod cursor;
