@@ -16,7 +16,7 @@ const SEED_LIMIT: Duration = Duration::from_secs(900);
 const PREFIX: &str = "outcome";
 
 /// What a process said of its seed.
-enum Told {
+enum SeedOutcome {
     Fine,
     Failed(String),
 }
@@ -56,7 +56,7 @@ pub(crate) async fn run(
     let replay = planted.map_or(String::new(), |planted| format!(" --planted {}", planted.name()));
     while let Some((seed, told)) = runs.next().await {
         done += 1;
-        if let Told::Failed(reason) = told {
+        if let SeedOutcome::Failed(reason) = told {
             // Without the outcome's numbers: what was violated begins the rest.
             let violated = reason.split_once(" s: ").map_or("", |(_, violated)| violated);
             if known.iter().any(|name| violated.starts_with(name.as_str())) {
@@ -81,21 +81,21 @@ pub(crate) async fn run(
     }
 }
 
-async fn run_one(program: &Path, seed: u64, planted: Option<Planted>) -> (u64, Told) {
+async fn run_one(program: &Path, seed: u64, planted: Option<Planted>) -> (u64, SeedOutcome) {
     let mut command = Command::new(program);
     command.args(["--one", &seed.to_string()]).stdin(Stdio::null()).kill_on_drop(true);
     if let Some(planted) = planted {
         command.args(["--planted", planted.name()]);
     }
     let told = match timeout(SEED_LIMIT, command.output()).await {
-        Err(_) => Told::Failed(format!("it did not end within {SEED_LIMIT:?}")),
-        Ok(Err(error)) => Told::Failed(format!("its process does not start: {error}")),
-        Ok(Ok(output)) if output.status.success() => Told::Fine,
+        Err(_) => SeedOutcome::Failed(format!("it did not end within {SEED_LIMIT:?}")),
+        Ok(Err(error)) => SeedOutcome::Failed(format!("its process does not start: {error}")),
+        Ok(Ok(output)) if output.status.success() => SeedOutcome::Fine,
         Ok(Ok(output)) => {
             let (out, err) =
                 (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
             let line = out.lines().find(|line| line.starts_with(PREFIX)).or(err.lines().next());
-            Told::Failed(line.unwrap_or("it ended without a word").to_owned())
+            SeedOutcome::Failed(line.unwrap_or("it ended without a word").to_owned())
         }
     };
     (seed, told)

@@ -211,6 +211,7 @@ fn measured_layers(broker: &Broker, server: Server) -> BrokerLayers {
 fn lag_monitor(broker: &Broker, port: Option<Port>) -> lag::LagMonitor {
     lag::LagMonitor {
         node: broker.node,
+        groups: broker.groups.clone(),
         partitions: broker.partitions.clone(),
         metadata: broker.metadata.clone(),
         port,

@@ -4,7 +4,7 @@
 use aquifer_access::Operation;
 use aquifer_groups::{GroupError, TopicPartition};
 use aquifer_image::{Image, Topic};
-use aquifer_server::handler::{Call, Failure, NONE};
+use aquifer_server::handler::{ApiError, Call, NONE};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::TopicName;
@@ -24,7 +24,7 @@ pub(super) struct RequestedTopic {
 
 impl RequestedTopic {
     /// The topic, if there is one and the caller may read it.
-    pub(super) fn find<'a>(&self, call: &Call, image: &'a Image) -> Result<&'a Topic, Failure> {
+    pub(super) fn find<'a>(&self, call: &Call, image: &'a Image) -> Result<&'a Topic, ApiError> {
         if self.id.is_nil() {
             call.topic(image, &self.name, Operation::Read)
         } else {

@@ -4,7 +4,7 @@ use aquifer_access::{Operation, Resource};
 use aquifer_coordinator::{OffsetsLog, TransactionalProducer};
 use aquifer_groups::{CommitRequest, GroupError, Groups, OFFSETS_TOPIC, OffsetToCommit, TopicPartition};
 use aquifer_partition::VerificationGuard;
-use aquifer_server::handler::{Answer, Call, Failure, VerifyOptions, owned};
+use aquifer_server::handler::{Answer, ApiError, Call, VerifyOptions, owned};
 use aquifer_transactions::{Partitions, Producer};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::txn_offset_commit_response::{
@@ -97,11 +97,11 @@ async fn verify(
     producer: Producer,
     group_id: &str,
     options: VerifyOptions,
-) -> Result<VerificationGuard, Failure> {
+) -> Result<VerificationGuard, ApiError> {
     let local = &call.services().partitions;
     let noted = local.verification_guard();
     let Some(index) = groups.partition_of(group_id) else {
-        return Err(Failure::new(options.retry, "The group coordinator is not available."));
+        return Err(ApiError::new(options.retry, "The group coordinator is not available."));
     };
     let partition = local.get_by_name(OFFSETS_TOPIC, index);
     if partition.is_ok_and(|partition| partition.has_transaction(producer.id, producer.epoch)) {

@@ -7,7 +7,7 @@ use aquifer_access::{Operation, Resource};
 use aquifer_coordinator::{OffsetsLog, Reader, Refusal as GroupRefusal, SchemaError};
 use aquifer_groups::{Groups, OFFSETS_TOPIC};
 use aquifer_record::EndMarker;
-use aquifer_server::handler::{Answer, Call, Failure, NONE};
+use aquifer_server::handler::{Answer, ApiError, Call, NONE};
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::write_txn_markers_response::{
@@ -47,7 +47,7 @@ pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
 }
 
 /// Both operators (Alter) and brokers (ClusterAction) may write markers.
-fn allowed(call: &Call) -> Result<(), Failure> {
+fn allowed(call: &Call) -> Result<(), ApiError> {
     match call.may(Operation::Alter, Resource::Cluster) {
         true => Ok(()),
         false => call.allow(Operation::ClusterAction, Resource::Cluster),
@@ -57,7 +57,7 @@ fn allowed(call: &Call) -> Result<(), Failure> {
 async fn write(
     call: &Call,
     groups: &Groups,
-    allowed: &Result<(), Failure>,
+    allowed: &Result<(), ApiError>,
     end: End,
 ) -> WritableTxnMarkerResult {
     let End { marker, transaction_version, topics } = end;
@@ -89,7 +89,7 @@ async fn write_one(
     index: i32,
     marker: EndMarker,
     transaction_version: i16,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let written = async {
         // The groups' coordinator alone writes there.
         if topic == OFFSETS_TOPIC {
@@ -100,7 +100,7 @@ async fn write_one(
         Ok(partition.end_transaction(marker, transaction_version).await?)
     };
     let late = || {
-        Failure::new(
+        ApiError::new(
             Code::RequestTimedOut,
             "The transaction marker did not become durable in time. It may still be committed.",
         )
@@ -109,7 +109,7 @@ async fn write_one(
 }
 
 /// The sender of a marker retries errors about partition leaders, not about coordinators.
-fn marker_failure(refusal: GroupRefusal) -> Failure {
+fn marker_failure(refusal: GroupRefusal) -> ApiError {
     let code = match refusal {
         GroupRefusal::ProducerFenced => Code::InvalidProducerEpoch,
         GroupRefusal::CoordinatorFenced => Code::TransactionCoordinatorFenced,
@@ -118,7 +118,7 @@ fn marker_failure(refusal: GroupRefusal) -> Failure {
         | GroupRefusal::NotAvailable
         | GroupRefusal::RecordTooLarge => Code::NotLeaderOrFollower,
     };
-    Failure::new(code, refusal.to_string())
+    ApiError::new(code, refusal.to_string())
 }
 
 fn read(reader: &mut Reader<'_>, version: i16) -> Result<Vec<End>, SchemaError> {

@@ -129,7 +129,7 @@ impl Layers {
         // The WAL writes what was appended, and waits for mirrors only while they respond.
         let storing = self.tasks.storing.shutdown(STOP_LIMIT).await;
         let deciding = self.tasks.deciding.shutdown(STOP_LIMIT).await;
-        let left: usize = [serving, storing, deciding].into_iter().filter_map(|stopped| stopped.err()).sum();
+        let left: usize = [serving, storing, deciding].into_iter().filter_map(std::result::Result::err).sum();
         info!(left, "stopped immediately; records that are not in the object store remain in the WAL");
     }
 }

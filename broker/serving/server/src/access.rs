@@ -13,7 +13,7 @@ use kafka_protocol::ResponseError as Code;
 use tracing::warn;
 
 use crate::dispatch::Call;
-use crate::errors::{Failure, unknown_partition, unknown_topic_id};
+use crate::errors::{ApiError, unknown_partition, unknown_topic_id};
 use crate::view::NO_OPERATIONS;
 
 /// Logs the stored ACLs whose host cannot match: a DENY among them protects nothing.
@@ -51,22 +51,26 @@ impl Call {
     }
 
     /// Goes on only if the caller may do this.
-    pub fn allow(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Failure> {
+    pub fn allow(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
         if self.may(operation, resource) {
             return Ok(());
         }
         self.audit_denial(operation, resource);
         Err(match resource {
             Resource::Cluster => {
-                Failure::new(Code::ClusterAuthorizationFailed, "Cluster authorization failed.")
+                ApiError::new(Code::ClusterAuthorizationFailed, "Cluster authorization failed.")
             }
-            Resource::Topic(_) => Failure::new(Code::TopicAuthorizationFailed, "Topic authorization failed."),
-            Resource::Group(_) => Failure::new(Code::GroupAuthorizationFailed, "Group authorization failed."),
-            Resource::TransactionalId(_) => Failure::new(
+            Resource::Topic(_) => {
+                ApiError::new(Code::TopicAuthorizationFailed, "Topic authorization failed.")
+            }
+            Resource::Group(_) => {
+                ApiError::new(Code::GroupAuthorizationFailed, "Group authorization failed.")
+            }
+            Resource::TransactionalId(_) => ApiError::new(
                 Code::TransactionalIdAuthorizationFailed,
                 "Transactional ID authorization failed.",
             ),
-            Resource::DelegationToken(_) | Resource::User(_) => Failure::new(
+            Resource::DelegationToken(_) | Resource::User(_) => ApiError::new(
                 Code::DelegationTokenAuthorizationFailed,
                 "Delegation Token authorization failed.",
             ),
@@ -79,7 +83,7 @@ impl Call {
         image: &'a Image,
         name: &str,
         operation: Operation,
-    ) -> Result<&'a Topic, Failure> {
+    ) -> Result<&'a Topic, ApiError> {
         self.allow(operation, Resource::Topic(name))?;
         image.topic_by_name(name).ok_or_else(unknown_partition)
     }
@@ -90,14 +94,14 @@ impl Call {
         image: &'a Image,
         id: TopicId,
         operation: Operation,
-    ) -> Result<&'a Topic, Failure> {
+    ) -> Result<&'a Topic, ApiError> {
         let topic = image.topic(id).ok_or_else(unknown_topic_id)?;
         self.allow(operation, Resource::Topic(&topic.name))?;
         Ok(topic)
     }
 
     /// The same for who looks the topic up elsewhere, and does so for each record that is sent: costs nothing without an authorizer.
-    pub(crate) fn allow_topic_id(&self, id: TopicId, operation: Operation) -> Result<(), Failure> {
+    pub(crate) fn allow_topic_id(&self, id: TopicId, operation: Operation) -> Result<(), ApiError> {
         if self.is_unlimited() {
             return Ok(());
         }
@@ -110,7 +114,7 @@ impl Call {
         topic: &str,
         index: i32,
         operation: Operation,
-    ) -> Result<Arc<Partition>, Failure> {
+    ) -> Result<Arc<Partition>, ApiError> {
         self.allow(operation, Resource::Topic(topic))?;
         Ok(self.context.services.partitions.get_by_name(topic, index)?)
     }
@@ -121,7 +125,7 @@ impl Call {
     }
 
     /// Goes on only if the caller may create a topic of that name, or any topic.
-    pub(crate) fn allow_creation(&self, name: &str) -> Result<(), Failure> {
+    pub(crate) fn allow_creation(&self, name: &str) -> Result<(), ApiError> {
         if self.may(Operation::Create, Resource::Cluster) {
             return Ok(());
         }
@@ -129,7 +133,7 @@ impl Call {
     }
 
     /// Goes on only if the caller may write somewhere: producers ask for an id before they name a topic.
-    pub(crate) fn allow_producer_id(&self) -> Result<(), Failure> {
+    pub(crate) fn allow_producer_id(&self) -> Result<(), ApiError> {
         let authorizer = &self.context.services.authorizer;
         if self.at_every_address(|requester| {
             authorizer.allows_any(requester, Operation::Write, Resource::Topic("*"))

@@ -7,7 +7,7 @@ use aquifer_access::Operation;
 use aquifer_guard::Shape;
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::Failure;
+use crate::errors::ApiError;
 use crate::handlers::CORE_APIS;
 
 /// Everything about an API except its handler.
@@ -36,7 +36,7 @@ impl ApiSpec {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClusterPermission {
     pub(crate) operation: Operation,
-    pub(crate) refuse: fn(Call, Failure) -> Answer,
+    pub(crate) refuse: fn(Call, ApiError) -> Answer,
 }
 
 /// One row of an [`ApiTable`]. `S` is the state that its handler receives with each request, such as a coordinator.
@@ -91,7 +91,7 @@ impl<S> Api<S> {
     }
 
     /// Requires permission for `operation` on the cluster. `refuse` responds to a client without that permission.
-    pub const fn needs(mut self, operation: Operation, refuse: fn(Call, Failure) -> Answer) -> Self {
+    pub const fn needs(mut self, operation: Operation, refuse: fn(Call, ApiError) -> Answer) -> Self {
         self.spec.needs = Some(ClusterPermission { operation, refuse });
         self
     }

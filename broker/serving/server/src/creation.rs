@@ -16,7 +16,7 @@ use kafka_protocol::ResponseError as Code;
 
 use crate::config::ServerConfig;
 use crate::dispatch::Call;
-use crate::errors::{Failure, NONE, invalid};
+use crate::errors::{ApiError, NONE, invalid};
 use crate::server::Context;
 use crate::view::{METADATA_TOPIC, is_internal};
 
@@ -24,13 +24,13 @@ use crate::view::{METADATA_TOPIC, is_internal};
 const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
 /// Checks the total of the partition `counts` that one request adds. Counts below 1 are errors of their own.
-pub(crate) fn check_request_size(counts: impl IntoIterator<Item = i32>) -> Result<(), Failure> {
+pub(crate) fn check_request_size(counts: impl IntoIterator<Item = i32>) -> Result<(), ApiError> {
     let total =
         counts.into_iter().filter_map(|count| usize::try_from(count).ok()).fold(0, usize::saturating_add);
     check_total(total)
 }
 
-fn check_total(total: usize) -> Result<(), Failure> {
+fn check_total(total: usize) -> Result<(), ApiError> {
     if total <= MAX_PARTITIONS_PER_REQUEST {
         return Ok(());
     }
@@ -38,7 +38,7 @@ fn check_total(total: usize) -> Result<(), Failure> {
         "The request adds {total} partitions, but the limit is {MAX_PARTITIONS_PER_REQUEST} per request. \
          Create fewer partitions and add the rest in further requests."
     );
-    Err(Failure::new(Code::PolicyViolation, message))
+    Err(ApiError::new(Code::PolicyViolation, message))
 }
 
 /// A topic as its creator wants it, with the defaults filled in.
@@ -91,24 +91,24 @@ impl Plan {
     }
 
     /// Adds a topic, or says why it cannot be created. Everything is checked that can be before the quorum is asked.
-    pub(crate) fn add(&mut self, topic: NewTopic) -> Result<PlannedTopic, Failure> {
+    pub(crate) fn add(&mut self, topic: NewTopic) -> Result<PlannedTopic, ApiError> {
         let NewTopic { name, partitions, replication_factor, replicas, configs } = topic;
         check_topic_name(&name)
-            .map_err(|error| Failure::new(Code::InvalidTopicException, error.to_string()))?;
+            .map_err(|error| ApiError::new(Code::InvalidTopicException, error.to_string()))?;
         if name == METADATA_TOPIC {
             return Err(invalid(format!("Creation of internal topic {METADATA_TOPIC} is prohibited.")));
         }
         if self.image.topic_by_name(&name).is_some() {
             let message = format!("Topic '{name}' already exists.");
-            return Err(Failure::new(Code::TopicAlreadyExists, message));
+            return Err(ApiError::new(Code::TopicAlreadyExists, message));
         }
         let count = usize::try_from(partitions).ok().filter(|count| *count > 0).ok_or_else(|| {
             let message = "Number of partitions was set to an invalid non-positive value.";
-            Failure::new(Code::InvalidPartitions, message)
+            ApiError::new(Code::InvalidPartitions, message)
         })?;
         if replication_factor <= 0 {
             let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-            return Err(Failure::new(Code::InvalidReplicationFactor, message));
+            return Err(ApiError::new(Code::InvalidReplicationFactor, message));
         }
         check_total(self.partitions.saturating_add(count))?;
         let config = &self.context.config;
@@ -129,7 +129,7 @@ impl Plan {
 
 impl PlannedTopic {
     /// Creates it; it is in this node's image when this returns.
-    pub(crate) async fn create(self, context: &Context) -> Result<TopicId, Failure> {
+    pub(crate) async fn create(self, context: &Context) -> Result<TopicId, ApiError> {
         let Self { command, replicas } = self;
         let (id, leaders) = (command.id, command.leaders.clone());
         // The same name and id again is a retry.
@@ -142,7 +142,7 @@ impl PlannedTopic {
 }
 
 /// Creates a topic with the defaults because a request names it. It is no error if another request has just created it.
-pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), Failure> {
+pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), ApiError> {
     let topic = NewTopic::with_defaults(name, &call.context.config);
     let created = async {
         let partitions = usize::try_from(topic.partitions).unwrap_or(0);
@@ -163,21 +163,21 @@ pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), Fail
 }
 
 /// Who leads new partitions, of which `from` is the first, whose replicas a user assigned: the first that can.
-pub(crate) fn leaders(image: &Image, from: i32, replicas: &[Vec<NodeId>]) -> Result<Vec<NodeId>, Failure> {
+pub(crate) fn leaders(image: &Image, from: i32, replicas: &[Vec<NodeId>]) -> Result<Vec<NodeId>, ApiError> {
     let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::takes_more);
     let leaders = (from..).zip(replicas).map(|(index, replicas)| {
         replicas.iter().copied().find(able).ok_or_else(|| {
             let message = format!(
                 "All brokers specified in the manual partition assignment for partition {index} are fenced or in controlled shutdown."
             );
-            Failure::new(Code::InvalidReplicaAssignment, message)
+            ApiError::new(Code::InvalidReplicaAssignment, message)
         })
     });
     leaders.collect()
 }
 
 /// Proposes what may be proposed again: once more if its outcome is unknown.
-async fn repeated(context: &Context, command: impl Into<Command>) -> Result<(), Failure> {
+async fn repeated(context: &Context, command: impl Into<Command>) -> Result<(), ApiError> {
     let (metadata, command) = (&context.services.metadata, command.into());
     let proposed = match metadata.propose(command.clone()).await {
         Err(ProposeError::Unknown { .. }) => metadata.propose(command).await,
@@ -193,7 +193,7 @@ pub(crate) async fn assign(
     from: i32,
     leaders: Vec<NodeId>,
     replicas: Vec<Vec<NodeId>>,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let moves = (from..).zip(leaders.into_iter().zip(replicas)).map(|(index, (leader, replicas))| {
         MovePartition { topic, index, to: Some(leader), replicas: Some(replicas) }
     });

@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use crate::api::{ApiSpec, Handler};
-use crate::errors::Failure;
+use crate::errors::ApiError;
 use crate::handlers;
 use crate::peer::Peer;
 use crate::quotas::Client;
@@ -26,17 +26,17 @@ use aquifer_image::Image;
 /// A handler's result: the response, and when the connection may start its next request.
 pub enum Answer {
     /// The response is ready.
-    Ready(Result<Reply, Refusal>),
+    Ready(Result<Reply, FatalRequestError>),
     /// The request cannot start yet. The connection's next request waits until it has started.
     Held(BoxFuture<'static, Answer>),
     /// The connection's next request waits for this response.
-    Later(BoxFuture<'static, Result<Reply, Refusal>>),
+    Later(BoxFuture<'static, Result<Reply, FatalRequestError>>),
     /// Like `Later`, but the future holds no part of the request, so the request's memory is released while it waits.
-    Detached(BoxFuture<'static, Result<Reply, Refusal>>),
+    Detached(BoxFuture<'static, Result<Reply, FatalRequestError>>),
     /// The effects of the request are already ordered, so the next request need not wait for the response.
     Pipelined {
         /// The response.
-        reply: BoxFuture<'static, Result<Reply, Refusal>>,
+        reply: BoxFuture<'static, Result<Reply, FatalRequestError>>,
         /// Delay before the next request is read.
         pause: Duration,
     },
@@ -51,7 +51,7 @@ pub enum Answer {
 
 /// An error that closes the connection, because the protocol has no response for it.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum FatalRequestError {
     /// The header is malformed.
     #[error(transparent)]
     Header(#[from] HeaderError),
@@ -146,19 +146,19 @@ pub(crate) fn admit(
     client_id: &mut ClientId,
     mut bytes: BytesMut,
     alone: bool,
-) -> Result<Admitted, Refusal> {
+) -> Result<Admitted, FatalRequestError> {
     let (key, version, correlation_id) = guard::parse_prefix(&bytes)?;
     let frame_bytes = bytes.len();
     let client = || guard::parse_header(&bytes, false).ok()?.client_id.map(str::to_owned);
     let Some((api, handler)) = context.apis.get(key) else {
-        return Err(Refusal::UnknownApi { client: client().unwrap_or_default(), key });
+        return Err(FatalRequestError::UnknownApi { client: client().unwrap_or_default(), key });
     };
     if !api.served().contains(&version) {
         // A newer client learns from this response which version to use.
         if key == handlers::api_versions::KEY {
             return Ok(Admitted::UnknownApiVersions(ReplyHeader { correlation_id, tagged: false }, api));
         }
-        return Err(Refusal::UnknownVersion { client: client().unwrap_or_default(), api, version });
+        return Err(FatalRequestError::UnknownVersion { client: client().unwrap_or_default(), api, version });
     }
     let flexible = version >= api.shape.flexible_from;
     let header = guard::parse_header(&bytes, flexible)?;
@@ -275,7 +275,7 @@ impl Call {
 
     /// Goes on only if the client's quota lets it create or delete so many partitions. Versions below `known_from` do not know the error:
     /// their clients are let through and pause afterwards.
-    pub(crate) fn allow_change(&self, partitions: usize, known_from: i16) -> Result<(), Failure> {
+    pub(crate) fn allow_change(&self, partitions: usize, known_from: i16) -> Result<(), ApiError> {
         let quotas = &self.context.quotas;
         if !quotas.limits(Quota::Mutations) {
             return Ok(());
@@ -287,7 +287,7 @@ impl Call {
         let spent = quotas.spend(Quota::Mutations, self.client(), partitions as f64);
         spent.map(drop).map_err(|pause| {
             self.throttle(pause);
-            Failure::new(Code::ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
+            ApiError::new(Code::ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
         })
     }
 
@@ -305,10 +305,10 @@ impl Call {
     }
 
     /// Decodes the request. Call it at most once.
-    pub fn decode<M: Decodable>(&mut self) -> Result<M, Refusal> {
+    pub fn decode<M: Decodable>(&mut self) -> Result<M, FatalRequestError> {
         // All of it, so that the frame goes with what was decoded.
         let mut body = std::mem::take(&mut self.body).freeze();
-        M::decode(&mut body, self.version).map_err(|error| Refusal::Decode {
+        M::decode(&mut body, self.version).map_err(|error| FatalRequestError::Decode {
             api: self.api.shape.api,
             version: self.version,
             reason: error.to_string(),
@@ -319,9 +319,9 @@ impl Call {
     pub fn read<T>(
         &mut self,
         read: impl FnOnce(&mut Reader<'_>) -> Result<T, SchemaError>,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, FatalRequestError> {
         let body = std::mem::take(&mut self.body);
-        read(&mut Reader::new("request", &body)).map_err(|error| Refusal::Decode {
+        read(&mut Reader::new("request", &body)).map_err(|error| FatalRequestError::Decode {
             api: self.api.shape.api,
             version: self.version,
             reason: error.to_string(),
@@ -329,19 +329,19 @@ impl Call {
     }
 
     /// Encodes the response.
-    pub(crate) fn reply<M: Encodable>(&self, message: &M) -> Result<Reply, Refusal> {
+    pub(crate) fn reply<M: Encodable>(&self, message: &M) -> Result<Reply, FatalRequestError> {
         let throttled = (self.pause(), ThrottleTime::of(self.api.key, self.version));
         reply::encode(self.header, self.version, message, throttled)
             .map_err(|reason| self.not_encoded(reason))
     }
 
     /// Encodes a response for all who ask the same.
-    pub(crate) fn body<M: Encodable>(&self, message: &M) -> Result<Bytes, Refusal> {
+    pub(crate) fn body<M: Encodable>(&self, message: &M) -> Result<Bytes, FatalRequestError> {
         reply::body(self.version, message).map_err(|reason| self.not_encoded(reason))
     }
 
     /// A response whose body is there already.
-    pub(crate) fn reply_with(&self, body: Bytes) -> Result<Reply, Refusal> {
+    pub(crate) fn reply_with(&self, body: Bytes) -> Result<Reply, FatalRequestError> {
         let mut builder = ReplyBuilder::new(self.header, 0).pause(self.pause());
         match ThrottleTime::of(self.api.key, self.version) {
             // All others get the same bytes, with another time.
@@ -357,8 +357,8 @@ impl Call {
             .ok_or_else(|| self.not_encoded("the response exceeds the maximum frame size".to_owned()))
     }
 
-    fn not_encoded(&self, reason: String) -> Refusal {
-        Refusal::Encode { api: self.api.shape.api, version: self.version, reason }
+    fn not_encoded(&self, reason: String) -> FatalRequestError {
+        FatalRequestError::Encode { api: self.api.shape.api, version: self.version, reason }
     }
 
     /// Decodes the request and responds immediately with the result of `answer`.
@@ -386,7 +386,7 @@ impl Call {
     /// Like [`later`](Self::later), for a request that is already decoded.
     pub fn later_to<Req, Resp, F>(
         self,
-        request: Result<Req, Refusal>,
+        request: Result<Req, FatalRequestError>,
         answer: impl FnOnce(Arc<Call>, Req) -> F,
     ) -> Answer
     where
@@ -413,7 +413,7 @@ impl Call {
     fn begin<Req, Resp, F>(
         mut self,
         answer: impl FnOnce(Arc<Call>, Req) -> F,
-    ) -> Result<BoxFuture<'static, Result<Reply, Refusal>>, Refusal>
+    ) -> Result<BoxFuture<'static, Result<Reply, FatalRequestError>>, FatalRequestError>
     where
         Req: Decodable,
         Resp: Encodable + Send,
@@ -427,7 +427,7 @@ impl Call {
         self,
         request: Req,
         answer: impl FnOnce(Arc<Call>, Req) -> F,
-    ) -> BoxFuture<'static, Result<Reply, Refusal>>
+    ) -> BoxFuture<'static, Result<Reply, FatalRequestError>>
     where
         Resp: Encodable + Send,
         F: Future<Output = Resp> + Send + 'static,

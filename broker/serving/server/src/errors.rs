@@ -15,14 +15,14 @@ pub const NONE: i16 = 0;
 
 /// An error that is returned to the client in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct ApiError {
     /// The Kafka error code.
     pub code: i16,
     /// Sent if the response has a field for an error message.
     pub message: String,
 }
 
-impl Failure {
+impl ApiError {
     /// An error with a code and a message.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code: code.code(), message: message.into() }
@@ -35,21 +35,21 @@ impl Failure {
 }
 
 /// A topic or a partition of it that nobody has.
-pub(crate) fn unknown_partition() -> Failure {
-    Failure::new(Code::UnknownTopicOrPartition, "This server does not host this topic-partition.")
+pub(crate) fn unknown_partition() -> ApiError {
+    ApiError::new(Code::UnknownTopicOrPartition, "This server does not host this topic-partition.")
 }
 
 /// A topic id that nobody has.
-pub(crate) fn unknown_topic_id() -> Failure {
-    Failure::new(Code::UnknownTopicId, "This server does not host this topic ID.")
+pub(crate) fn unknown_topic_id() -> ApiError {
+    ApiError::new(Code::UnknownTopicId, "This server does not host this topic ID.")
 }
 
 /// A request that contradicts itself.
-pub(crate) fn invalid(message: impl Into<String>) -> Failure {
-    Failure::new(Code::InvalidRequest, message)
+pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(Code::InvalidRequest, message)
 }
 
-impl From<ProposeError> for Failure {
+impl From<ProposeError> for ApiError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::Rejected(rejection) => rejection.into(),
@@ -60,7 +60,7 @@ impl From<ProposeError> for Failure {
     }
 }
 
-impl From<Rejection> for Failure {
+impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
         let code = match &rejection {
             Rejection::InvalidTopicName(_) | Rejection::TopicNameCollides { .. } => {
@@ -88,7 +88,7 @@ impl From<Rejection> for Failure {
     }
 }
 
-impl From<PlaceError> for Failure {
+impl From<PlaceError> for ApiError {
     fn from(error: PlaceError) -> Self {
         let code = match error {
             PlaceError::NoBroker => Code::BrokerNotAvailable,
@@ -98,13 +98,13 @@ impl From<PlaceError> for Failure {
     }
 }
 
-impl From<InvalidConfig> for Failure {
+impl From<InvalidConfig> for ApiError {
     fn from(error: InvalidConfig) -> Self {
         Self::new(Code::InvalidConfig, error.to_string())
     }
 }
 
-impl From<LookupError> for Failure {
+impl From<LookupError> for ApiError {
     fn from(error: LookupError) -> Self {
         let code = match &error {
             LookupError::UnknownTopic | LookupError::UnknownPartition { .. } => Code::UnknownTopicOrPartition,
@@ -116,7 +116,7 @@ impl From<LookupError> for Failure {
     }
 }
 
-impl From<EpochError> for Failure {
+impl From<EpochError> for ApiError {
     fn from(error: EpochError) -> Self {
         let code = match error {
             EpochError::Fenced { .. } => Code::FencedLeaderEpoch,
@@ -126,7 +126,7 @@ impl From<EpochError> for Failure {
     }
 }
 
-impl From<&BatchError> for Failure {
+impl From<&BatchError> for ApiError {
     fn from(error: &BatchError) -> Self {
         let code = match error {
             BatchError::BadLength { .. } | BatchError::BadChecksum { .. } => Code::CorruptMessage,
@@ -152,7 +152,7 @@ impl From<&BatchError> for Failure {
     }
 }
 
-impl From<&AppendError> for Failure {
+impl From<&AppendError> for ApiError {
     fn from(error: &AppendError) -> Self {
         let code = match error {
             AppendError::Batch(error) => return error.into(),
@@ -173,7 +173,7 @@ impl From<&AppendError> for Failure {
     }
 }
 
-impl From<EndError> for Failure {
+impl From<EndError> for ApiError {
     fn from(error: EndError) -> Self {
         match error {
             EndError::Refused(error) => (&error).into(),
@@ -182,13 +182,13 @@ impl From<EndError> for Failure {
     }
 }
 
-impl From<Unsettled> for Failure {
+impl From<Unsettled> for ApiError {
     fn from(error: Unsettled) -> Self {
         Self::new(Code::NotEnoughReplicasAfterAppend, error.to_string())
     }
 }
 
-impl From<&ReadError> for Failure {
+impl From<&ReadError> for ApiError {
     fn from(error: &ReadError) -> Self {
         let code = match error {
             ReadError::OutOfRange { .. } => Code::OffsetOutOfRange,
@@ -201,7 +201,7 @@ impl From<&ReadError> for Failure {
     }
 }
 
-impl From<DeleteError> for Failure {
+impl From<DeleteError> for ApiError {
     fn from(error: DeleteError) -> Self {
         let code = match &error {
             DeleteError::OutOfRange { .. } => Code::OffsetOutOfRange,

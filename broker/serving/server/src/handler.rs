@@ -35,8 +35,8 @@
 //! | handle a list of groups or ids | [`distinct`], [`join_bounded`] |
 //! | write as part of a transaction | [`Call::transactions`], [`Call::verify_partitions`] |
 
-pub use crate::dispatch::{Answer, Call, Refusal};
-pub use crate::errors::{Failure, NONE};
+pub use crate::dispatch::{Answer, Call, FatalRequestError};
+pub use crate::errors::{ApiError, NONE};
 pub use crate::handlers::duplicates::distinct;
 pub use crate::handlers::join_bounded;
 pub use crate::handlers::verification::VerifyOptions;

@@ -13,7 +13,7 @@ use aquifer_types::NodeId;
 use parking_lot::Mutex;
 use tracing::warn;
 
-use crate::errors::{Failure, invalid};
+use crate::errors::{ApiError, invalid};
 
 /// The TLS of each listener, by the prefix of the listener's options.
 #[derive(Debug, Default)]
@@ -58,7 +58,7 @@ impl Keystores {
         &self,
         present: Option<&Configs>,
         changes: &[(String, Option<String>)],
-    ) -> Result<Affected, Failure> {
+    ) -> Result<Affected, ApiError> {
         let listeners = self.listeners();
         let mut changed = BTreeMap::new();
         for (name, value) in changes {
@@ -106,7 +106,7 @@ impl Affected {
     }
 }
 
-fn no_such_listener(name: &str, listeners: &BTreeMap<String, Arc<Tls>>) -> Failure {
+fn no_such_listener(name: &str, listeners: &BTreeMap<String, Arc<Tls>>) -> ApiError {
     let prefixes: Vec<_> = listeners.keys().map(String::as_str).collect();
     invalid(format!(
         "Cannot update {name} dynamically: the name must start with the prefix of one of this broker's TLS client listeners [{}]. The \

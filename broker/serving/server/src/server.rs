@@ -28,7 +28,7 @@ use crate::budget::{FetchMemory, LoginMemory, RequestMemory};
 use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
 use crate::connection::{self, ConnectionError};
 use crate::control::{Decommissioner, Loggers};
-use crate::dispatch::Refusal;
+use crate::dispatch::FatalRequestError;
 use crate::handlers::metadata::AllTopicsCache;
 use crate::health::HealthCheck;
 use crate::keystores::Keystores;
@@ -315,13 +315,13 @@ fn report(context: &Context, NewConnection { ip, listener, .. }: &NewConnection,
     }
     if let ConnectionError::Refused { info, refusal } = error {
         match refusal {
-            Refusal::UnknownApi { .. } | Refusal::UnknownVersion { .. } => {
+            FatalRequestError::UnknownApi { .. } | FatalRequestError::UnknownVersion { .. } => {
                 context.metrics.unsupported_requests.add(1);
             }
-            Refusal::Header(_) | Refusal::Guard(_) | Refusal::Decode { .. } => {
+            FatalRequestError::Header(_) | FatalRequestError::Guard(_) | FatalRequestError::Decode { .. } => {
                 context.metrics.malformed_requests.add(1);
             }
-            Refusal::Encode { .. } | Refusal::Close(_) => {}
+            FatalRequestError::Encode { .. } | FatalRequestError::Close(_) => {}
         }
         if let Some(times) = context.log_limiter.note((*ip, info.key, info.version), Instant::now()) {
             warn!(peer = %ip, %listener, times, "closed a connection: {refusal}");

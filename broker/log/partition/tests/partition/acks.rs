@@ -18,10 +18,10 @@ const A_WHILE: Duration = Duration::from_millis(200);
 
 /// A mirror that takes frames and acknowledges none before it is told to.
 #[derive(Clone, Debug, Default)]
-struct Reticent(Arc<Mutex<Told>>);
+struct Reticent(Arc<Mutex<Sent>>);
 
 #[derive(Debug, Default)]
-struct Told {
+struct Sent {
     speaks: bool,
     links: Vec<(MirrorAcks, u64)>,
 }

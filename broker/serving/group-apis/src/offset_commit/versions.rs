@@ -1,7 +1,7 @@
 //! The versions of the request that the wire crate does not know: 0 and 1 of old clients, and 10, which names topics by id.
 
 use aquifer_coordinator::{Reader, SchemaError};
-use aquifer_server::handler::{Call, Refusal, text};
+use aquifer_server::handler::{Call, FatalRequestError, text};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -10,7 +10,7 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 const TOPIC_IDS_FROM: i16 = 10;
 
 /// Decodes the request in whatever version the call has.
-pub(super) fn decode(call: &mut Call) -> Result<OffsetCommitRequest, Refusal> {
+pub(super) fn decode(call: &mut Call) -> Result<OffsetCommitRequest, FatalRequestError> {
     match call.version() {
         old @ (0 | 1) => call.read(|reader| read_old(reader, old)),
         TOPIC_IDS_FROM.. => call.read(read_with_ids),

@@ -5,7 +5,7 @@ mod versions;
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::{FetchOffsetsRequest, FetchedOffset, Groups, TopicPartition};
 use aquifer_image::Image;
-use aquifer_server::handler::{Answer, Call, Failure, NONE, distinct, join_bounded, text, topic_name};
+use aquifer_server::handler::{Answer, ApiError, Call, NONE, distinct, join_bounded, text, topic_name};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::offset_fetch_response::{
@@ -120,7 +120,7 @@ async fn fetch(call: &Call, groups: &Groups, query: GroupQuery) -> Result<Vec<To
 }
 
 /// The name of a topic that the caller may look at. Only an id must be known: a name without commits has none.
-fn find(call: &Call, image: &Image, topic: &RequestedTopic) -> Result<String, Failure> {
+fn find(call: &Call, image: &Image, topic: &RequestedTopic) -> Result<String, ApiError> {
     if topic.id.is_nil() {
         call.allow(Operation::Describe, Resource::Topic(&topic.name))?;
         return Ok(topic.name.to_string());

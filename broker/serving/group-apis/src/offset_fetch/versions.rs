@@ -1,14 +1,14 @@
 //! The versions of the request that the wire crate does not know: 0, which looks as version 1 does, and 10, which names topics by id.
 
 use aquifer_coordinator::{Reader, SchemaError};
-use aquifer_server::handler::{Call, Refusal, text};
+use aquifer_server::handler::{Call, FatalRequestError, text};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
 
 const TOPIC_IDS_FROM: i16 = 10;
 
 /// Decodes the request in whatever version the call has.
-pub(super) fn decode(call: &mut Call) -> Result<OffsetFetchRequest, Refusal> {
+pub(super) fn decode(call: &mut Call) -> Result<OffsetFetchRequest, FatalRequestError> {
     call.treat_as_version(call.version().max(1));
     if call.version() < TOPIC_IDS_FROM { call.decode() } else { call.read(read_with_ids) }
 }

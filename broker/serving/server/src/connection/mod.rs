@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::reader::Requests;
 use self::writer::{Unsent, write};
-use crate::dispatch::{ClientId, Refusal};
+use crate::dispatch::{ClientId, FatalRequestError};
 use crate::frame::FrameError;
 use crate::listener::NewConnection;
 use crate::login::{Login, SessionError};
@@ -67,7 +67,7 @@ pub(crate) enum ConnectionError {
         /// What was asked for.
         info: RequestInfo,
         /// Why.
-        refusal: Refusal,
+        refusal: FatalRequestError,
     },
     /// The client sent a request without a valid session.
     #[error(transparent)]
@@ -114,7 +114,7 @@ impl RequestInfo {
         Self { key, version, at: Instant::now() }
     }
 
-    fn refused(self, refusal: Refusal) -> ConnectionError {
+    fn refused(self, refusal: FatalRequestError) -> ConnectionError {
         ConnectionError::Refused { info: self, refusal }
     }
 }

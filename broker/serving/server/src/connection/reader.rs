@@ -14,7 +14,7 @@ use super::writer::{Outgoing, Pending, Unsent};
 use super::{ConnectionError, RequestInfo};
 use crate::audit;
 use crate::budget::Claim;
-use crate::dispatch::{self, Answer, ClientId, Refusal};
+use crate::dispatch::{self, Answer, ClientId, FatalRequestError};
 use crate::frame::{Frame, FrameReader};
 use crate::handlers::sasl;
 use crate::login::Login;
@@ -146,7 +146,7 @@ impl Requests<'_> {
         key: i16,
         claims: &mut [Claim; 3],
         stopped: &mut impl Stopped,
-    ) -> Result<Option<(Option<Pending>, Duration)>, Refusal> {
+    ) -> Result<Option<(Option<Pending>, Duration)>, FatalRequestError> {
         while let Answer::Held(held) = answer {
             answer = tokio::select! {
                 biased;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{ConnectionError, RequestInfo};
 use crate::budget::Claim;
-use crate::dispatch::Refusal;
+use crate::dispatch::FatalRequestError;
 use crate::pace::{MIN_RATE, TransferMonitor, Verdict};
 use crate::reply::Reply;
 use crate::server::Context;
@@ -31,7 +31,7 @@ const GATHER_BYTES: usize = 1 << 20;
 
 pub(super) enum Pending {
     Ready(Reply),
-    Waiting(BoxFuture<'static, Result<Reply, Refusal>>),
+    Waiting(BoxFuture<'static, Result<Reply, FatalRequestError>>),
 }
 
 /// A reply on its way, with the request memory it holds.
@@ -150,7 +150,7 @@ impl Pending {
     }
 
     /// Whether the reply is there; takes it from a future that is done.
-    fn poll_now(&mut self, unsent: &Unsent) -> Result<bool, Refusal> {
+    fn poll_now(&mut self, unsent: &Unsent) -> Result<bool, FatalRequestError> {
         if let Self::Waiting(answer) = self {
             let Some(reply) = answer.now_or_never() else { return Ok(false) };
             let reply = reply?;
@@ -160,7 +160,7 @@ impl Pending {
         Ok(true)
     }
 
-    async fn resolve(self, unsent: &Unsent) -> Result<Reply, Refusal> {
+    async fn resolve(self, unsent: &Unsent) -> Result<Reply, FatalRequestError> {
         match self {
             Self::Ready(reply) => Ok(reply),
             Self::Waiting(answer) => {

@@ -19,11 +19,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::audit::audited_acl;
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE, invalid};
+use crate::errors::{ApiError, NONE, invalid};
 use crate::view::text;
 
 /// What is asked for must be something that exists.
-fn check(filter: &AclFilter) -> Result<(), Failure> {
+fn check(filter: &AclFilter) -> Result<(), ApiError> {
     let known = (1..=7).contains(&filter.resource_type)
         && (1..=4).contains(&filter.pattern_type)
         && (1..=15).contains(&filter.operation)
@@ -80,7 +80,7 @@ pub(super) fn create(call: Call) -> Answer {
         return refuse_creation(call, failure);
     }
     call.later(|call, request: CreateAclsRequest| async move {
-        let checked: Vec<Result<Acl, Failure>> = request.creations.iter().map(new_acl).collect();
+        let checked: Vec<Result<Acl, ApiError>> = request.creations.iter().map(new_acl).collect();
         let add = checked.iter().flatten().cloned().collect();
         let done = change(&call, AlterAcls { add, remove: Vec::new() }).await.map(drop);
         for (creation, checked) in request.creations.iter().zip(&checked) {
@@ -88,7 +88,7 @@ pub(super) fn create(call: Call) -> Answer {
             let code = failure.map_or(NONE, |failure| failure.code);
             call.audit(code, || audited_acl(&requested(creation)));
         }
-        let result = |checked: Result<Acl, Failure>| match checked.map(drop).and(done.clone()) {
+        let result = |checked: Result<Acl, ApiError>| match checked.map(drop).and(done.clone()) {
             Ok(()) => AclCreationResult::default().with_error_code(NONE).with_error_message(None),
             Err(failure) => {
                 AclCreationResult::default().with_error_code(failure.code).with_error_message(failure.text())
@@ -111,7 +111,7 @@ fn requested(creation: &AclCreation) -> Acl {
 }
 
 /// An ACL that makes sense.
-fn new_acl(creation: &AclCreation) -> Result<Acl, Failure> {
+fn new_acl(creation: &AclCreation) -> Result<Acl, ApiError> {
     let acl = requested(creation);
     let is_cluster = acl.resource_type == Resource::Cluster.number();
     let wrong = if !(2..=7).contains(&acl.resource_type) {
@@ -145,7 +145,7 @@ pub(super) fn delete(call: Call) -> Answer {
     }
     call.later(|call, request: DeleteAclsRequest| async move {
         let filters: Vec<AclFilter> = request.filters.iter().map(deletion).collect();
-        let checked: Vec<Result<(), Failure>> = filters.iter().map(check).collect();
+        let checked: Vec<Result<(), ApiError>> = filters.iter().map(check).collect();
         let sound = filters.into_iter().zip(&checked).filter(|(_, checked)| checked.is_ok());
         let remove = sound.map(|(filter, _)| filter).collect();
         // What they mean is decided where the command is applied: this node may not have heard of the newest ACLs.
@@ -154,7 +154,7 @@ pub(super) fn delete(call: Call) -> Answer {
             Ok(_) => Ok(Vec::new().into_iter()),
             Err(failure) => Err(failure),
         };
-        let result = |(checked, filter): (Result<(), Failure>, &DeleteAclsFilter)| {
+        let result = |(checked, filter): (Result<(), ApiError>, &DeleteAclsFilter)| {
             let acls = checked.and_then(|()| match &mut removed {
                 Ok(by_filter) => Ok(by_filter.next().unwrap_or_default()),
                 Err(failure) => Err(failure.clone()),
@@ -209,27 +209,27 @@ fn deleted(acl: &Acl) -> DeleteAclsMatchingAcl {
         .with_permission_type(acl.permission)
 }
 
-async fn change(call: &Arc<Call>, command: AlterAcls) -> Result<Outcome, Failure> {
+async fn change(call: &Arc<Call>, command: AlterAcls) -> Result<Outcome, ApiError> {
     if command.add.is_empty() && command.remove.is_empty() {
         return Ok(Outcome::Done);
     }
     Ok(call.context.services.metadata.propose(command).await?)
 }
 
-fn authorized(call: &Call) -> Result<(), Failure> {
+fn authorized(call: &Call) -> Result<(), ApiError> {
     if call.context.services.authorizer.keeps_acls() {
         return Ok(());
     }
-    Err(Failure::new(Code::SecurityDisabled, "No Authorizer is configured."))
+    Err(ApiError::new(Code::SecurityDisabled, "No Authorizer is configured."))
 }
 
-pub(super) fn refuse_description(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse_description(call: Call, failure: ApiError) -> Answer {
     call.now(|_, _: DescribeAclsRequest| {
         DescribeAclsResponse::default().with_error_code(failure.code).with_error_message(failure.text())
     })
 }
 
-pub(super) fn refuse_creation(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse_creation(call: Call, failure: ApiError) -> Answer {
     call.now(|_, request: CreateAclsRequest| {
         let refused =
             AclCreationResult::default().with_error_code(failure.code).with_error_message(failure.text());
@@ -237,7 +237,7 @@ pub(super) fn refuse_creation(call: Call, failure: Failure) -> Answer {
     })
 }
 
-pub(super) fn refuse_deletion(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse_deletion(call: Call, failure: ApiError) -> Answer {
     call.now(|_, request: DeleteAclsRequest| {
         let refused = DeleteAclsFilterResult::default()
             .with_error_code(failure.code)

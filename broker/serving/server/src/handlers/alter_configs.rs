@@ -20,7 +20,7 @@ use super::describe_configs::{self, BROKER, BROKER_LOGGER, TOPIC};
 use super::duplicates::{Occurrence, Occurrences};
 use crate::dispatch::{Answer, Call};
 use crate::dynamic;
-use crate::errors::{Failure, NONE, invalid, unknown_partition};
+use crate::errors::{ApiError, NONE, invalid, unknown_partition};
 
 /// One change of one config, by Kafka's operation numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,25 +94,25 @@ pub(super) fn handle_incremental(call: Call) -> Answer {
     })
 }
 
-fn outcome(changed: Result<(), Failure>) -> (i16, Option<StrBytes>) {
+fn outcome(changed: Result<(), ApiError>) -> (i16, Option<StrBytes>) {
     match changed {
         Ok(()) => (NONE, None),
         Err(failure) => (failure.code, failure.text()),
     }
 }
 
-fn once(occurrence: Occurrence) -> Result<(), Failure> {
+fn once(occurrence: Occurrence) -> Result<(), ApiError> {
     match occurrence {
         Occurrence::Only => Ok(()),
         _ => Err(invalid("Each resource must appear at most once.")),
     }
 }
 
-fn all_set(entries: impl Iterator<Item = (StrBytes, Option<StrBytes>)>) -> Result<Changes, Failure> {
+fn all_set(entries: impl Iterator<Item = (StrBytes, Option<StrBytes>)>) -> Result<Changes, ApiError> {
     operations(entries.map(|(name, value)| (name, 0, value)))
 }
 
-fn operations(entries: impl Iterator<Item = (StrBytes, i8, Option<StrBytes>)>) -> Result<Changes, Failure> {
+fn operations(entries: impl Iterator<Item = (StrBytes, i8, Option<StrBytes>)>) -> Result<Changes, ApiError> {
     let (mut changes, mut names) = (Changes::new(), BTreeSet::new());
     for (name, operation, value) in entries {
         if !names.insert(name.clone()) {
@@ -138,7 +138,7 @@ async fn alter(
     changes: Changes,
     replace: bool,
     validate_only: bool,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let details =
         if call.context.services.audit.is_on() { shown(call, resource.0, &changes) } else { String::new() };
     let altered = carry_out(call, resource, changes, replace, validate_only).await;
@@ -186,7 +186,7 @@ async fn carry_out(
     changes: Changes,
     replace: bool,
     validate_only: bool,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     call.allow(Operation::AlterConfigs, describe_configs::accessed(*resource_type, name))?;
     let lists = lists(&changes);
     for _ in 0..MAX_ATTEMPTS {
@@ -225,7 +225,7 @@ async fn carry_out(
     let message = format!(
         "The update conflicted {MAX_ATTEMPTS} times with concurrent changes to the same list configs. Retry the request."
     );
-    Err(Failure::new(Code::RequestTimedOut, message))
+    Err(ApiError::new(Code::RequestTimedOut, message))
 }
 
 /// What lists have to be still when a change that was made from them takes effect.
@@ -252,7 +252,7 @@ fn topic(
     name: &str,
     changes: Changes,
     replace: bool,
-) -> Result<Vec<(String, Option<String>)>, Failure> {
+) -> Result<Vec<(String, Option<String>)>, ApiError> {
     let topic = image.topic_by_name(name).ok_or_else(unknown_partition)?;
     let config = &call.context.config;
     let present = ConfigSources::new(image, config.node, &config.options, Some(&topic.configs));
@@ -287,7 +287,7 @@ fn broker(
     resource: &ConfigResource,
     changes: Changes,
     replace: bool,
-) -> Result<Vec<(String, Option<String>)>, Failure> {
+) -> Result<Vec<(String, Option<String>)>, ApiError> {
     let empty = Configs::new();
     let present = image.configs(resource).unwrap_or(&empty);
     let mut plain = removed(present, &changes, replace);
@@ -324,7 +324,7 @@ fn broker(
 }
 
 /// The value as it is kept. Kafka takes a wrong one of a broker for a wrong request.
-fn checked(kind: Kind, name: &str, value: String) -> Result<String, Failure> {
+fn checked(kind: Kind, name: &str, value: String) -> Result<String, ApiError> {
     let wrong = |expected| InvalidConfig::Value { name: name.to_owned(), value: value.clone(), expected };
     kind.check(&value).map(|value| value.to_string()).map_err(|expected| invalid(wrong(expected).to_string()))
 }
@@ -342,7 +342,7 @@ fn resolve(
     name: &str,
     change: Change,
     present: impl FnOnce() -> String,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, ApiError> {
     let operation = match &change {
         Change::Set(value) => return Ok(Some(value.clone())),
         Change::Delete => return Ok(None),
@@ -351,7 +351,7 @@ fn resolve(
     };
     if kind.kafka_type() != KafkaType::List {
         let message = format!("Can't {operation} to key {name} because its type is not LIST.");
-        return Err(Failure::new(Code::InvalidConfig, message));
+        return Err(ApiError::new(Code::InvalidConfig, message));
     }
     let present = present();
     let mut kept: Vec<&str> = entries(&present).collect();
@@ -375,7 +375,7 @@ mod tests {
 
     use super::*;
 
-    fn resolved(change: Change) -> Result<Option<String>, Failure> {
+    fn resolved(change: Change) -> Result<Option<String>, ApiError> {
         resolve(Kind::List, "cleanup.policy", change, || "delete".to_owned())
     }
 

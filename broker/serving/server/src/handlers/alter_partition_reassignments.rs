@@ -14,7 +14,7 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::{ApiError, NONE};
 use crate::view;
 
 pub(super) fn handle(call: Call) -> Answer {
@@ -37,7 +37,7 @@ pub(super) fn handle(call: Call) -> Answer {
         // One entry for all: it takes hold of a thousand partitions at once.
         let done = super::move_partitions(&call, moves).await;
         let topics = checked.into_iter().map(|(name, partitions)| {
-            let told = |(index, planned): (i32, Result<(), Failure>)| {
+            let told = |(index, planned): (i32, Result<(), ApiError>)| {
                 let result = ReassignablePartitionResponse::default().with_partition_index(index);
                 let done = planned.and_then(|()| done.clone());
                 let code = done.as_ref().map_or_else(|failure| failure.code, |()| NONE);
@@ -63,13 +63,13 @@ fn plan(
     name: &str,
     asked: &ReassignablePartition,
     factor_may_change: bool,
-) -> Result<MovePartition, Failure> {
+) -> Result<MovePartition, ApiError> {
     let index = asked.partition_index;
     let (topic, partition) = super::find_partition(image, name, index)?;
     let present = view::replicas(image, topic, partition).len();
     let (to, replicas) = match &asked.replicas {
         None if image.reassignment(topic.id, index).is_none() => {
-            return Err(Failure::new(
+            return Err(ApiError::new(
                 Code::NoReassignmentInProgress,
                 "No partition reassignment is in progress.",
             ));
@@ -82,7 +82,7 @@ fn plan(
                     "The replication factor would change from {present} to {}, but the request does not allow replication factor changes.",
                     replicas.len()
                 );
-                return Err(Failure::new(Code::InvalidReplicationFactor, message));
+                return Err(ApiError::new(Code::InvalidReplicationFactor, message));
             }
             let stays = partition.leader.filter(|leader| replicas.contains(leader));
             let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::takes_more);
@@ -94,7 +94,7 @@ fn plan(
     Ok(MovePartition { topic: topic.id, index, to, replicas })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|_, request: AlterPartitionReassignmentsRequest| {
         let refused = ReassignablePartitionResponse::default()
             .with_error_code(failure.code)

@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::{ApiError, NONE};
 
 pub(super) fn handle(call: Call) -> Answer {
     call.now(|call, request: AlterReplicaLogDirsRequest| {
@@ -34,7 +34,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|_, request: AlterReplicaLogDirsRequest| {
         let topics = request.dirs.into_iter().flat_map(|dir| dir.topics);
         let results = topics.map(|topic| {

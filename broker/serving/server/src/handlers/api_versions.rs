@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::ApiSpec;
-use crate::dispatch::{Answer, Call, Refusal};
+use crate::dispatch::{Answer, Call, FatalRequestError};
 use crate::reply::{self, ReplyHeader, throttle_ms};
 use crate::throttle::ThrottleTime;
 
@@ -78,7 +78,7 @@ fn with_features(response: ApiVersionsResponse, version: i16, image: &Image) -> 
 pub(crate) fn unsupported(header: ReplyHeader, api: &ApiSpec) -> Answer {
     let ours = vec![line(api)];
     let response = ApiVersionsResponse::default().with_error_code(UNSUPPORTED_VERSION).with_api_keys(ours);
-    Answer::Ready(reply::encode(header, 0, &response, NO_PAUSE).map_err(|reason| Refusal::Encode {
+    Answer::Ready(reply::encode(header, 0, &response, NO_PAUSE).map_err(|reason| FatalRequestError::Encode {
         api: api.shape.api,
         version: 0,
         reason,

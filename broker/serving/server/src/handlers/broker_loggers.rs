@@ -9,7 +9,7 @@ use super::alter_configs::Change;
 use super::describe_configs;
 use crate::control::ROOT_LOGGER;
 use crate::dispatch::Call;
-use crate::errors::{Failure, invalid};
+use crate::errors::{ApiError, invalid};
 use crate::view;
 
 /// Kafka's config source DYNAMIC_BROKER_LOGGER_CONFIG.
@@ -29,7 +29,7 @@ const LEVELS: [(&str, LevelFilter); 6] = [
     ("TRACE", LevelFilter::TRACE),
 ];
 
-pub(super) fn describe(call: &Call, broker: &str) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+pub(super) fn describe(call: &Call, broker: &str) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     check_broker(call, broker)?;
     let lines = call.context.services.loggers.levels().into_iter().map(|(logger, level)| {
         let name = LEVELS.iter().find(|(_, known)| *known == level).map(|(name, _)| view::text(*name));
@@ -47,7 +47,7 @@ pub(super) fn alter(
     broker: &str,
     changes: &[(String, Change)],
     validate_only: bool,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     check_broker(call, broker)?;
     let loggers = &call.context.services.loggers;
     let known = loggers.levels();
@@ -59,7 +59,7 @@ pub(super) fn alter(
         if !is_module && !known.contains_key(logger) {
             let message =
                 format!("Logger {logger} does not exist. Describe the broker's loggers to list them.");
-            return Err(Failure::new(Code::InvalidConfig, message));
+            return Err(ApiError::new(Code::InvalidConfig, message));
         }
         let level = level(logger, change)?;
         count += usize::from(level.is_some() && !known.contains_key(logger));
@@ -78,7 +78,7 @@ pub(super) fn alter(
     Ok(())
 }
 
-fn check_broker(call: &Call, broker: &str) -> Result<(), Failure> {
+fn check_broker(call: &Call, broker: &str) -> Result<(), ApiError> {
     describe_configs::broker(call, broker)?.map(drop).ok_or_else(|| invalid("Broker id must not be empty"))
 }
 
@@ -89,14 +89,14 @@ fn is_module_path(name: &str) -> bool {
     name.len() <= MAX_NAME_BYTES && name.split("::").all(is_word)
 }
 
-fn level(logger: &str, change: &Change) -> Result<Option<LevelFilter>, Failure> {
+fn level(logger: &str, change: &Change) -> Result<Option<LevelFilter>, ApiError> {
     match change {
         Change::Set(value) => match LEVELS.iter().find(|(name, _)| *name == value.as_str()) {
             Some((_, level)) => Ok(Some(*level)),
             None => {
                 let names = LEVELS.map(|(name, _)| name).join(", ");
                 let message = format!("{value} is not a log level. Set {logger} to one of {names}.");
-                Err(Failure::new(Code::InvalidConfig, message))
+                Err(ApiError::new(Code::InvalidConfig, message))
             }
         },
         Change::Delete if logger == ROOT_LOGGER => {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use super::duplicates::{Occurrence, Occurrences};
 use crate::creation;
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE, invalid, unknown_partition};
+use crate::errors::{ApiError, NONE, invalid, unknown_partition};
 use crate::view;
 
 /// From here on clients know the error that says that they exceed their quota.
@@ -54,11 +54,11 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) -> Result<(), Failure> {
+async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) -> Result<(), ApiError> {
     let image = call.context.image();
     let topic = call.topic(&image, &asked.name, Operation::Alter)?;
     let present = topic.partition_count;
-    let wrong = |message: String| Err(Failure::new(Code::InvalidPartitions, message));
+    let wrong = |message: String| Err(ApiError::new(Code::InvalidPartitions, message));
     if *topic.name == *OFFSETS_TOPIC {
         return wrong(format!(
             "The partition count of {OFFSETS_TOPIC} cannot be changed, because most groups would map to a partition that does not contain their offsets."
@@ -86,7 +86,7 @@ async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) ->
             (leaders, replicas)
         }
         Some(assignments) => {
-            let assigned = |message: &str| Failure::new(Code::InvalidReplicaAssignment, message);
+            let assigned = |message: &str| ApiError::new(Code::InvalidReplicaAssignment, message);
             if assignments.len() != more {
                 return Err(assigned(&format!(
                     "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicN
 use super::duplicates::{Occurrence, Occurrences};
 use crate::creation::{NewTopic, Plan, PlannedTopic, check_request_size};
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, invalid};
+use crate::errors::{ApiError, invalid};
 use crate::handlers::describe_configs;
 use crate::view;
 
@@ -80,7 +80,7 @@ fn partition_count(call: &Call, asked: &CreatableTopic) -> i32 {
     }
 }
 
-fn refused(name: TopicName, failure: Failure) -> CreatableTopicResult {
+fn refused(name: TopicName, failure: ApiError) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_error_code(failure.code)
         .with_error_message(failure.text())
@@ -93,7 +93,7 @@ fn decide(
     plan: &mut Plan,
     asked: CreatableTopic,
     validate_only: bool,
-) -> Result<(CreatableTopicResult, PlannedTopic), Failure> {
+) -> Result<(CreatableTopicResult, PlannedTopic), ApiError> {
     // Nobody may create that one, which the plan says.
     if *asked.name != *view::METADATA_TOPIC {
         call.allow_creation(&asked.name)?;
@@ -118,14 +118,14 @@ fn decide(
 }
 
 /// Fills in defaults and reads manual assignments.
-fn resolve(call: &Call, asked: &CreatableTopic) -> Result<NewTopic, Failure> {
+fn resolve(call: &Call, asked: &CreatableTopic) -> Result<NewTopic, ApiError> {
     let config = &call.context.config;
     let mut topic = NewTopic::with_defaults(&asked.name, config);
     let mut given = BTreeMap::new();
     for entry in &asked.configs {
         let value = entry.value.as_ref().ok_or_else(|| {
             let message = format!("Null value not supported for topic configs: {}", entry.name);
-            Failure::new(Code::InvalidConfig, message)
+            ApiError::new(Code::InvalidConfig, message)
         })?;
         given.insert(entry.name.to_string(), value.to_string());
     }
@@ -149,8 +149,8 @@ fn resolve(call: &Call, asked: &CreatableTopic) -> Result<NewTopic, Failure> {
     Ok(topic)
 }
 
-fn assigned(call: &Call, asked: &CreatableTopic, mut topic: NewTopic) -> Result<NewTopic, Failure> {
-    let wrong = |message: String| Failure::new(Code::InvalidReplicaAssignment, message);
+fn assigned(call: &Call, asked: &CreatableTopic, mut topic: NewTopic) -> Result<NewTopic, ApiError> {
+    let wrong = |message: String| ApiError::new(Code::InvalidReplicaAssignment, message);
     let image = call.context.image();
     let mut assigned = BTreeMap::new();
     let mut factor = None;

@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 };
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::{ApiError, NONE};
 use crate::users::{alter_credentials, audited_revocation};
 use crate::view::text;
 
@@ -50,9 +50,9 @@ pub(super) fn describe(call: Call) -> Answer {
     })
 }
 
-fn described(image: &Image, user: &str, times: usize) -> Result<Vec<CredentialInfo>, Failure> {
+fn described(image: &Image, user: &str, times: usize) -> Result<Vec<CredentialInfo>, ApiError> {
     if times > 1 {
-        return Err(Failure::new(
+        return Err(ApiError::new(
             Code::DuplicateResource,
             format!("Cannot describe SCRAM credentials for the same user twice in a single request: {user}"),
         ));
@@ -67,7 +67,7 @@ fn described(image: &Image, user: &str, times: usize) -> Result<Vec<CredentialIn
         })
         .collect();
     if infos.is_empty() {
-        return Err(Failure::new(
+        return Err(ApiError::new(
             Code::ResourceNotFound,
             format!("Attempt to describe a user credential that does not exist: {user}"),
         ));
@@ -77,7 +77,7 @@ fn described(image: &Image, user: &str, times: usize) -> Result<Vec<CredentialIn
 
 pub(super) fn alter(call: Call) -> Answer {
     call.later(|call, request: AlterUserScramCredentialsRequest| async move {
-        let mut users: BTreeMap<String, Result<Vec<ScramChange>, Failure>> = BTreeMap::new();
+        let mut users: BTreeMap<String, Result<Vec<ScramChange>, ApiError>> = BTreeMap::new();
         let deleted = request.deletions.iter().map(deletion_of);
         let upserted = request.upsertions.iter().map(change_to);
         let names = request.deletions.iter().map(|deletion| deletion.name.to_string());
@@ -89,7 +89,7 @@ pub(super) fn alter(call: Call) -> Answer {
             };
             *changes = match (std::mem::replace(changes, Ok(Vec::new())), change) {
                 (Err(failure), _) | (_, Err(failure)) => Err(failure),
-                (Ok(changes), Ok(change)) if twice(&changes, &change) => Err(Failure::new(
+                (Ok(changes), Ok(change)) if twice(&changes, &change) => Err(ApiError::new(
                     Code::DuplicateResource,
                     "A user credential cannot be altered twice in the same request",
                 )),
@@ -110,12 +110,12 @@ pub(super) fn alter(call: Call) -> Answer {
         let unknown = match done {
             Ok(Outcome::ScramAltered { unknown }) => Ok(unknown),
             Ok(_) => Ok(Vec::new()),
-            Err(error) => Err(Failure::from(error)),
+            Err(error) => Err(ApiError::from(error)),
         };
         let results = users.into_iter().map(|(user, checked)| {
             let details = checked.as_deref().map(shown).unwrap_or_default();
             let done = checked.and_then(|_| match &unknown {
-                Ok(unknown) if unknown.contains(&user) => Err(Failure::new(
+                Ok(unknown) if unknown.contains(&user) => Err(ApiError::new(
                     Code::ResourceNotFound,
                     "Attempt to delete a user credential that does not exist",
                 )),
@@ -143,17 +143,17 @@ fn shown(changes: &[ScramChange]) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-fn deletion_of(deletion: &ScramCredentialDeletion) -> Result<ScramChange, Failure> {
+fn deletion_of(deletion: &ScramCredentialDeletion) -> Result<ScramChange, ApiError> {
     let user = deletion.name.to_string();
     let mechanism = mechanism(&user, deletion.mechanism)?;
     Ok(ScramChange { user, mechanism: mechanism as i8, keys: None })
 }
 
 /// The client sends what it made of the password; the password itself never comes here.
-fn change_to(upsertion: &ScramCredentialUpsertion) -> Result<ScramChange, Failure> {
+fn change_to(upsertion: &ScramCredentialUpsertion) -> Result<ScramChange, ApiError> {
     let user = upsertion.name.to_string();
     let mechanism = mechanism(&user, upsertion.mechanism)?;
-    let unacceptable = |why: &str| Failure::new(Code::UnacceptableCredential, why);
+    let unacceptable = |why: &str| ApiError::new(Code::UnacceptableCredential, why);
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     if iterations < ScramMechanism::MIN_ITERATIONS {
         return Err(unacceptable("Too few iterations"));
@@ -166,15 +166,15 @@ fn change_to(upsertion: &ScramCredentialUpsertion) -> Result<ScramChange, Failur
     Ok(ScramChange { user, mechanism: mechanism as i8, keys: Some(scram_keys(kept)) })
 }
 
-fn mechanism(user: &str, number: i8) -> Result<ScramMechanism, Failure> {
+fn mechanism(user: &str, number: i8) -> Result<ScramMechanism, ApiError> {
     if user.is_empty() {
-        return Err(Failure::new(Code::UnacceptableCredential, "Username must not be empty"));
+        return Err(ApiError::new(Code::UnacceptableCredential, "Username must not be empty"));
     }
-    let unknown = || Failure::new(Code::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let unknown = || ApiError::new(Code::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     ScramMechanism::numbered(number).ok_or_else(unknown)
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|_, request: DescribeUserScramCredentialsRequest| {
         let refused = DescribeUserScramCredentialsResult::default()
             .with_error_code(failure.code)
@@ -187,7 +187,7 @@ pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
     })
 }
 
-pub(super) fn refuse_change(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse_change(call: Call, failure: ApiError) -> Answer {
     call.now(|_, request: AlterUserScramCredentialsRequest| {
         let names = request.deletions.into_iter().map(|deletion| deletion.name);
         let names = names.chain(request.upsertions.into_iter().map(|upsertion| upsertion.name));

@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 };
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::{ApiError, NONE};
 use crate::tokens::has_ended;
 use crate::users::has_credential;
 use crate::view::text;
@@ -69,7 +69,7 @@ async fn issue(
     request: &CreateDelegationTokenRequest,
     owner: String,
     requester: String,
-) -> Result<(String, DelegationToken, Bytes), Failure> {
+) -> Result<(String, DelegationToken, Bytes), ApiError> {
     allow_requests(call)?;
     if owner != requester {
         call.allow(Operation::CreateTokens, Resource::User(&format!("{USER}:{owner}")))?;
@@ -77,7 +77,7 @@ async fn issue(
     let types = request.renewers.iter().map(|renewer| &renewer.principal_type);
     let of_owner = request.owner_principal_type.as_ref().filter(|_| owner != requester);
     if types.chain(of_owner).any(|kind| **kind != *USER) {
-        return Err(Failure::new(
+        return Err(ApiError::new(
             Code::InvalidPrincipalType,
             "Delegation tokens support only principals of type User.",
         ));
@@ -106,7 +106,7 @@ async fn issue(
     // A deletion that was committed just before the token has not seen it.
     if before.into_iter().zip(after).any(|(before, after)| before && !after) {
         services.metadata.propose(AlterTokens { changes: vec![TokenChange::Remove { id }] }).await?;
-        return Err(Failure::new(
+        return Err(ApiError::new(
             Code::DelegationTokenRequestNotAllowed,
             "The owner or requester of the delegation token has been deleted.",
         ));
@@ -143,7 +143,7 @@ async fn change_end(call: &Call, hmac: &Bytes, lifetime_ms: i64) -> (i16, i64) {
 }
 
 /// Has a token end after so long, at once if that is negative; gives the time of its end.
-async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i64) -> Result<i64, Failure> {
+async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i64) -> Result<i64, ApiError> {
     let now_ms = call.context.services.clock.wall_ms();
     let caller = call.peer.principal().name();
     // Users of Kerberos or an identity provider are deleted elsewhere, so administrators must be able to revoke their tokens.
@@ -152,12 +152,12 @@ async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i
     let is_own = token.owner == caller || token.renewers.iter().any(|renewer| renewer == caller);
     if !(is_own || lifetime_ms < 0 && may_revoke()) {
         let message = "Only the owner and the renewers of a delegation token can renew or expire it.";
-        return Err(Failure::new(Code::DelegationTokenOwnerMismatch, message));
+        return Err(ApiError::new(Code::DelegationTokenOwnerMismatch, message));
     }
     let (change, until_ms) = match lifetime_ms {
         ..0 => (TokenChange::Remove { id }, now_ms),
         _ if has_ended(token, now_ms) => {
-            return Err(Failure::new(Code::DelegationTokenExpired, "The delegation token has expired."));
+            return Err(ApiError::new(Code::DelegationTokenExpired, "The delegation token has expired."));
         }
         _ => {
             let until_ms = now_ms.saturating_add(lifetime_ms).min(token.latest_ms);
@@ -169,11 +169,15 @@ async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i
 }
 
 /// The token that a client shows. It is compared with all of them, which takes milliseconds where there are thousands.
-fn find(secret: &TokenSecret, image: &Image, hmac: &[u8]) -> Result<(String, Arc<DelegationToken>), Failure> {
+fn find(
+    secret: &TokenSecret,
+    image: &Image,
+    hmac: &[u8],
+) -> Result<(String, Arc<DelegationToken>), ApiError> {
     let mut tokens = image.security().tokens.iter();
     let found = in_place(|| tokens.find(|(id, _)| secret.is_of(id, hmac)));
     let found = found.map(|(id, token)| (id.clone(), token.clone()));
-    found.ok_or_else(|| Failure::new(Code::DelegationTokenNotFound, "The delegation token does not exist."))
+    found.ok_or_else(|| ApiError::new(Code::DelegationTokenNotFound, "The delegation token does not exist."))
 }
 
 pub(super) fn describe(call: Call) -> Answer {
@@ -186,7 +190,7 @@ pub(super) fn describe(call: Call) -> Answer {
 fn described(
     call: &Call,
     request: &DescribeDelegationTokenRequest,
-) -> Result<Vec<DescribedDelegationToken>, Failure> {
+) -> Result<Vec<DescribedDelegationToken>, ApiError> {
     allow_requests(call)?;
     let (secret, image) = (secret(call)?, call.context.image());
     let concerns = |token: &DelegationToken, user: &str| {
@@ -236,15 +240,15 @@ fn limited(asked_ms: i64, most_ms: i64) -> i64 {
 }
 
 /// Goes on only if the caller proved who it is, by more than a token.
-fn allow_requests(call: &Call) -> Result<(), Failure> {
+fn allow_requests(call: &Call) -> Result<(), ApiError> {
     let message = "Delegation token requests are not allowed on unauthenticated connections or on connections authenticated with a delegation token.";
     match call.peer.may_have_tokens() {
         true => Ok(()),
-        false => Err(Failure::new(Code::DelegationTokenRequestNotAllowed, message)),
+        false => Err(ApiError::new(Code::DelegationTokenRequestNotAllowed, message)),
     }
 }
 
-fn secret(call: &Call) -> Result<&TokenSecret, Failure> {
+fn secret(call: &Call) -> Result<&TokenSecret, ApiError> {
     let message = "Delegation tokens are not enabled: delegation.token.secret.key is not set.";
-    call.context.tokens.secret().ok_or_else(|| Failure::new(Code::DelegationTokenAuthDisabled, message))
+    call.context.tokens.secret().ok_or_else(|| ApiError::new(Code::DelegationTokenAuthDisabled, message))
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::delete_records_response::{
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::{ApiError, NONE};
 use crate::view;
 
 pub(super) fn handle(call: Call) -> Answer {
@@ -37,11 +37,11 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-async fn delete(call: &Call, topic: &str, index: i32, offset: i64) -> Result<i64, Failure> {
+async fn delete(call: &Call, topic: &str, index: i32, offset: i64) -> Result<i64, ApiError> {
     call.allow(Operation::Delete, Resource::Topic(topic))?;
     if view::is_internal(topic) {
         let message = format!("Cannot delete records of internal topic {topic}.");
-        return Err(Failure::new(Code::InvalidTopicException, message));
+        return Err(ApiError::new(Code::InvalidTopicException, message));
     }
     let partition = call.context.services.partitions.get_by_name(topic, index)?;
     Ok(partition.delete_records(offset).await?)

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::duplicates::{Occurrence, Occurrences};
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE, invalid, unknown_partition, unknown_topic_id};
+use crate::errors::{ApiError, NONE, invalid, unknown_partition, unknown_topic_id};
 use crate::view;
 
 /// From here on topics are listed as structs that may hold an id.
@@ -33,7 +33,7 @@ pub(super) fn handle(call: Call) -> Answer {
         if !call.context.config.delete_topics {
             let code =
                 if call.version < DISABLED_FROM { Code::InvalidRequest } else { Code::TopicDeletionDisabled };
-            let disabled = Failure::new(code, "Topic deletion is disabled by 'delete.topic.enable'.");
+            let disabled = ApiError::new(code, "Topic deletion is disabled by 'delete.topic.enable'.");
             let responses = asked.into_iter().map(|asked| respond(asked, Err(disabled.clone()))).collect();
             return DeleteTopicsResponse::default().with_responses(responses);
         }
@@ -60,7 +60,11 @@ pub(super) fn handle(call: Call) -> Answer {
 }
 
 /// The topic, and what was asked with both its name and its id as far as the caller may know them.
-fn find(call: &Call, image: &Image, asked: DeleteTopicState) -> (DeleteTopicState, Result<TopicId, Failure>) {
+fn find(
+    call: &Call,
+    image: &Image,
+    asked: DeleteTopicState,
+) -> (DeleteTopicState, Result<TopicId, ApiError>) {
     let may_delete_all = call.may(Operation::Delete, Resource::Cluster);
     let allow = |operation: Operation, name: &str| match may_delete_all {
         true => Ok(()),
@@ -90,7 +94,7 @@ fn key(asked: &DeleteTopicState) -> (Option<TopicName>, Uuid) {
     (asked.name.clone(), asked.topic_id)
 }
 
-async fn delete(call: &Call, id: TopicId) -> Result<(), Failure> {
+async fn delete(call: &Call, id: TopicId) -> Result<(), ApiError> {
     let image = call.context.image();
     let partitions = image.topic(id).map_or(0, |topic| topic.partition_count);
     call.allow_change(usize::try_from(partitions).unwrap_or(0), QUOTA_FROM)?;
@@ -104,7 +108,7 @@ async fn delete(call: &Call, id: TopicId) -> Result<(), Failure> {
     Ok(())
 }
 
-fn respond(asked: DeleteTopicState, deleted: Result<(), Failure>) -> DeletableTopicResult {
+fn respond(asked: DeleteTopicState, deleted: Result<(), ApiError>) -> DeletableTopicResult {
     let result = DeletableTopicResult::default().with_name(asked.name).with_topic_id(asked.topic_id);
     match deleted {
         Ok(()) => result,

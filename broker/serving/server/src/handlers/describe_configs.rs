@@ -15,7 +15,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use super::duplicates::distinct;
 use crate::config::BrokerOption;
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, invalid, unknown_partition};
+use crate::errors::{ApiError, invalid, unknown_partition};
 use crate::view;
 
 /// Kafka's resource types.
@@ -69,7 +69,7 @@ fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
     include: Include,
-) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     let image = call.context.image();
     call.allow(Operation::DescribeConfigs, accessed(resource.resource_type, &resource.resource_name))?;
     let mut configs = match resource.resource_type {
@@ -100,14 +100,14 @@ pub(crate) fn accessed(resource_type: i8, name: &str) -> Resource<'_> {
 }
 
 /// The answer to a resource type that has no configs here.
-pub(crate) fn unsupported(resource_type: i8) -> Failure {
+pub(crate) fn unsupported(resource_type: i8) -> ApiError {
     invalid(format!(
         "Unsupported resource type {resource_type}: only topics, brokers and broker loggers have configs."
     ))
 }
 
 /// The broker that a resource name means: this one, or with an empty name the default of all.
-pub(crate) fn broker(call: &Call, name: &str) -> Result<Option<NodeId>, Failure> {
+pub(crate) fn broker(call: &Call, name: &str) -> Result<Option<NodeId>, ApiError> {
     if name.is_empty() {
         return Ok(None);
     }
@@ -137,8 +137,8 @@ fn topic(
     image: &Image,
     name: &str,
     include: Include,
-) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
-    check_topic_name(name).map_err(|error| Failure::new(Code::InvalidTopicException, error.to_string()))?;
+) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+    check_topic_name(name).map_err(|error| ApiError::new(Code::InvalidTopicException, error.to_string()))?;
     let topic = image.topic_by_name(name).ok_or_else(unknown_partition)?;
     let config = &call.context.config;
     let sources = ConfigSources::new(image, config.node, &config.options, Some(&topic.configs));
@@ -270,7 +270,7 @@ fn synonym(value: SynonymValue, is_secret: bool) -> DescribeConfigsSynonym {
 }
 
 /// The definition of a topic config, for those who change one.
-pub(crate) fn topic_config(name: &str) -> Result<&'static Definition, Failure> {
+pub(crate) fn topic_config(name: &str) -> Result<&'static Definition, ApiError> {
     Definition::named(name)
-        .ok_or_else(|| Failure::new(Code::InvalidConfig, format!("Unknown topic config name: {name}")))
+        .ok_or_else(|| ApiError::new(Code::InvalidConfig, format!("Unknown topic config name: {name}")))
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::{ApiError, NONE};
 use crate::view;
 
 pub(super) fn handle(call: Call) -> Answer {
@@ -43,7 +43,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     const ERRORS_FROM: i16 = 3;
     call.now(|call, _: DescribeLogDirsRequest| {
         let code = if call.version >= ERRORS_FROM { failure.code } else { NONE };

@@ -19,7 +19,7 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use tokio::time::{Instant, timeout_at};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::Failure;
+use crate::errors::ApiError;
 use crate::view;
 
 /// Partitions of one request that are queried concurrently.
@@ -62,7 +62,7 @@ async fn producers(
     topic: &str,
     index: i32,
     deadline: Instant,
-) -> Result<Vec<ProducerView>, Failure> {
+) -> Result<Vec<ProducerView>, ApiError> {
     call.allow(Operation::Read, Resource::Topic(topic))?;
     let services = &call.context.services;
     let leader = match services.partitions.get_by_name(topic, index) {
@@ -76,9 +76,9 @@ async fn producers(
     }
 }
 
-fn unanswered(leader: NodeId, reason: &str) -> Failure {
+fn unanswered(leader: NodeId, reason: &str) -> ApiError {
     let message = format!("Could not get the producers from the partition leader, broker {leader}: {reason}");
-    Failure::new(Code::NotLeaderOrFollower, message)
+    ApiError::new(Code::NotLeaderOrFollower, message)
 }
 
 fn state(producer: ProducerView) -> ProducerState {

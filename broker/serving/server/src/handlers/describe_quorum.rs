@@ -15,7 +15,7 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use uuid::Uuid;
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::Failure;
+use crate::errors::ApiError;
 use crate::view;
 
 /// From here on there are times, ...
@@ -62,7 +62,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|call, _: DescribeQuorumRequest| {
         let message = failure.clone().text().filter(|_| call.version >= NODES_FROM);
         DescribeQuorumResponse::default().with_error_code(failure.code).with_error_message(message)

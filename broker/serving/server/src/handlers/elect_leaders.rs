@@ -14,7 +14,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use tokio::time::timeout;
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::{ApiError, NONE};
 use crate::view;
 
 const PREFERRED: i8 = 0;
@@ -66,7 +66,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     const ERRORS_FROM: i16 = 1;
     call.now(|call, request: ElectLeadersRequest| {
         let topics = request.topic_partitions.into_iter().flatten().map(|asked| {
@@ -80,7 +80,7 @@ pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
 }
 
 /// The planned move, or the error, for each partition of a topic.
-type Planned = (TopicName, Vec<(i32, Result<MovePartition, Failure>)>);
+type Planned = (TopicName, Vec<(i32, Result<MovePartition, ApiError>)>);
 
 async fn elect(
     call: &Call,
@@ -96,7 +96,7 @@ async fn elect(
             return Ok(());
         }
         let message = "The previous leader has not completed the handover yet. The handover continues in the background.";
-        Err(Failure::new(Code::RequestTimedOut, message))
+        Err(ApiError::new(Code::RequestTimedOut, message))
     };
     let results = planned.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, election)| {
@@ -126,7 +126,7 @@ fn leads(image: &Image, election: &MovePartition) -> bool {
     image.partition(election.topic, election.index).is_none_or(|partition| partition.leader == election.to)
 }
 
-fn plan(image: &Image, name: &str, index: i32, preferred: bool) -> Result<MovePartition, Failure> {
+fn plan(image: &Image, name: &str, index: i32, preferred: bool) -> Result<MovePartition, ApiError> {
     let (topic, partition) = super::find_partition(image, name, index)?;
     if let Some(dead) = partition.leader.filter(|leader| !image.broker(*leader).is_some_and(Broker::is_live))
     {
@@ -135,15 +135,18 @@ fn plan(image: &Image, name: &str, index: i32, preferred: bool) -> Result<MovePa
         let message = format!(
             "Broker {dead} is down and its takeover is not complete. Run `aquifer recover` to see what the takeover is waiting for."
         );
-        return Err(Failure::new(code, message));
+        return Err(ApiError::new(code, message));
     }
     let to = preferred_leader(image, topic, index, partition);
     if !preferred || partition.leader == to {
-        return Err(Failure::new(Code::ElectionNotNeeded, "Leader election not needed for topic partition."));
+        return Err(ApiError::new(
+            Code::ElectionNotNeeded,
+            "Leader election not needed for topic partition.",
+        ));
     }
     if !to.and_then(|to| image.broker(to)).is_some_and(Broker::takes_more) {
         let message = "The preferred leader is down, being drained or shutting down.";
-        return Err(Failure::new(Code::PreferredLeaderNotAvailable, message));
+        return Err(ApiError::new(Code::PreferredLeaderNotAvailable, message));
     }
     Ok(MovePartition { topic: topic.id, index, to, replicas: None })
 }
@@ -154,7 +157,7 @@ fn preferred_leader(image: &Image, topic: &Topic, index: i32, partition: &Partit
     assigned.copied().or(partition.leader)
 }
 
-fn result(index: i32, elected: Result<(), Failure>) -> PartitionResult {
+fn result(index: i32, elected: Result<(), ApiError>) -> PartitionResult {
     let result = PartitionResult::default().with_partition_id(index);
     match elected {
         Ok(()) => result.with_error_message(None),

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::creation;
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE, invalid};
+use crate::errors::{ApiError, NONE, invalid};
 use crate::view;
 
 /// From here on several keys are asked for at once.
@@ -51,7 +51,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-fn single(found: Result<CoordinatorAddress, Failure>, version: i16) -> FindCoordinatorResponse {
+fn single(found: Result<CoordinatorAddress, ApiError>, version: i16) -> FindCoordinatorResponse {
     const MESSAGES_FROM: i16 = 1;
     let (response, message) = match found {
         Ok(found) => {
@@ -73,7 +73,7 @@ fn single(found: Result<CoordinatorAddress, Failure>, version: i16) -> FindCoord
     if version >= MESSAGES_FROM { response.with_error_message(message) } else { response }
 }
 
-async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress, Failure> {
+async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress, ApiError> {
     let name = match key_type {
         GROUP => {
             call.allow(Operation::Describe, Resource::Group(key))?;
@@ -89,10 +89,10 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress
     let context = &call.context;
     if context.image().topic_by_name(name).is_none() {
         let created = creation::create_on_demand(call, name).await;
-        created.map_err(|failure| Failure::new(Code::CoordinatorNotAvailable, failure.message))?;
+        created.map_err(|failure| ApiError::new(Code::CoordinatorNotAvailable, failure.message))?;
     }
     let image = context.image();
-    let missing = || Failure::new(Code::CoordinatorNotAvailable, "The coordinator is not available.");
+    let missing = || ApiError::new(Code::CoordinatorNotAvailable, "The coordinator is not available.");
     let topic = image.topic_by_name(name).ok_or_else(missing)?;
     let index = partition_for(key, topic.partition_count.unsigned_abs());
     let partition = image.partition(topic.id, index).ok_or_else(missing)?;

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 
 use super::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::dispatch::{Answer, Call};
-use crate::errors::Failure;
+use crate::errors::ApiError;
 use crate::view;
 
 pub(super) fn handle(call: Call) -> Answer {
@@ -39,7 +39,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|_, _: ListConfigResourcesRequest| {
         ListConfigResourcesResponse::default().with_error_code(failure.code)
     })

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::duplicates::{Occurrence, Occurrences};
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, invalid};
+use crate::errors::{ApiError, invalid};
 
 /// The last version that the wire crate knows.
 const LAST_IN_CRATE: i16 = 10;
@@ -81,24 +81,24 @@ struct OffsetLookup {
 }
 
 impl OffsetLookup {
-    fn new(call: &Call, topic: &str, asked: &ListOffsetsPartition, version: i16) -> Result<Self, Failure> {
+    fn new(call: &Call, topic: &str, asked: &ListOffsetsPartition, version: i16) -> Result<Self, ApiError> {
         let spec = spec(asked.timestamp, version).ok_or_else(|| {
             let message =
                 format!("Timestamp {} is not supported in ListOffsets version {version}.", asked.timestamp);
-            Failure::new(Code::UnsupportedVersion, message)
+            ApiError::new(Code::UnsupportedVersion, message)
         })?;
         let partition = call.partition(topic, asked.partition_index, Operation::Describe)?;
         let leader_epoch = (asked.current_leader_epoch >= 0).then_some(asked.current_leader_epoch);
         Ok(Self { partition, spec, leader_epoch })
     }
 
-    async fn find(self, read_committed: bool) -> Result<FoundOffset, Failure> {
+    async fn find(self, read_committed: bool) -> Result<FoundOffset, ApiError> {
         let found = self.partition.list_offset(self.spec, read_committed, self.leader_epoch).await;
         found.map_err(|error| (&error).into())
     }
 }
 
-fn respond(index: i32, found: Result<FoundOffset, Failure>, version: i16) -> ListOffsetsPartitionResponse {
+fn respond(index: i32, found: Result<FoundOffset, ApiError>, version: i16) -> ListOffsetsPartitionResponse {
     let response = ListOffsetsPartitionResponse::default().with_partition_index(index);
     match found {
         Ok(found) => {

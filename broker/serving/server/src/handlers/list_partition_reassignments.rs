@@ -11,7 +11,7 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::Failure;
+use crate::errors::ApiError;
 use crate::view;
 
 pub(super) fn handle(call: Call) -> Answer {
@@ -38,7 +38,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|_, request: ListPartitionReassignmentsRequest| {
         let topics = request.topics.into_iter().flatten().map(|topic| {
             let partitions = topic.partition_indexes.into_iter();

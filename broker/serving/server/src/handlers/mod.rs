@@ -12,7 +12,7 @@ use kafka_protocol::messages::BrokerId;
 
 use crate::api::Api;
 use crate::dispatch::Call;
-use crate::errors::{Failure, unknown_partition};
+use crate::errors::{ApiError, unknown_partition};
 
 mod acls;
 mod add_offsets_to_txn;
@@ -135,15 +135,15 @@ fn find_partition<'a>(
     image: &'a Image,
     name: &str,
     index: i32,
-) -> Result<(&'a Topic, &'a Partition), Failure> {
+) -> Result<(&'a Topic, &'a Partition), ApiError> {
     let topic = image.topic_by_name(name).ok_or_else(unknown_partition)?;
     let partition = image.partition(topic.id, index).ok_or_else(unknown_partition)?;
     Ok((topic, partition))
 }
 
 /// The brokers that a user names as a partition's replicas.
-fn replicas(image: &Image, ids: &[BrokerId]) -> Result<Vec<NodeId>, Failure> {
-    let wrong = |message: String| Failure::new(Code::InvalidReplicaAssignment, message);
+fn replicas(image: &Image, ids: &[BrokerId]) -> Result<Vec<NodeId>, ApiError> {
+    let wrong = |message: String| ApiError::new(Code::InvalidReplicaAssignment, message);
     if ids.is_empty() {
         return Err(wrong("The replica list of a partition cannot be empty.".to_owned()));
     }
@@ -159,7 +159,7 @@ fn replicas(image: &Image, ids: &[BrokerId]) -> Result<Vec<NodeId>, Failure> {
 }
 
 /// Proposes moves that were each found to make sense; what comes between fails all of them.
-async fn move_partitions(call: &Call, moves: Vec<MovePartition>) -> Result<(), Failure> {
+async fn move_partitions(call: &Call, moves: Vec<MovePartition>) -> Result<(), ApiError> {
     if !moves.is_empty() {
         call.context.services.metadata.propose(MovePartitions { moves }).await?;
     }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::Failure;
+use crate::errors::ApiError;
 
 /// Kafka's "no epoch" and "no offset".
 const UNDEFINED: (i32, i64) = (-1, -1);
@@ -36,7 +36,7 @@ async fn look(call: &Call, topic: OffsetForLeaderTopic) -> OffsetForLeaderTopicR
     OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
 }
 
-async fn find(call: &Call, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), Failure> {
+async fn find(call: &Call, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ApiError> {
     // Brokers may ask for all topics.
     let partition = match call.may(Operation::ClusterAction, Resource::Cluster) {
         true => call.context.services.partitions.get_by_name(topic, asked.partition)?,

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE, invalid};
+use crate::errors::{ApiError, NONE, invalid};
 use crate::view::text;
 
 /// Kafka's names of what a quota may be for.
@@ -50,7 +50,7 @@ pub(super) fn describe(call: Call) -> Answer {
     })
 }
 
-fn filter(components: &[ComponentData]) -> Result<Filter, Failure> {
+fn filter(components: &[ComponentData]) -> Result<Filter, ApiError> {
     let mut filter = Filter::new();
     for component in components {
         let kind = &*component.entity_type;
@@ -58,7 +58,7 @@ fn filter(components: &[ComponentData]) -> Result<Filter, Failure> {
             return Err(invalid("Invalid empty entity type."));
         }
         let Some(kind) = [USER, CLIENT_ID, IP].into_iter().find(|known| *known == kind) else {
-            return Err(Failure::new(Code::UnsupportedVersion, format!("Unsupported entity type {kind}")));
+            return Err(ApiError::new(Code::UnsupportedVersion, format!("Unsupported entity type {kind}")));
         };
         let wanted = match (component.match_type, &component._match) {
             (0, Some(name)) => EntityMatch::One(Named::Name(name.to_string())),
@@ -131,7 +131,7 @@ pub(super) fn alter(call: Call) -> Answer {
             true => Ok(()),
             false => call.context.services.metadata.propose(AlterQuotas { changes }).await.map(drop),
         };
-        let done = done.map_err(Failure::from);
+        let done = done.map_err(ApiError::from);
         let results = request.entries.into_iter().zip(checked);
         let results = results.map(|(entry, checked)| {
             let done = checked.and(done.clone());
@@ -158,7 +158,7 @@ fn audited(entry: &asked::EntryData) -> (String, String) {
     (parts.collect::<Vec<_>>().join(","), values.collect::<Vec<_>>().join(", "))
 }
 
-fn answered(entry: asked::EntryData, done: Result<(), Failure>) -> altered::EntryData {
+fn answered(entry: asked::EntryData, done: Result<(), ApiError>) -> altered::EntryData {
     let parts = entry.entity.into_iter().map(|part| {
         altered::EntityData::default().with_entity_type(part.entity_type).with_entity_name(part.entity_name)
     });
@@ -170,7 +170,7 @@ fn answered(entry: asked::EntryData, done: Result<(), Failure>) -> altered::Entr
 }
 
 /// A change that makes sense.
-fn change(entry: &asked::EntryData) -> Result<QuotaChange, Failure> {
+fn change(entry: &asked::EntryData) -> Result<QuotaChange, ApiError> {
     let mut entity = QuotaEntity::default();
     for part in &entry.entity {
         let kind = &*part.entity_type;
@@ -212,7 +212,7 @@ fn change(entry: &asked::EntryData) -> Result<QuotaChange, Failure> {
 }
 
 /// The number as it is stored; it reads as exactly the same one. `None` takes the quota away.
-fn value(operation: &OpData, of_address: bool) -> Result<Option<String>, Failure> {
+fn value(operation: &OpData, of_address: bool) -> Result<Option<String>, ApiError> {
     if operation.remove {
         return Ok(None);
     }
@@ -237,16 +237,16 @@ fn value(operation: &OpData, of_address: bool) -> Result<Option<String>, Failure
     Ok(Some(value.to_string()))
 }
 
-fn refused(failure: Failure) -> DescribeClientQuotasResponse {
+fn refused(failure: ApiError) -> DescribeClientQuotasResponse {
     let refused = DescribeClientQuotasResponse::default().with_entries(None);
     refused.with_error_code(failure.code).with_error_message(failure.text())
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|_, _: DescribeClientQuotasRequest| refused(failure))
 }
 
-pub(super) fn refuse_change(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse_change(call: Call, failure: ApiError) -> Answer {
     call.now(|_, request: AlterClientQuotasRequest| {
         let results = request.entries.into_iter().map(|entry| answered(entry, Err(failure.clone())));
         AlterClientQuotasResponse::default().with_entries(results.collect())

@@ -8,17 +8,17 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::TopicName;
 
 use crate::dispatch::Call;
-use crate::errors::{self, Failure};
+use crate::errors::{self, ApiError};
 
 impl Call {
     /// The transaction coordinator. Fails while the feature level allows nodes whose release would treat aborted records as committed.
-    pub fn transactions(&self) -> Result<&Transactions, Failure> {
+    pub fn transactions(&self) -> Result<&Transactions, ApiError> {
         let level = self.image().level();
         if level >= Level::TRANSACTIONS {
             return Ok(&self.services().transactions);
         }
         // The only error that stops the transactional producer of every client instead of making it retry.
-        Err(Failure::new(
+        Err(ApiError::new(
             Code::TransactionalIdAuthorizationFailed,
             format!(
                 "Transactions need {AQUIFER_VERSION}={}, but the cluster is at level {}. Raise the level with kafka-features.sh upgrade.",

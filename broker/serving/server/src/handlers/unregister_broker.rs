@@ -11,7 +11,7 @@ use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse
 use tokio::time::timeout;
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE, invalid};
+use crate::errors::{ApiError, NONE, invalid};
 
 /// How long a request waits for the broker to be removed. Clients time out after 30 s by default, and retry on REQUEST_TIMED_OUT.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(15);
@@ -31,15 +31,15 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|_, _: UnregisterBrokerRequest| failed(failure))
 }
 
-fn failed(failure: Failure) -> UnregisterBrokerResponse {
+fn failed(failure: ApiError) -> UnregisterBrokerResponse {
     UnregisterBrokerResponse::default().with_error_code(failure.code).with_error_message(failure.text())
 }
 
-async fn start(call: &Call, id: i32) -> Result<NodeId, Failure> {
+async fn start(call: &Call, id: i32) -> Result<NodeId, ApiError> {
     let image = call.context.image();
     match NodeId::from_kafka(id) {
         Some(node) if image.broker(node).is_some() => {
@@ -48,11 +48,11 @@ async fn start(call: &Call, id: i32) -> Result<NodeId, Failure> {
         }
         // A retry of a request that timed out, or that the removed broker itself could no longer answer.
         Some(node) if image.is_decommissioned(node) => Ok(node),
-        _ => Err(Failure::new(Code::BrokerIdNotRegistered, format!("Broker {id} is not registered."))),
+        _ => Err(ApiError::new(Code::BrokerIdNotRegistered, format!("Broker {id} is not registered."))),
     }
 }
 
-async fn removed(call: &Call, node: NodeId) -> Result<(), Failure> {
+async fn removed(call: &Call, node: NodeId) -> Result<(), ApiError> {
     let mut changes = call.context.services.metadata.changes();
     let removal = async { changes.wait_for(|image| image.is_decommissioned(node)).await.is_ok() };
     if timeout(REMOVAL_LIMIT, removal).await == Ok(true) {
@@ -64,5 +64,5 @@ async fn removed(call: &Call, node: NodeId) -> Result<(), Failure> {
         "Broker {node} is still being decommissioned: {reason}. Follow the progress with `aquifer node decommission {node}`, or cancel with \
          `aquifer node resume {node}`."
     );
-    Err(Failure::new(Code::RequestTimedOut, message))
+    Err(ApiError::new(Code::RequestTimedOut, message))
 }

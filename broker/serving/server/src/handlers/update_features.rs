@@ -6,7 +6,7 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{Failure, NONE};
+use crate::errors::{ApiError, NONE};
 
 /// Up to here the response names each feature.
 const RESULTS_UNTIL: i16 = 1;
@@ -22,7 +22,7 @@ pub(super) fn handle(call: Call) -> Answer {
         }
         if let Err(failure) = updated {
             let message = "The update failed for all features since one of them had an error: ";
-            let failure = Failure { message: format!("{message}{}", failure.message), ..failure };
+            let failure = ApiError { message: format!("{message}{}", failure.message), ..failure };
             return response.with_error_code(failure.code).with_error_message(failure.text());
         }
         let names = request.feature_updates.into_iter().filter(|_| call.version <= RESULTS_UNTIL);
@@ -34,13 +34,13 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-pub(super) fn refuse(call: Call, failure: Failure) -> Answer {
+pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
     call.now(|_, _: UpdateFeaturesRequest| {
         UpdateFeaturesResponse::default().with_error_code(failure.code).with_error_message(failure.text())
     })
 }
 
-async fn update(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), Failure> {
+async fn update(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), ApiError> {
     let updates = request.feature_updates.iter().map(|update| {
         let (feature, level) = (update.feature.to_string(), update.max_version_level);
         match change(call.version, update) {

@@ -6,7 +6,7 @@ use aquifer_transactions::{Partitions, Producer, TransactionError};
 use kafka_protocol::ResponseError as Code;
 
 use crate::dispatch::Call;
-use crate::errors::{self, Failure};
+use crate::errors::{self, ApiError};
 
 /// How partition verification works for one version of an API.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ impl Call {
         producer: Producer,
         partitions: Partitions,
         options: VerifyOptions,
-    ) -> Result<VerificationGuard, Failure> {
+    ) -> Result<VerificationGuard, ApiError> {
         let transactions = self.transactions()?;
         if partitions.is_empty() || !(options.join || transactions.verifies_partitions()) {
             return Ok(self.services().partitions.verification_guard());
@@ -44,7 +44,7 @@ impl Call {
                 | TransactionError::NotAvailable => options.retry.code(),
                 error => errors::transaction_code(error),
             };
-            Failure { code, message: error.to_string() }
+            ApiError { code, message: error.to_string() }
         })
     }
 }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use tokio::time::{Instant, timeout_at};
 
 use self::read::{Limits, ReadPass};
-use crate::dispatch::{Answer, Call, Refusal};
+use crate::dispatch::{Answer, Call, FatalRequestError};
 use crate::login::check_not_revoked;
 use crate::reply::Reply;
 use crate::sessions::{FetchPlan, RequestedPartition, SessionRequest, TopicKey};
@@ -61,7 +61,7 @@ async fn answer(
     fetching: &FetchPlan,
     limits: Limits,
     wait: Duration,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, FatalRequestError> {
     if let Err(pause) = call.context.quotas.spend(Quota::Fetched, call.client(), 0.0) {
         return nothing_before(pause, call, fetching);
     }
@@ -79,7 +79,8 @@ async fn answer(
         let poll = pass.into_poll(limits);
         let late = timeout_at(deadline, poll.ready()).await.is_err();
         drop(poll);
-        check_not_revoked(&call.context, &call.peer).map_err(|error| Refusal::Close(error.to_string()))?;
+        check_not_revoked(&call.context, &call.peer)
+            .map_err(|error| FatalRequestError::Close(error.to_string()))?;
         if late {
             let pass = ReadPass::read(call, &fetching.wanted, limits).await;
             return respond(call, fetching, pass);
@@ -89,7 +90,7 @@ async fn answer(
 }
 
 /// Sends what was read, unless others of the same quota have used it up meanwhile.
-fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, Refusal> {
+fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
     match call.context.quotas.spend(Quota::Fetched, call.client(), pass.bytes as f64) {
         Ok(pause) => {
             call.throttle(pause);
@@ -100,7 +101,7 @@ fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, R
 }
 
 /// As in Kafka a consumer that has to pause first gets nothing, and asks again.
-fn nothing_before(pause: Duration, call: &Call, fetching: &FetchPlan) -> Result<Reply, Refusal> {
+fn nothing_before(pause: Duration, call: &Call, fetching: &FetchPlan) -> Result<Reply, FatalRequestError> {
     call.throttle(pause);
     if fetching.incremental {
         return respond::nothing(call, fetching.session);

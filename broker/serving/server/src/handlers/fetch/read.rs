@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::budget::Claim;
 use crate::dispatch::Call;
-use crate::errors::Failure;
+use crate::errors::ApiError;
 use crate::sessions::{RequestedPartition, TopicKey};
 
 /// Reads from the object store that one fetch has in flight.
@@ -41,15 +41,15 @@ impl Limits {
 /// A partition that is not served, and who leads it if that is why.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionFailure {
-    pub(super) failure: Failure,
+    pub(super) failure: ApiError,
     pub(super) leader: Option<(NodeId, i32)>,
     /// The high watermark, which an offset out of range is told with.
     pub(super) high_watermark: i64,
     pub(super) log_start_offset: i64,
 }
 
-impl From<Failure> for PartitionFailure {
-    fn from(failure: Failure) -> Self {
+impl From<ApiError> for PartitionFailure {
+    fn from(failure: ApiError) -> Self {
         Self { failure, leader: None, high_watermark: -1, log_start_offset: -1 }
     }
 }
@@ -311,7 +311,7 @@ fn find(call: &Call, wanted: &RequestedPartition) -> Result<Arc<Partition>, Part
             LookupError::NotLeader { leader: Some(leader), leader_epoch } => Some((*leader, leader_epoch.0)),
             _ => None,
         };
-        PartitionFailure { leader, ..Failure::from(error).into() }
+        PartitionFailure { leader, ..ApiError::from(error).into() }
     })
 }
 

@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError as Code;
 
 use super::read::{Outcome, PartitionFailure, ReadPass};
-use crate::dispatch::{Call, Refusal};
+use crate::dispatch::{Call, FatalRequestError};
 use crate::errors::NONE;
 use crate::reply::{Reply, ReplyBuilder};
 use crate::sessions::{FetchPlan, PartitionUpdate, ReportedOffsets, TopicKey};
@@ -25,17 +25,17 @@ const ENDPOINTS_FROM: i16 = 16;
 const PARTITION_BYTES: usize = 80;
 
 /// An answer without partitions: the request as a whole failed.
-pub(super) fn failed(call: &Call, code: Code) -> Result<Reply, Refusal> {
+pub(super) fn failed(call: &Call, code: Code) -> Result<Reply, FatalRequestError> {
     // Only sessions fail as a whole, so the version has the field.
     empty(call, code.code(), 0)
 }
 
 /// An answer without partitions, to a consumer that has to pause.
-pub(super) fn nothing(call: &Call, session: i32) -> Result<Reply, Refusal> {
+pub(super) fn nothing(call: &Call, session: i32) -> Result<Reply, FatalRequestError> {
     empty(call, NONE, session)
 }
 
-fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, Refusal> {
+fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, FatalRequestError> {
     let mut writer = Writer::new(call, 0);
     writer.head(code, session);
     writer.length(0);
@@ -43,7 +43,7 @@ fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, Refusal> {
 }
 
 /// The answer with the outcomes of a pass, in the order of `fetching`.
-pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, Refusal> {
+pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
     pass.count_sent();
     let ReadPass { outcomes, bytes, claims, .. } = pass;
     let tellings: Vec<_> = fetching.wanted.iter().zip(&outcomes).map(telling).collect();
@@ -222,7 +222,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn finish(mut self, leaders: &BTreeSet<NodeId>) -> Result<Reply, Refusal> {
+    fn finish(mut self, leaders: &BTreeSet<NodeId>) -> Result<Reply, FatalRequestError> {
         if self.flexible {
             if leaders.is_empty() || self.call.version < ENDPOINTS_FROM {
                 self.out().put_u8(0);
@@ -236,7 +236,7 @@ impl<'a> Writer<'a> {
             }
         }
         let (api, version) = (self.call.api.shape.api, self.call.version);
-        self.reply.finish().ok_or_else(|| Refusal::Encode {
+        self.reply.finish().ok_or_else(|| FatalRequestError::Encode {
             api,
             version,
             reason: "the response exceeds the maximum frame size".to_owned(),

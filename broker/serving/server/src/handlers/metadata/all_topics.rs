@@ -9,7 +9,7 @@ use kafka_protocol::messages::MetadataRequest;
 use tokio::sync::Mutex;
 
 use crate::budget::Common;
-use crate::dispatch::{Call, Refusal};
+use crate::dispatch::{Call, FatalRequestError};
 use crate::reply::Reply;
 
 /// The newest response, kept only while it is being sent to a client.
@@ -59,7 +59,7 @@ pub(super) async fn reply(
     call: &Arc<Call>,
     request: MetadataRequest,
     bytes: usize,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, FatalRequestError> {
     // Whoever asks meanwhile waits for this answer, and mostly takes it.
     let mut newest = call.context.all_topics_metadata.0.lock().await;
     let question = CacheKey::of(call, &request);

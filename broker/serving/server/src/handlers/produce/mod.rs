@@ -16,8 +16,8 @@ use kafka_protocol::ResponseError as Code;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::dispatch::{Answer, Call, Refusal};
-use crate::errors::Failure;
+use crate::dispatch::{Answer, Call, FatalRequestError};
+use crate::errors::ApiError;
 use crate::frame::SMALL_FRAME_BYTES;
 use crate::view;
 
@@ -49,7 +49,7 @@ struct WritableTopic {
 }
 
 /// One topic of a request, or the error of all its batches. It is decided once, when the request arrives.
-type Target = Result<WritableTopic, Failure>;
+type Target = Result<WritableTopic, ApiError>;
 
 /// The result for one partition's batch.
 pub(super) struct PartitionOutcome {
@@ -66,13 +66,13 @@ impl PartitionOutcome {
 
 /// The error of one batch, with the details that the response carries.
 pub(super) struct BatchFailure {
-    failure: Failure,
+    failure: ApiError,
     records: Vec<RecordError>,
     leader: Option<(NodeId, i32)>,
 }
 
-impl From<Failure> for BatchFailure {
-    fn from(failure: Failure) -> Self {
+impl From<ApiError> for BatchFailure {
+    fn from(failure: ApiError) -> Self {
         Self { failure, records: Vec::new(), leader: None }
     }
 }
@@ -84,7 +84,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
         Ok(request) => request,
         Err(reason) => {
             let (api, version) = (call.api.shape.api, call.version);
-            return Answer::Ready(Err(Refusal::Decode { api, version, reason: reason.to_owned() }));
+            return Answer::Ready(Err(FatalRequestError::Decode { api, version, reason: reason.to_owned() }));
         }
     };
     let targets = resolve(&call, &request);
@@ -176,7 +176,7 @@ fn append(
             None => Answer::Nothing { pause },
             Some(refused) => {
                 let reason = format!("a Produce request with acks=0 failed: {}", refused.failure.message);
-                Answer::Ready(Err(Refusal::Close(reason)))
+                Answer::Ready(Err(FatalRequestError::Close(reason)))
             }
         };
     }
@@ -205,11 +205,11 @@ fn time_limit(timeout_ms: i32) -> Duration {
 }
 
 /// Waits until what was appended is durable; otherwise what to say instead.
-async fn durable(ticket: CommitTicket, limit: Duration) -> Option<Failure> {
+async fn durable(ticket: CommitTicket, limit: Duration) -> Option<ApiError> {
     match timeout(limit, ticket.wait()).await {
         Ok(Ok(())) => None,
         Ok(Err(unsettled)) => Some(unsettled.into()),
-        Err(_) => Some(Failure::new(
+        Err(_) => Some(ApiError::new(
             Code::RequestTimedOut,
             "The records did not become durable within the request timeout. They may still be committed.",
         )),
@@ -278,10 +278,10 @@ fn append_all(
 }
 
 /// Checks the conditions that fail the whole request.
-fn check_request(call: &Call, request: &ProduceRequest) -> Result<(), Failure> {
+fn check_request(call: &Call, request: &ProduceRequest) -> Result<(), ApiError> {
     if !(-1..=1).contains(&request.acks) {
         let message = format!("Invalid acks={}: the value must be -1, 0 or 1.", request.acks);
-        return Err(Failure::new(Code::InvalidRequiredAcks, message));
+        return Err(ApiError::new(Code::InvalidRequiredAcks, message));
     }
     transaction::check(call, request)
 }
@@ -293,7 +293,7 @@ fn resolve_topic(call: &Call, image: &Image, key: &TopicKey) -> Target {
     };
     if view::is_internal(&topic.name) && call.client_id.as_deref() != Some(ADMIN_CLIENT) {
         let message = format!("Cannot append to internal topic {}", topic.name);
-        return Err(Failure::new(Code::InvalidTopicException, message));
+        return Err(ApiError::new(Code::InvalidTopicException, message));
     }
     Ok(WritableTopic { id: topic.id, name: topic.name.clone() })
 }

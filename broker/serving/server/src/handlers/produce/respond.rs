@@ -11,8 +11,8 @@ use kafka_protocol::messages::produce_response::{
 };
 
 use super::{BatchFailure, PartitionOutcome};
-use crate::dispatch::{Call, Refusal};
-use crate::errors::Failure;
+use crate::dispatch::{Call, FatalRequestError};
+use crate::errors::ApiError;
 use crate::reply::{Reply, throttle_ms};
 use crate::view;
 use aquifer_guard::produce::TopicKey;
@@ -26,9 +26,9 @@ const LEADERS_FROM: i16 = 10;
 pub(super) fn respond(
     call: &Call,
     topics: Vec<(TopicKey, Vec<PartitionOutcome>)>,
-    late: Option<&Failure>,
+    late: Option<&ApiError>,
     pause: Duration,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, FatalRequestError> {
     let mut leaders = BTreeSet::new();
     let responses = topics
         .into_iter()
@@ -53,7 +53,7 @@ pub(super) fn respond(
 fn partition(
     call: &Call,
     outcome: PartitionOutcome,
-    late: Option<&Failure>,
+    late: Option<&ApiError>,
     leaders: &mut BTreeSet<NodeId>,
 ) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default().with_index(outcome.index);

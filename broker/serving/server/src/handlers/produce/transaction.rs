@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError as Code;
 
 use super::{Target, writable};
 use crate::dispatch::Call;
-use crate::errors::Failure;
+use crate::errors::ApiError;
 use crate::handlers::verification::VerifyOptions;
 
 /// From here on producers know TRANSACTION_ABORTABLE.
@@ -31,31 +31,31 @@ pub(super) struct Unverified {
 /// The coordinator's result for the partitions that were [`Unverified`].
 pub(super) struct Verified {
     keys: BTreeSet<(TopicId, i32)>,
-    result: Result<Admitted, Failure>,
+    result: Result<Admitted, ApiError>,
 }
 
 impl Verified {
     /// The result for one partition. `None` if the coordinator was not queried about it: the batch may then continue a transaction that
     /// is open in the partition, but cannot begin one.
-    pub(super) fn get(&self, topic: TopicId, index: i32) -> Option<Result<Admitted, Failure>> {
+    pub(super) fn get(&self, topic: TopicId, index: i32) -> Option<Result<Admitted, ApiError>> {
         self.keys.contains(&(topic, index)).then(|| self.result.clone())
     }
 }
 
 /// Checks that the client may use the transactional id, and that all transactional batches are from one producer.
-pub(super) fn check(call: &Call, request: &ProduceRequest) -> Result<(), Failure> {
+pub(super) fn check(call: &Call, request: &ProduceRequest) -> Result<(), ApiError> {
     let mut headers = headers(request).filter(BatchHeader::is_transactional);
     let Some(first) = headers.next() else { return Ok(()) };
     let Some(transactional_id) = &request.transactional_id else {
         let message = "The request contains transactional records but no transactional ID.";
-        return Err(Failure::new(Code::TransactionalIdAuthorizationFailed, message));
+        return Err(ApiError::new(Code::TransactionalIdAuthorizationFailed, message));
     };
     call.allow(Operation::Write, Resource::TransactionalId(transactional_id))?;
     // The coordinator is asked about one producer id and epoch, and its answer is applied to all batches.
     let producer = |header: BatchHeader| (header.producer_id, header.producer_epoch);
     if headers.any(|header| producer(header) != producer(first)) {
         let message = "Transactional records contained more than one producer ID or epoch.";
-        return Err(Failure::new(Code::InvalidProducerIdMapping, message));
+        return Err(ApiError::new(Code::InvalidProducerIdMapping, message));
     }
     Ok(())
 }
