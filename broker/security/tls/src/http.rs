@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use aquifer_pki::RejectedCertificate;
 use reqwest::ClientBuilder;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, InvalidMessage, RootCertStore};
 
 use crate::{ClientTls, remedy};
 
@@ -40,6 +40,11 @@ pub fn http_failure(error: &reqwest::Error) -> String {
     let Some(cause) = successors(outer, |&outer| outer.get_ref()?.downcast_ref::<io::Error>()).last() else {
         return causes().last().unwrap_or(error).to_string();
     };
+    let tls_error = cause.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    if tls_error == Some(&rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) {
+        // The remedy for Kafka listeners names `security.protocol`, which does not apply to an HTTP address.
+        return "the port does not use TLS: remove https:// from the address".to_owned();
+    }
     match (RejectedCertificate::of(cause), remedy(cause)) {
         (Some(rejected), _) => rejected.to_string(),
         (None, Some(remedy)) => format!("{cause}; {remedy}"),

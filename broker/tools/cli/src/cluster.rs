@@ -209,8 +209,7 @@ impl Status {
             ));
         }
         if !self.pages.is_empty() {
-            let mut pages =
-                Table::new(["HTTP PORT", "WAITS FOR UPLOAD", "PRODUCERS WAIT FROM", "LOG COPIES"]);
+            let mut pages = Table::new(["HTTP PORT", "UPLOAD BACKLOG", "PRODUCERS BLOCKED AT", "WAL COPIES"]);
             for page in &self.pages {
                 pages.row([
                     page.address.clone(),

@@ -23,8 +23,12 @@ const LATENCY: [Series; 3] = [
     ("produce p99", |at| at.produce_p99),
     ("WAL write p99", |at| at.log_p99),
 ];
-const BACKLOG: [Series; 2] =
-    [("backlog", |at| Some(at.waiting_bytes)), ("backpressure limit", |at| Some(at.waiting_limit_bytes))];
+/// A broker rejects produce requests when its backlog reaches this share of `wal.unoffloaded.max.bytes`.
+const BLOCKING_SHARE: f64 = 0.9;
+const BACKLOG: [Series; 2] = [
+    ("backlog", |at| Some(at.waiting_bytes)),
+    ("producers blocked at", |at| Some(at.waiting_limit_bytes * BLOCKING_SHARE)),
+];
 const STORE: [Series; 2] = [("uploaded", |at| Some(at.uploaded)), ("downloaded", |at| Some(at.downloaded))];
 const STORE_LATENCY: [Series; 1] = [("upload p99", |at| at.upload_p99)];
 const STORE_FAILURES: [Series; 1] = [("failed requests", |at| Some(at.store_failures))];
