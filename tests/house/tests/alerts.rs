@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_house::{expect_none, product_lines, root, rust_files};
+use aquifer_house::{expect_none, root};
 
 const RULES: &str = "deploy/bare-metal/monitoring/alerts.yml";
 const RULE_TESTS: &str = "deploy/bare-metal/monitoring/alerts.test.yml";
+const METRICS: &str = "docs/metrics.md";
 const MANUAL: &str = "docs/operate.md";
 
 /// The metrics of each alert, by the alert's name.
@@ -66,9 +67,8 @@ fn every_alert_fires_in_a_test() {
 
 #[test]
 fn alerts_use_metrics_that_the_node_exports() {
-    let files = rust_files();
-    let product = files.iter().filter(|file| file.path.starts_with("broker/") && file.path.contains("/src/"));
-    let exported: BTreeSet<_> = product.flat_map(product_lines).flat_map(|(_, line)| metrics(line)).collect();
+    // A test of aquifer-daemon keeps this page equal to the definitions of the metrics.
+    let exported = metrics(&read(METRICS));
     let unknown: Vec<_> =
         rules().into_values().flatten().filter(|metric| !exported.contains(metric)).collect();
     expect_none("metrics in alerts that no code exports", &unknown);

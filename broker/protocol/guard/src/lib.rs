@@ -92,7 +92,7 @@ pub enum Problem {
     #[error("negative length {0}")]
     Negative(i64),
     /// A variable-length number of more than 32 bits.
-    #[error("a variable-length number of more than 32 bits")]
+    #[error("a varint that exceeds 32 bits")]
     LongVarint,
     /// More elements than [`MAX_ELEMENTS`] in a request, or [`MAX_RESPONSE_ELEMENTS`] in a response.
     #[error("{elements} elements, which exceeds the limit of {most}")]

@@ -19,8 +19,8 @@ const CONFIG: &str = "AQUIFER_COMMAND_CONFIG";
 /// The connection and output flags of all commands that use the Kafka protocol.
 #[derive(Debug, Args)]
 pub(crate) struct ConnectionArgs {
-    /// Brokers for the initial connection. Default: $AQUIFER_BOOTSTRAP_SERVER, bootstrap.servers in the --command-config
-    /// file, or 127.0.0.1:9092.
+    /// Brokers for the initial connection. Default: bootstrap.servers in the --command-config file, then
+    /// $AQUIFER_BOOTSTRAP_SERVER, then 127.0.0.1:9092.
     #[arg(long, short = 'b', value_name = "HOST:PORT,…", value_delimiter = ',', global = true, help_heading = HEADING)]
     pub(crate) bootstrap_server: Vec<String>,
     /// Client properties file in Kafka or kcat format, for security.protocol, sasl.* and ssl.*. Default:

@@ -207,7 +207,7 @@ async fn exchange(stream: &mut Box<dyn Stream>, frame: &[u8]) -> io::Result<Byte
 fn broken(address: &str, error: &io::Error) -> ClientError {
     let reason = match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-            "the connection was closed; the listener may require TLS or SASL (check security.protocol)"
+            "the connection was closed; check that security.protocol matches the listener, which may require TLS or SASL"
                 .to_owned()
         }
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),

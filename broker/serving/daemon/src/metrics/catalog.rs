@@ -83,7 +83,7 @@ catalog! {
         WAL_UNOFFLOADED: Gauge "aquifer_wal_unoffloaded_bytes"
             "Upload backlog: record data that is held only in the WAL and in memory.";
         WAL_UNOFFLOADED_LIMIT: Gauge "aquifer_wal_unoffloaded_limit_bytes"
-            "Size of the upload backlog at which producers are blocked.";
+            "Limit of the upload backlog. Producers are throttled from 70 % of the limit, and blocked at 90 %.";
         WAL_COPIES: Gauge "aquifer_wal_copies"
             "Copies of the current WAL segment, including this broker's own. 0 while there are too few copies to accept writes.";
         WAL_ROLLS: Counter "aquifer_wal_rolls_total" "WAL segments started because a WAL mirror was added or removed.";

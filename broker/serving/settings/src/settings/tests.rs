@@ -198,7 +198,7 @@ fn producers_do_not_wait_for_uploads_that_are_paced_for_others() {
 fn what_cannot_stand_together_is_told() {
     for (sets, message) in [
         (&["listeners=PLAINTEXT://h:1,PLAINTEXT://h:2"][..], "'PLAINTEXT' appears twice"),
-        (&["advertised.listeners=PLAINTEXT://0.0.0.0:1"], "which 0.0.0.0 is not"),
+        (&["advertised.listeners=PLAINTEXT://0.0.0.0:1"], "can connect to, not 0.0.0.0"),
         (&["listeners=PLAINTEXT://127.0.0.1:1", "http.listen=127.0.0.1:1"], "than that of the listener"),
         (&["wal.dir=/a/", "metadata.dir=/a"], "a directory other than 'metadata.dir'"),
         (&["store.s3.endpoint=127.0.0.1:9000"], "expected http://host:port"),
