@@ -243,13 +243,13 @@ async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_s
     let output = ended(&dir, &[&nodes[..], &["--listen", "127.0.0.1:0"]].concat()).await;
     let said = text(&output);
     assert!(
-        !output.status.success() && said.contains("node 3 of ") && said.contains("is already running"),
+        !output.status.success() && said.contains("node 3 in ") && said.contains("is already running"),
         "{said}"
     );
     again.kill();
     for node in 1..=2 {
         let log = fs::read_to_string(dir.join(format!("node-{node}/log"))).expect("it logs");
-        assert!(log.contains("stopped at once") && !log.contains("left the cluster"), "{log}");
+        assert!(log.contains("stopped immediately") && !log.contains("left the cluster"), "{log}");
     }
     // What it acknowledged is still there, though nothing was handed over.
     let second = Quickstart::start_at(0, &dir, &nodes).await;

@@ -21,7 +21,7 @@ pub struct ConfigArguments {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Show the configuration overrides of a topic, broker, group or client metrics subscription.
+    /// Show the configuration overrides of a topic, broker, group or client metrics subscription, or every option with --all.
     Describe {
         #[command(flatten)]
         target: Target,
