@@ -22,7 +22,7 @@ struct UnusableStore {
 }
 
 pub(crate) fn run(url: &str, config: Option<&Path>, overrides: &ConfigOverrides) -> Outcome {
-    // What a request needed in attempts stands in the report.
+    // The report shows the retries, so their warnings are not logged.
     logging::start("error");
     let mut options = store_options(&given(config, overrides)?)?;
     options.retry.within = options.retry.within.min(PROBE_RETRIES);

@@ -17,8 +17,8 @@ use crate::{BuildInfo, file_modes};
 /// How long a decommissioned node keeps responding, so that a command that uses this node's socket sees the result.
 const DECOMMISSION_GRACE: Duration = Duration::from_secs(1);
 
-/// Threads for blocking work take turns, also at running tasks, and the allocator keeps freed memory for each. Those that a burst has
-/// left, as the opening of a log is one, must end before their next turn, or they stay for good.
+/// The allocator keeps freed memory for each blocking thread, and idle threads are reused in turn. The threads that a burst leaves
+/// behind, such as the opening of a WAL, must exit before they are reused, or they never exit.
 const IDLE_THREADS_END_AFTER: Duration = Duration::from_millis(100);
 
 /// Builds the runtime of a node or of a command.
