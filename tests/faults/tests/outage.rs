@@ -17,10 +17,8 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const MB: u64 = 1_000_000;
-/// The memory limit of a node with the [`SMALL`] budgets.
-const SMALL_MEMORY_BYTES: u64 = 500 * MB;
-/// The memory for which the default budgets are designed; see the option `memory.limit.bytes`.
-const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
+/// The most memory that a node may use.
+const MEMORY_BYTES: u64 = 500 * MB;
 const PARTITIONS: u64 = 6;
 /// The largest record, in bytes; they are of all sizes below.
 const SIZE: u64 = 60_000;
@@ -410,8 +408,7 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
          the store had (error, ms): {:?}",
         refused.expect("the clients are there")
     ));
-    let memory = if plan.sizes == DEFAULTS { DEFAULT_MEMORY_BYTES } else { SMALL_MEMORY_BYTES };
-    assert!(peaks.iter().all(|mib| mib << 20 <= memory), "the nodes took {peaks:?} MiB");
+    assert!(peaks.iter().all(|mib| mib << 20 <= MEMORY_BYTES), "the nodes took {peaks:?} MiB");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
