@@ -182,7 +182,8 @@ async fn start(
         // On a drive that is shared with the system MinIO refuses to start outside of CI.
         .env("CI", "1");
     let mut process = Process::start("minio", &command, &directory.join("minio.log"))?;
-    let ready = async || match http::get_from(address, port, "/minio/health/ready").await {
+    // `/minio/health/ready` answers 200 while MinIO is still initializing and rejects requests with 503.
+    let ready = async || match http::get_from(address, port, "/minio/health/cluster").await {
         Ok((status, _)) => status == 200 || (tls && status == SPEAKS_TLS),
         Err(_) => false,
     };
