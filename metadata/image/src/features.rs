@@ -59,8 +59,10 @@ impl Level {
     pub const SPOOL: Self = Self(5);
     /// Generations of the object store.
     pub const GENERATIONS: Self = Self(6);
+    /// Manifests, compact snapshots and commands, and the other formats that large clusters need.
+    pub const SCALE: Self = Self(7);
     /// The last one above: what new clusters begin with.
-    pub const NEWEST: Self = Self::GENERATIONS;
+    pub const NEWEST: Self = Self::SCALE;
 }
 
 impl Command {

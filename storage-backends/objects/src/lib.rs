@@ -20,6 +20,7 @@
 //! The entry point is [`open()`]. [`probe()`] tests the capabilities of a store and measures its speed.
 
 mod backend;
+mod download;
 mod error;
 mod key;
 mod metrics;
@@ -33,6 +34,7 @@ mod store;
 mod upload;
 
 pub use aquifer_options::Secret;
+pub use download::Download;
 pub use error::{Effect, ErrorKind, OpenError, StoreError};
 pub use metrics::{Operation, OperationSnapshot, StoreSnapshot};
 pub use open::{check_url, open};

@@ -166,6 +166,14 @@ impl Store {
         Upload::begin(self.clone(), key, expected_bytes).await
     }
 
+    /// Starts an [`upload`](Self::upload) for background work, which must not delay other uploads.
+    ///
+    /// # Errors
+    /// See [`Upload`].
+    pub async fn background_upload(&self, key: &str, expected_bytes: u64) -> Result<Upload, StoreError> {
+        Upload::begin(self.clone(), key, expected_bytes).await
+    }
+
     /// Reads exactly `range`.
     ///
     /// # Errors

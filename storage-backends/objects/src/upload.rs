@@ -82,6 +82,15 @@ impl Upload {
         Ok(())
     }
 
+    /// Waits until no part is in flight. Parts make progress only while the upload is awaited, so a writer calls this method while it
+    /// waits for more bytes. It is cancel safe.
+    ///
+    /// # Errors
+    /// As for [`write`](Self::write).
+    pub async fn drain(&mut self) -> Result<(), StoreError> {
+        self.settle(0).await
+    }
+
     /// Sends the rest and makes the object appear; durable when it returns.
     ///
     /// # Errors
