@@ -1,4 +1,4 @@
-//! The mirrored WAL and the spool as three models that a checker walks through all their states. Tests only.
+//! Models of the mirrored WAL, the spool and manifests. A checker explores all of their states. Tests only.
 //!
 //! ```text
 //!   segment   one segment: an owner, its copies, crashes, lost and rotten disks, a roll, two recoveries at once
@@ -11,6 +11,9 @@
 //!                v
 //!   spool     one object on brokers' disks while the store is away: lagging images, movers, repairs, brokers that leave
 //!             R M S U: what is committed is where readers look for it
+//!
+//!   manifest  two streams in shared objects: merges, compaction, sealing, unsealing, trims and topic deletion
+//!             A B X G W: every live record is stored, and every other object is deleted
 //! ```
 //!
 //! The invariants are those of `docs/durability.md`. A model's *bug* switches one rule of the code off; for each there is a test
@@ -21,5 +24,6 @@
 
 pub mod chain;
 pub mod check;
+pub mod manifest;
 pub mod segment;
 pub mod spool;

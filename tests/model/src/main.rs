@@ -2,10 +2,10 @@
 #![expect(clippy::print_stdout, reason = "a command says what it found")]
 
 use aquifer_model::check::{Verdict, check_all, check_for};
-use aquifer_model::{chain, segment, spool};
+use aquifer_model::{chain, manifest, segment, spool};
 use clap::Parser;
 
-/// Checks the invariants of the mirrored WAL and the spool in all states of their models.
+/// Checks the invariants of the mirrored WAL, the spool and manifests in all states of their models.
 #[derive(Debug, Parser)]
 struct Options {
     /// Configurations that take minutes too.
@@ -37,6 +37,9 @@ fn holding(options: &Options) -> bool {
     for (name, model) in spool::holding(options.large).into_iter().filter(|(name, _)| wanted(name)) {
         right &= tell(&format!("spool, {name}"), &check_all(model));
     }
+    for (name, model) in manifest::holding(options.large).into_iter().filter(|(name, _)| wanted(name)) {
+        right &= tell(&format!("manifest, {name}"), &check_all(model));
+    }
     right
 }
 
@@ -67,6 +70,12 @@ fn bugs(options: &Options) -> bool {
         }
     }
     for (bug, invariant, model) in spool::planted() {
+        let name = format!("{bug:?}");
+        if name.contains(&options.only) {
+            right &= found(&name, invariant, &check_for(model, invariant));
+        }
+    }
+    for (bug, invariant, model) in manifest::planted() {
         let name = format!("{bug:?}");
         if name.contains(&options.only) {
             right &= found(&name, invariant, &check_for(model, invariant));

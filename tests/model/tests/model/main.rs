@@ -1,7 +1,7 @@
 //! The invariants hold in all states, and each planted bug breaks the one that its rule is for.
 
 use aquifer_model::check::{Verdict, check_all, check_for};
-use aquifer_model::{chain, segment, spool};
+use aquifer_model::{chain, manifest, segment, spool};
 
 fn assert_holds(name: &str, verdict: &Verdict) {
     assert!(verdict.broken.is_empty(), "{name}: {:#?}", verdict.broken);
@@ -54,12 +54,28 @@ fn each_bug_of_the_spool_breaks_its_invariant() {
 }
 
 #[test]
+fn manifests_keep_live_records_and_leak_no_object() {
+    for (name, model) in manifest::holding(false) {
+        assert_holds(name, &check_all(model));
+    }
+}
+
+#[test]
+fn each_manifest_bug_violates_its_invariant() {
+    for (bug, invariant, model) in manifest::planted() {
+        let verdict = check_for(model, invariant);
+        assert!(verdict.history(invariant).is_some(), "{bug:?} does not violate {invariant}");
+    }
+}
+
+#[test]
 fn every_invariant_has_a_bug_that_breaks_it() {
     let of_segments = segment::planted().into_iter().map(|(_, invariant, _)| invariant);
     let of_chains = chain::planted().into_iter().map(|(_, invariant, _)| invariant);
     let of_spools = spool::planted().into_iter().map(|(_, invariant, _)| invariant);
-    let broken: Vec<char> = of_segments.chain(of_chains).chain(of_spools).collect();
-    for invariant in "PDFVENCHOTLRMSU".chars() {
+    let of_manifests = manifest::planted().into_iter().map(|(_, invariant, _)| invariant);
+    let broken: Vec<char> = of_segments.chain(of_chains).chain(of_spools).chain(of_manifests).collect();
+    for invariant in "PDFVENCHOTLRMSUABXGW".chars() {
         assert!(broken.contains(&invariant), "no planted bug breaks {invariant}");
     }
 }
