@@ -194,6 +194,7 @@ impl Image {
         ensure!(self.topic_names.len() == self.topics.len(), "two topics share a name");
         ensure!(self.canonical_names == rebuilt.canonical_names, "the index of canonical names is wrong");
         ensure!(self.canonical_names.len() == self.topics.len(), "two topic names collide");
+        ensure!(self.moving == rebuilt.moving, "the index of moving partitions is wrong");
         ensure!(self.led == rebuilt.led, "the index of leaders is wrong");
         ensure!(self.prepared == rebuilt.prepared, "the index of prepared objects is wrong");
         ensure!(self.marked == rebuilt.marked, "the index of marked objects is wrong");

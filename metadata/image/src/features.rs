@@ -103,6 +103,7 @@ impl Command {
             | Self::ExpirePrepared(_)
             | Self::RemoveObjects(_) => Level::FIRST,
             Self::UpdateFeatures(_) => Level::FEATURES,
+            Self::CommitRecovered(_) => Level::SCALE,
             Self::AlterAcls(_) | Self::AlterScram(_) | Self::AlterQuotas(_) | Self::AlterTokens(_) => {
                 Level::SECURITY
             }

@@ -76,6 +76,7 @@ pub struct Image {
     // Derived: rebuilt when a snapshot is read, see `derive.rs`.
     pub(crate) topic_names: OrdMap<Arc<str>, TopicId>,
     pub(crate) canonical_names: OrdMap<Arc<str>, TopicId>,
+    pub(crate) moving: OrdMap<(TopicId, i32), NodeId>,
     pub(crate) led: OrdMap<NodeId, OrdSet<(TopicId, i32)>>,
     pub(crate) prepared: OrdSet<(i64, ObjectId)>,
     pub(crate) marked: OrdSet<(i64, ObjectId)>,
@@ -202,7 +203,12 @@ impl Image {
 
     /// Partitions that are to move, with where to.
     pub fn moving(&self) -> impl Iterator<Item = ((TopicId, i32), NodeId)> {
-        self.partitions.iter().filter_map(|(key, partition)| Some((*key, partition.moving?.to)))
+        self.moving.iter().map(|(key, to)| (*key, *to))
+    }
+
+    /// The partitions that have [assigned replicas](Self::assigned_replicas).
+    pub fn assigned_partitions(&self) -> impl Iterator<Item = (TopicId, i32)> {
+        self.assigned.keys().copied()
     }
 
     /// A topic's partitions, by index.

@@ -1,6 +1,12 @@
 //! Named limits of what one command may ask for. They bound the time of one `apply` and the size of an
 //! entry of the metadata log.
 
+/// Bytes of an encoded command.
+pub const MAX_COMMAND_BYTES: usize = 4 << 20;
+/// Partitions of all topics, from [`Level::SCALE`](crate::Level::SCALE) on. Internal topics can be created beyond this limit.
+pub const MAX_PARTITIONS_PER_CLUSTER: usize = 1_000_000;
+/// Groups and brokers that have dynamic configs, from [`Level::SCALE`](crate::Level::SCALE) on. Only groups are refused.
+pub const MAX_CONFIG_RESOURCES: usize = 100_000;
 /// Partitions of one topic.
 pub const MAX_PARTITIONS_PER_TOPIC: usize = 100_000;
 /// Ranges in one object: room for the data and meta streams of 50 000 partitions.

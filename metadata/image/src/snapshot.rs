@@ -151,6 +151,7 @@ pub(crate) fn derive(image: &mut Image) {
     image.topic_names = image.topics.values().map(|topic| (Arc::clone(&topic.name), topic.id)).collect();
     image.canonical_names =
         image.topics.values().map(|topic| (crate::names::canonical(&topic.name), topic.id)).collect();
+    image.moving = image.partitions.iter().filter_map(|(key, it)| Some((*key, it.moving?.to))).collect();
     let mut led: BTreeMap<NodeId, OrdSet<(TopicId, i32)>> = BTreeMap::new();
     for (&key, partition) in &image.partitions {
         if let Some(leader) = partition.leader {

@@ -11,7 +11,7 @@ use aquifer_types::{ClusterId, NodeId};
 use crate::log::MemoryStorage;
 
 /// Largest encoded command. A commit of 20 000 ranges is about half of it.
-pub const MAX_COMMAND_BYTES: usize = 4 << 20;
+pub const MAX_COMMAND_BYTES: usize = aquifer_image::MAX_COMMAND_BYTES;
 /// Proposals that may wait on one member; more are refused with [`crate::ProposeError::Busy`].
 pub const MAX_PENDING_PROPOSALS: usize = 16_384;
 /// Commands kept in memory for the feed. A reader that is further behind gets the image.

@@ -160,6 +160,7 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         retain_after_offload: Duration::from_millis(500),
         tail_cache_bytes: 64 << 10,
         block_cache_bytes: 256 << 10,
+        takeover_partitions: 3,
         store_wait: STORE_WAIT,
         removal_delay_ms: 2_000,
         merge_from: 3,

@@ -63,6 +63,8 @@ options! {
         /// When a record counts as durable. With [`Durability::Store`] producers wait for the upload, so `upload_age` should be
         /// short.
         pub durability: Durability = Durability::Wal,
+        /// Maximum number of streams that one metadata entry of a takeover commits, and of partitions that it assigns.
+        pub takeover_partitions: usize = 10_000,
         /// Maximum number of concurrent uploads. They are committed in order.
         pub uploads_in_flight: usize = 4,
         /// How long an upload may take until it is committed. After that its object is deleted.

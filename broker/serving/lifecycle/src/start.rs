@@ -258,6 +258,7 @@ impl<H: Host> Start<'_, H> {
                 node,
                 broker_epoch: epoch,
                 describe: aquifer_partition::describe,
+                partitions_per_entry: config.streams.takeover_partitions,
             };
             let started = takeovers.insert(Takeovers::start(recoverer, &tasks.storing));
             self.host.opened(Opened::Takeovers(started));

@@ -40,6 +40,7 @@ fn leave(image: &mut Image, node: NodeId, how: Leaving) {
         image.moving().filter(|(_, to)| *to == node).map(|(key, _)| key).collect();
     for key in coming {
         image.partitions.get_mut(&key).expect("just listed").moving = None;
+        image.moving.remove(&key);
         image.changed.topics = image.applied;
     }
 }

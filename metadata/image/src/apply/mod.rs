@@ -61,6 +61,7 @@ impl Image {
             Command::CloseSegment(command) => segments::close(self, command),
             Command::ReleaseSegment(command) => segments::release(self, command),
             Command::TakeOver(command) => takeover::take_over(self, command),
+            Command::CommitRecovered(command) => takeover::commit_recovered(self, command),
             Command::AdoptStore(command) => objects::adopt_store(self, command),
             Command::PrepareObjects(command) => objects::prepare(self, command),
             Command::CommitObject(command) => objects::commit(self, command),

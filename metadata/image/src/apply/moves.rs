@@ -56,6 +56,10 @@ fn begin(image: &mut Image, asked: &MovePartition) {
         Some(present) if present.to == to => present,
         _ => Moving { to, asked_at: at },
     });
+    match to {
+        Some(to) => image.moving.insert(key, to),
+        None => image.moving.remove(&key),
+    };
 }
 
 /// The partition is reassigned until one of the replicas leads it. Who asks again meanwhile changes where it ends, not where it began.

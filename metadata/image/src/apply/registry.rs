@@ -11,10 +11,11 @@ use crate::command::{
     RegisterBroker,
 };
 use crate::entities::{Broker, Leaving, Segment, SegmentState};
+use crate::features::Level;
 use crate::image::{Configs, Image};
 use crate::limits::{
-    MAX_CONFIG_NAME_BYTES, MAX_CONFIG_VALUE_BYTES, MAX_CONFIGS_PER_RESOURCE, MAX_ENDPOINTS,
-    MAX_PRODUCER_IDS_PER_BLOCK,
+    MAX_CONFIG_NAME_BYTES, MAX_CONFIG_RESOURCES, MAX_CONFIG_VALUE_BYTES, MAX_CONFIGS_PER_RESOURCE,
+    MAX_ENDPOINTS, MAX_PRODUCER_IDS_PER_BLOCK,
 };
 use crate::rejection::Rejection;
 use crate::supported::Supported;
@@ -160,8 +161,28 @@ pub(super) fn alter_configs(image: &mut Image, command: &AlterConfigs) -> Result
         };
     }
     check_count("configs of a resource", configs.len(), 0, MAX_CONFIGS_PER_RESOURCE)?;
+    check_config_capacity(image, &command.resource, &configs)?;
     keep_configs(image, &command.resource, configs);
     Ok(Outcome::Done)
+}
+
+/// The configs of a group can be set before the group exists, and outlive it. No other limit bounds their number.
+fn check_config_capacity(
+    image: &Image,
+    resource: &ConfigResource,
+    configs: &Configs,
+) -> Result<(), Rejection> {
+    let is_new_group = matches!(resource, ConfigResource::Group(_)) && !image.configs.contains_key(resource);
+    let is_full = image.level() >= Level::SCALE && image.configs.len() >= MAX_CONFIG_RESOURCES;
+    match configs.keys().next() {
+        Some(name) if is_new_group && is_full => {
+            let reason = format!(
+                "at most {MAX_CONFIG_RESOURCES} groups and brokers can have dynamic configs; delete the configs of unused groups"
+            );
+            Err(Rejection::InvalidConfig { name: name.clone(), reason })
+        }
+        _ => Ok(()),
+    }
 }
 
 fn keep_configs(image: &mut Image, resource: &ConfigResource, configs: Configs) {

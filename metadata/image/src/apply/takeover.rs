@@ -1,7 +1,7 @@
 //! The end of what a broker left in the WAL.
 //!
-//! One entry, because each part makes the others true: the ends are decided once, against the seal that the recoverer
-//! asked the copies for; what lies before them is committed; and only then do the partitions get other leaders.
+//! The order is the safety rule. The segments end in one entry, which is checked against the seals of their copies. All their records
+//! are committed by that entry or by earlier ones. Partitions get other leaders in that entry or in later ones.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use aquifer_types::{NodeId, TopicId};
 
 use super::objects::{self, CommitStatus};
 use super::{check_count, check_epoch};
-use crate::command::{CommitObject, Outcome, RecoveredObject, SegmentEnd, TakeOver};
+use crate::command::{CommitObject, CommitRecovered, Outcome, RecoveredObject, SegmentEnd, TakeOver};
 use crate::entities::{Segment, SegmentState};
 use crate::image::Image;
 use crate::limits::{MAX_OBJECTS_PER_COMMAND, MAX_PARTITIONS_PER_TOPIC};
@@ -36,6 +36,28 @@ pub(super) fn take_over(image: &mut Image, command: &TakeOver) -> Result<Outcome
     }
     for &(topic, partition, leader) in &command.leaders {
         lead(image, (topic, partition), leader);
+    }
+    Ok(Outcome::Done)
+}
+
+/// Commits one object ahead of the entry that ends the segments.
+///
+/// The owner serves nothing while a segment is left, so no other record can be acknowledged at the offsets of the object.
+pub(super) fn commit_recovered(image: &mut Image, command: &CommitRecovered) -> Result<Outcome, Rejection> {
+    let CommitRecovered { node, broker_epoch, owner, ref segments, ref object, now_ms } = *command;
+    check_epoch(image, node, broker_epoch)?;
+    check_count("segments of recovered records", segments.len(), 1, usize::MAX)?;
+    let (segments, objects, leaders) = (segments.clone(), Vec::new(), Vec::new());
+    let takeover = TakeOver { node, broker_epoch, owner, segments, objects, leaders, now_ms };
+    let commit = commit_of(&takeover, object);
+    let status = objects::check_commit(image, &commit, owner);
+    if matches!(status, Ok(CommitStatus::Repeated)) {
+        return Ok(Outcome::Done);
+    }
+    // A conflict is reported first, because it explains why the ranges no longer fit.
+    check_segments(image, &takeover)?;
+    if let CommitStatus::New { deadline_ms } = status? {
+        objects::carry_out(image, &commit, deadline_ms);
     }
     Ok(Outcome::Done)
 }
@@ -172,6 +194,7 @@ pub(super) fn lead(image: &mut Image, key: (TopicId, i32), leader: NodeId) {
     }
     partition.leader_epoch = partition.leader_epoch.next();
     partition.moving = None;
+    image.moving.remove(&key);
     image.led.entry(leader).or_default().insert(key);
     if image.assigned.get(&key).is_some_and(|assigned| assigned.contains(&leader)) {
         image.reassignments.remove(&key);

@@ -9,9 +9,10 @@ use super::objects::release_all;
 use super::registry::check_config;
 use crate::command::{CreatePartitions, CreateTopic, DeleteTopic, Outcome};
 use crate::entities::{Partition, Stream, StreamKind, Topic};
+use crate::features::Level;
 use crate::image::Image;
-use crate::limits::{MAX_CONFIGS_PER_RESOURCE, MAX_PARTITIONS_PER_TOPIC};
-use crate::names::{canonical, check_topic_name};
+use crate::limits::{MAX_CONFIGS_PER_RESOURCE, MAX_PARTITIONS_PER_CLUSTER, MAX_PARTITIONS_PER_TOPIC};
+use crate::names::{INTERNAL_TOPICS, canonical, check_topic_name};
 use crate::rejection::Rejection;
 
 pub(super) fn create(image: &mut Image, command: &CreateTopic) -> Result<Outcome, Rejection> {
@@ -37,6 +38,7 @@ pub(super) fn create(image: &mut Image, command: &CreateTopic) -> Result<Outcome
         return Err(Rejection::InvalidReplicationFactor { topic: name.clone(), given });
     }
     check_partition_count(name, command.leaders.len())?;
+    image.check_partition_capacity(name, command.leaders.len())?;
     check_leaders(image, &command.leaders)?;
     check_count("configs of a topic", command.configs.len(), 0, MAX_CONFIGS_PER_RESOURCE)?;
     for (name, value) in &command.configs {
@@ -77,6 +79,7 @@ pub(super) fn create_partitions(image: &mut Image, command: &CreatePartitions) -
         return Err(invalid(reason));
     }
     check_partition_count(&topic.name, added.saturating_add(usize::try_from(present).unwrap_or(usize::MAX)))?;
+    image.check_partition_capacity(&topic.name, added)?;
     check_leaders(image, &command.leaders)?;
     add_partitions(image, command.id, &command.leaders);
     Ok(Outcome::Done)
@@ -90,6 +93,26 @@ fn check_partition_count(topic: &str, count: usize) -> Result<(), Rejection> {
         "{count} partitions were requested, but the count must be between 1 and {MAX_PARTITIONS_PER_TOPIC}"
     );
     Err(Rejection::InvalidPartitions { topic: topic.to_owned(), reason })
+}
+
+impl Image {
+    /// Checks that the cluster can have `added` more partitions of `topic`. Internal topics are exempt, so that groups and transactions
+    /// can start in a full cluster.
+    ///
+    /// # Errors
+    /// [`Rejection::InvalidPartitions`] beyond [`MAX_PARTITIONS_PER_CLUSTER`].
+    pub fn check_partition_capacity(&self, topic: &str, added: usize) -> Result<(), Rejection> {
+        let present = self.partition_count();
+        let fits = present.saturating_add(added) <= MAX_PARTITIONS_PER_CLUSTER;
+        if fits || self.level() < Level::SCALE || INTERNAL_TOPICS.contains(&topic) {
+            return Ok(());
+        }
+        let reason = format!(
+            "the cluster has {present} partitions, and {added} more would exceed its limit of \
+             {MAX_PARTITIONS_PER_CLUSTER}; request fewer partitions, or delete unused topics"
+        );
+        Err(Rejection::InvalidPartitions { topic: topic.to_owned(), reason })
+    }
 }
 
 fn check_leaders(image: &Image, leaders: &[NodeId]) -> Result<(), Rejection> {
@@ -131,6 +154,7 @@ pub(super) fn delete(image: &mut Image, command: &DeleteTopic) -> Result<Outcome
         let partition = image.partitions.remove(&key).expect("a topic has all partitions below its count");
         image.assigned.remove(&key);
         image.reassignments.remove(&key);
+        image.moving.remove(&key);
         if let Some(leader) = partition.leader {
             let led = image.led.get_mut(&leader).expect("the led index knows each leader");
             led.remove(&key);

@@ -9,13 +9,17 @@ use uuid::Uuid;
 
 mod features;
 mod merges;
+mod moves;
 mod security;
 mod spool;
+mod takeover;
 
 pub use self::features::*;
 pub use self::merges::*;
+pub use self::moves::*;
 pub use self::security::*;
 pub use self::spool::*;
+pub use self::takeover::*;
 use crate::entities::{Endpoint, SegmentMember};
 use crate::features::newest_levels;
 use crate::generations::{ConfirmGeneration, ReserveGeneration};
@@ -67,6 +71,8 @@ pub enum Command {
     ReleaseSegment(ReleaseSegment),
     /// Ends what a broker left in the WAL: commits its tail, decides the ends of its segments, moves its partitions.
     TakeOver(TakeOver),
+    /// Commits some of the records of a takeover that is too large for one [`Command::TakeOver`].
+    CommitRecovered(CommitRecovered),
     /// Says which object store a broker sees, and learns which one the cluster uses.
     AdoptStore(AdoptStore),
     /// Hands out object ids before the uploads begin.
@@ -189,27 +195,6 @@ pub struct CreatePartitions {
     pub total: i32,
     /// The leaders of the new partitions, in order of partition index.
     pub leaders: Vec<NodeId>,
-}
-
-/// See [`Command::MovePartitions`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MovePartitions {
-    /// Each partition at most once.
-    pub moves: Vec<MovePartition>,
-}
-
-/// One of [`MovePartitions`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MovePartition {
-    /// The topic.
-    pub topic: TopicId,
-    /// The partition's index.
-    pub index: i32,
-    /// The next leader; `None`, or the one that leads, ends a move that was asked for.
-    pub to: Option<NodeId>,
-    /// The replicas that clients shall be shown from now on; `None` leaves them as they are, and with neither these nor a next leader
-    /// a reassignment is cancelled: its partition has the replicas from before it again.
-    pub replicas: Option<Vec<NodeId>>,
 }
 
 /// See [`Command::HandOver`]. Answered by [`Outcome::HandedOver`].
@@ -571,6 +556,7 @@ into_command!(
     CloseSegment,
     ReleaseSegment,
     TakeOver,
+    CommitRecovered,
     AdoptStore,
     PrepareObjects,
     CommitObject,

@@ -7,6 +7,7 @@ mod format;
 mod generations;
 mod histories;
 mod leaving;
+mod limits;
 mod merges;
 mod moves;
 mod objects;

@@ -2,7 +2,7 @@ use aquifer_image::*;
 use aquifer_types::{DiskId, LeaderEpoch, LogIndex, NodeId, SegmentId};
 use uuid::Uuid;
 
-use crate::fixture::{Cluster, NODE, OTHER, range, register};
+use crate::fixture::{Cluster, NODE, OTHER, create_topic, range, register};
 
 const DISK: DiskId = DiskId(Uuid::from_u128(5));
 
@@ -178,4 +178,78 @@ fn a_tail_without_mirrors_keeps_its_partitions() {
     assert!(matches!(cluster.refused(taking), Rejection::TakeOverConflict { .. }));
     let dead = TakeOver { leaders: vec![(cluster.topic("t"), 2, NodeId(9))], ..take_over(&cluster, &[]) };
     assert!(matches!(cluster.refused(dead), Rejection::TakeOverConflict { .. }));
+}
+
+/// [`OTHER`] prepares an object and commits `ranges` ahead of `takeover`.
+fn part_of(image: &mut Image, takeover: &TakeOver, ranges: Vec<StreamRange>) -> CommitRecovered {
+    let TakeOver { node, broker_epoch, owner, now_ms, .. } = *takeover;
+    let object = image.next_object();
+    let prepare = PrepareObjects { node, broker_epoch, count: 1, now_ms: 0, time_limit_ms: 100 };
+    image.apply(image.applied().next(), &prepare.into()).expect("the recoverer is registered");
+    let object = RecoveredObject { object, size_bytes: 1 << 30, ranges };
+    CommitRecovered { node, broker_epoch, owner, segments: takeover.segments.clone(), object, now_ms }
+}
+
+#[test]
+fn a_part_commits_records_and_changes_neither_segments_nor_leaders() {
+    let mut cluster = Cluster::new();
+    let segment = mirrored(&mut cluster);
+    let at = fence(&mut cluster);
+    let (a, last) = (cluster.data(0), take_over(&cluster, &[(segment, Some(at), 9)]));
+    let [part, rival] = [10, 8].map(|end| part_of(&mut cluster.image, &last, vec![range(a, 0, end)]));
+    assert_eq!(Command::from(part.clone()).level(), Level::SCALE);
+    cluster.ok(part.clone());
+    assert_eq!((cluster.stream(a).end, cluster.image.led_count(NODE)), (10, 2));
+    assert_eq!(cluster.image.segment(segment).unwrap().state, SegmentState::Sealing { at });
+    assert!(matches!(cluster.refused(rival), Rejection::NotContinuous { .. }));
+    cluster.ok(last);
+    assert_eq!(cluster.ok(part), Outcome::Done, "a repeated command is answered as the first");
+    assert_eq!(cluster.stream(a).ranges, 1);
+}
+
+#[test]
+fn a_late_part_cannot_write_to_the_streams_of_an_owner_that_came_back() {
+    let mut cluster = Cluster::new();
+    let segment = mirrored(&mut cluster);
+    let at = fence(&mut cluster);
+    let (a, stale) = (cluster.data(0), take_over(&cluster, &[(segment, Some(at), 9)]));
+    let late = part_of(&mut cluster.image, &stale, vec![range(a, 0, 10)]);
+    cluster.ok(register(NODE, 2));
+    let fresh = take_over(&cluster, &[(segment, Some(cluster.image.applied()), 0)]);
+    assert!(matches!(cluster.refused(late.clone()), Rejection::TakeOverConflict { .. }));
+    cluster.ok(fresh);
+    assert!(matches!(cluster.refused(late.clone()), Rejection::TakeOverConflict { .. }));
+    let without_segments = CommitRecovered { segments: Vec::new(), ..late };
+    assert!(matches!(cluster.refused(without_segments), Rejection::OutOfLimits { .. }));
+}
+
+#[test]
+fn a_hundred_thousand_written_partitions_are_taken_over_in_bounded_entries() {
+    const PER_ENTRY: usize = 10_000;
+    let mut cluster = Cluster::new();
+    let segment = mirrored(&mut cluster);
+    let at = fence(&mut cluster);
+    let (mut last, empty) = (take_over(&cluster, &[(segment, Some(at), 9)]), take_over(&cluster, &[]));
+    // The fixture would check the whole image after each entry.
+    let enter = |image: &mut Image, command: Command| {
+        assert!(encode_command(&command).len() <= MAX_COMMAND_BYTES / 2, "{} is too large", command.name());
+        image.apply(image.applied().next(), &command).expect("the command is valid");
+    };
+    let wide = create_topic("wide", &vec![NODE; MAX_PARTITIONS_PER_TOPIC]);
+    let (topic, image) = (wide.id, &mut cluster.image);
+    enter(image, wide.into());
+    let ranges: Vec<_> = image.partitions_of(topic).map(|(_, it)| range(it.data, 0, 100_000)).collect();
+    let leaders: Vec<_> = image.led_by(NODE).map(|(topic, index)| (topic, index, OTHER)).collect();
+    for ranges in ranges[PER_ENTRY..].chunks(PER_ENTRY) {
+        let part = part_of(image, &last, ranges.to_vec());
+        enter(image, part.into());
+    }
+    last.objects = vec![part_of(image, &last, ranges[..PER_ENTRY].to_vec()).object];
+    last.leaders = leaders[..PER_ENTRY].to_vec();
+    enter(image, last.into());
+    for leaders in leaders[PER_ENTRY..].chunks(PER_ENTRY) {
+        enter(image, TakeOver { leaders: leaders.to_vec(), ..empty.clone() }.into());
+    }
+    assert_eq!((image.led_count(NODE), image.segments().count()), (0, 0));
+    assert!(ranges.iter().all(|range| image.stream(range.stream).unwrap().end == range.end));
 }

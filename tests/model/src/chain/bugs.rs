@@ -27,4 +27,8 @@ pub enum Bug {
     ResumesWhileUnsettled,
     /// A takeover moves partitions although their owner came back meanwhile.
     MovesFromTheLiving,
+    /// A part of a takeover is committed although its segments have ended.
+    CommitsLatePart,
+    /// A recoverer ends the segments without waiting for the commits of its parts.
+    EndsBeforeItsParts,
 }

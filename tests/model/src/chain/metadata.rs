@@ -1,6 +1,6 @@
 //! What the quorum's state machine takes and refuses, as `aquifer_image::apply` does.
 
-use super::state::{Chain, HandOver, Leader, Meta, Object, Range, Segment};
+use super::state::{Chain, HandOver, Leader, Meta, Object, Range, Segment, Tail};
 use super::{Action, Bug, ChainModel, RECOVERERS};
 
 /// A record of the heir: nobody else's.
@@ -31,6 +31,9 @@ pub(super) fn possible(model: &ChainModel, state: &Chain, actions: &mut Vec<Acti
         actions.push(Action::HeirAppends);
     }
     actions.extend((0..RECOVERERS).filter(|&by| state.found[by].is_some()).map(Action::TakeOver));
+    for by in (0..RECOVERERS).filter(|&by| model.parts && state.found[by].is_some()) {
+        actions.extend([Action::CommitRecovered(by), Action::EndSegments(by)]);
+    }
 }
 
 pub(super) fn fence(model: &ChainModel, next: &mut Chain) {
@@ -143,19 +146,42 @@ pub(super) fn heir_appends(next: &mut Chain) {
     commit(next, &Object { epoch: 0, first, records: vec![HEIRS] }, true, false);
 }
 
-/// The seals are those of now, all that was left is named, the object continues the stream: or nothing happens.
-pub(super) fn take_over(model: &ChainModel, next: &mut Chain, by: usize) {
-    let Some(tail) = next.found[by].take() else { return };
-    let named: Vec<_> = tail.ends.iter().map(|&(at, ..)| at).collect();
-    let left: Vec<_> = next.left().collect();
-    if named != left && !model.has(Bug::TakesOverNewestOnly) {
-        return;
-    }
-    let fits = tail.ends.iter().all(|&(at, sealed, end)| match next.segments[at].meta {
+/// Whether the recoverer names all segments that are left, each with its current seal or its decided end.
+fn segments_fit(model: &ChainModel, state: &Chain, tail: &Tail) -> bool {
+    let named = tail.ends.iter().map(|&(at, ..)| at);
+    let fits = tail.ends.iter().all(|&(at, sealed, end)| match state.segments[at].meta {
         Meta::Open | Meta::Gone => false,
         Meta::Sealing(entry) => sealed == Some(entry),
         Meta::Closed(decided) => decided == end,
     });
+    fits && (named.eq(state.left()) || model.has(Bug::TakesOverNewestOnly))
+}
+
+/// Commits the stream's records and leaves the segments as they are. After a rejection, the recoverer starts again.
+pub(super) fn commit_recovered(model: &ChainModel, next: &mut Chain, by: usize) {
+    let Some(mut tail) = next.found[by].take_if(|tail| !tail.object.records.is_empty()) else { return };
+    let fits = segments_fit(model, next, &tail) || model.has(Bug::CommitsLatePart);
+    if fits && next.leader == Leader::Owner && commit(next, &tail.object, true, false) {
+        tail.object.records.clear();
+        next.found[by] = Some(tail);
+    }
+}
+
+/// A takeover whose entry has no room for the partition's leader.
+pub(super) fn end_segments(model: &ChainModel, next: &mut Chain, by: usize) {
+    if let Some(tail) = &mut next.found[by] {
+        tail.to_heir = false;
+        if model.has(Bug::EndsBeforeItsParts) {
+            tail.object.records.clear();
+        }
+    }
+    take_over(model, next, by);
+}
+
+/// The seals are those of now, all that was left is named, the object continues the stream: or nothing happens.
+pub(super) fn take_over(model: &ChainModel, next: &mut Chain, by: usize) {
+    let Some(tail) = next.found[by].take() else { return };
+    let fits = segments_fit(model, next, &tail);
     let leads = next.leader == Leader::Owner;
     let may_move = leads && (next.fenced || model.has(Bug::MovesFromTheLiving));
     if !fits || tail.to_heir && !may_move || !tail.object.records.is_empty() && !leads {

@@ -11,6 +11,9 @@
 //! One stream, whose offsets are the LSNs. What is asked of the metadata may take effect at any later time, or never; then the
 //! owner does not know, and asks the same again. Only processes die here; copies that are damaged or lost are in
 //! [`crate::segment`].
+//!
+//! In a large takeover, the stream's records may be committed before the entry that ends the segments, and its partition may be
+//! assigned after that entry. A recoverer that dies is one that takes no further step.
 
 mod bugs;
 mod metadata;
@@ -44,6 +47,8 @@ pub struct ChainModel {
     pub restarts: u8,
     /// Times that an operator asks for a move to the heir; each may be withdrawn.
     pub moves: u8,
+    /// Whether takeovers are divided into several entries.
+    pub parts: bool,
     /// The rule that is off.
     pub bug: Option<Bug>,
 }
@@ -103,6 +108,10 @@ pub enum Action {
     Find(usize, usize),
     /// The metadata takes up the TakeOver of this recoverer.
     TakeOver(usize),
+    /// The metadata applies the CommitRecovered of this recoverer.
+    CommitRecovered(usize),
+    /// The metadata applies a TakeOver of this recoverer that leaves the partition to a later entry.
+    EndSegments(usize),
 }
 
 impl Model for ChainModel {
@@ -131,6 +140,8 @@ impl Model for ChainModel {
             Action::HandOver => metadata::hand_over(self, &mut next),
             Action::HeirAppends => metadata::heir_appends(&mut next),
             Action::TakeOver(by) => metadata::take_over(self, &mut next, by),
+            Action::CommitRecovered(by) => metadata::commit_recovered(self, &mut next, by),
+            Action::EndSegments(by) => metadata::end_segments(self, &mut next, by),
             Action::Find(by, copy) => recoverer::find(self, &mut next, by, copy),
             action => owner::step(self, &mut next, action),
         }

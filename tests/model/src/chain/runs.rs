@@ -2,22 +2,26 @@
 
 use super::{Bug, ChainModel};
 
-const ALL: ChainModel = ChainModel { records: 2, rolls: 1, fences: 1, restarts: 1, moves: 0, bug: None };
+const ALL: ChainModel =
+    ChainModel { records: 2, rolls: 1, fences: 1, restarts: 1, moves: 0, parts: false, bug: None };
 
 const ROLLS: ChainModel = ChainModel { restarts: 0, ..ALL };
 
 const COMES_BACK: ChainModel = ChainModel { rolls: 0, ..ALL };
 
+const PARTS: ChainModel = ChainModel { parts: true, ..COMES_BACK };
+
 /// Configurations in which everything must hold; the large ones take minutes.
 pub fn holding(large: bool) -> Vec<(&'static str, ChainModel)> {
     let mut runs = vec![
         ("rolls and takeovers", ROLLS),
-        ("takeovers and a process that comes back", COMES_BACK),
+        ("takeovers, whole or in parts, and a process that comes back", PARTS),
         ("hand-over and takeover", ChainModel { rolls: 0, restarts: 0, moves: 1, ..ALL }),
     ];
     if large {
         runs.extend([
             ("rolls and a process that comes back, large", ALL),
+            ("rolls and takeovers in parts, large", ChainModel { parts: true, ..ROLLS }),
             ("three records, large", ChainModel { records: 3, ..ROLLS }),
             ("hand-over asked for twice, large", ChainModel { moves: 2, ..ROLLS }),
             ("everything at once, large", ChainModel { moves: 1, ..ALL }),
@@ -45,5 +49,7 @@ pub fn planted() -> Vec<(Bug, char, ChainModel)> {
         plant(Bug::HandsOverUncompared, 'L', moving),
         plant(Bug::ResumesWhileUnsettled, 'L', moving),
         plant(Bug::MovesFromTheLiving, 'L', COMES_BACK),
+        plant(Bug::CommitsLatePart, 'H', ChainModel { fences: 0, ..PARTS }),
+        plant(Bug::EndsBeforeItsParts, 'H', ChainModel { restarts: 0, ..PARTS }),
     ]
 }

@@ -7,20 +7,28 @@
 //!   one object ── PrepareObjects, park ──> TakeOver: segment ends, ranges and new leaders in one metadata entry
 //! ```
 //!
+//! A takeover of many partitions is divided, so that each entry stays small. `CommitRecovered` entries commit all objects but the last
+//! one before the `TakeOver`. Further `TakeOver` entries without segments assign the remaining partitions after it. Another recoverer
+//! can continue after any of these entries.
+//!
 //! The object is parked in the spool whether the store is there or not: there is no time to find out. It may use the spool's reserve, so
 //! that full spools keep no partition closed. The store is asked only if the spool does not take it.
 //!
-//! Any broker may do it, also several at once: the metadata accepts the first entry, and the others find nothing left to do. It is
+//! Any broker may do it, also several at once: the metadata accepts the first entry, and the others start again with the rest. It is
 //! blocked while too few copies answer. The error then says which ones are missing.
 
 mod ends;
+mod parts;
 mod report;
 
 use std::fmt;
 use std::future::Future;
 
 use aquifer_client::{MetadataClient, ProposeError};
-use aquifer_image::{Image, Outcome, PrepareObjects, RecoveredObject, Rejection, SegmentEnd, TakeOver};
+use aquifer_image::{
+    Command, CommitRecovered, Image, Outcome, PrepareObjects, RecoveredObject, Rejection, SegmentEnd,
+    TakeOver,
+};
 use aquifer_objects::Store;
 use aquifer_runtime::Clock;
 use aquifer_spool::{Quota, Spool};
@@ -90,6 +98,8 @@ pub struct Recoverer<C> {
     pub broker_epoch: BrokerEpoch,
     /// Reads what the WAL does not store of a batch.
     pub describe: Describe,
+    /// See [`StreamsConfig::takeover_partitions`](crate::StreamsConfig::takeover_partitions).
+    pub partitions_per_entry: usize,
 }
 
 impl<C> fmt::Debug for Recoverer<C> {
@@ -133,32 +143,66 @@ impl<C: Copies> Recoverer<C> {
     /// [`TakeOverError::Blocked`] until more copies answer.
     pub async fn take_over(&self, owner: NodeId, loss: Loss) -> Result<TakeoverOutcome, TakeOverError> {
         let image = self.metadata.image();
-        let found = self.find(&image, owner, loss).await?;
-        let segments: Vec<_> = found.ends.iter().map(|end| end.segment).collect();
-        let leaders = leaders(&image, owner);
-        if segments.is_empty() && leaders.is_empty() {
+        let RecoveredData { ends, tails, given_up } = self.find(&image, owner, loss).await?;
+        let segments: Vec<_> = ends.iter().map(|end| end.segment).collect();
+        let mut command = self.entry(&image, owner, ends);
+        if segments.is_empty() && command.leaders.is_empty() {
             return Ok(TakeoverOutcome::default());
         }
-        let records = found.tails.values().map(|tail| tail.len() as u64).sum();
-        let objects = match self.upload(&image, found.tails).await? {
-            Some(object) => vec![object],
-            None => Vec::new(),
-        };
-        let command = TakeOver {
-            node: self.node,
-            broker_epoch: self.broker_epoch,
-            owner,
-            segments: found.ends,
-            objects,
-            leaders,
-            now_ms: self.clock.wall_ms(),
-        };
-        self.propose(&command).await?;
-        info!(%owner, ?segments, records, partitions = command.leaders.len(), "completed the takeover of a broker's WAL segments");
-        for lost in &found.given_up {
+        let records = tails.values().map(|tail| tail.len() as u64).sum();
+        let mut parts = parts::split(&image, &command, tails, self.partitions_per_entry)?;
+        let last = parts.pop();
+        for part in parts {
+            let commit = CommitRecovered {
+                node: self.node,
+                broker_epoch: self.broker_epoch,
+                owner,
+                segments: command.segments.clone(),
+                object: self.upload(&image, part).await?,
+                now_ms: self.clock.wall_ms(),
+            };
+            self.propose(owner, commit.into()).await?;
+        }
+        if let Some(part) = last {
+            command.objects.push(self.upload(&image, part).await?);
+        }
+        command.now_ms = self.clock.wall_ms();
+        let first_assigned = command.leaders.len();
+        self.propose(owner, command.into()).await?;
+        for lost in &given_up {
             warn!(%owner, %lost, "accepted data loss: discarded records that no reachable WAL copy contains");
         }
-        Ok(TakeoverOutcome { segments, records, given_up: found.given_up })
+        let partitions = first_assigned + self.assign_remaining(owner).await;
+        info!(%owner, ?segments, records, partitions, "completed the takeover of a broker's WAL segments");
+        Ok(TakeoverOutcome { segments, records, given_up })
+    }
+
+    /// An entry without objects that ends `segments`, and assigns as many of the owner's partitions as one entry may.
+    fn entry(&self, image: &Image, owner: NodeId, segments: Vec<SegmentEnd>) -> TakeOver {
+        let mut leaders = leaders(image, owner);
+        leaders.truncate(self.partitions_per_entry);
+        let (node, broker_epoch, now_ms) = (self.node, self.broker_epoch, self.clock.wall_ms());
+        TakeOver { node, broker_epoch, owner, segments, objects: Vec::new(), leaders, now_ms }
+    }
+
+    /// Assigns the partitions that the owner still leads after its segments have ended, and returns their number.
+    ///
+    /// A rejection does not fail the takeover, whose records are committed. Any broker takes over a fenced owner again for as long as
+    /// that owner leads a partition.
+    async fn assign_remaining(&self, owner: NodeId) -> usize {
+        let mut assigned = 0;
+        loop {
+            let command = self.entry(&self.metadata.image(), owner, Vec::new());
+            let count = command.leaders.len();
+            if count == 0 {
+                return assigned;
+            }
+            if let Err(error) = self.propose(owner, command.into()).await {
+                info!(%owner, %error, "stopped assigning the remaining partitions of a failed broker");
+                return assigned;
+            }
+            assigned += count;
+        }
     }
 
     /// Finds the ends of the segments, and their records that are not offloaded.
@@ -200,11 +244,8 @@ impl<C: Copies> Recoverer<C> {
         segments
     }
 
-    /// Parks or uploads the recovered batches of all streams as one object.
-    async fn upload(&self, image: &Image, tails: Tails) -> Result<Option<RecoveredObject>, TakeOverError> {
-        if tails.is_empty() {
-            return Ok(None);
-        }
+    /// Parks or uploads the recovered batches of these streams as one object.
+    async fn upload(&self, image: &Image, tails: Tails) -> Result<RecoveredObject, TakeOverError> {
         let cluster = image.cluster_id().expect("segments are left in a cluster that was formed");
         let Self { store, metadata, node, broker_epoch, .. } = self;
         let check = StoreCheck { store, metadata, node: *node, broker_epoch: *broker_epoch };
@@ -251,11 +292,11 @@ impl<C: Copies> Recoverer<C> {
                 }
             }
         };
-        Ok(Some(RecoveredObject {
+        Ok(RecoveredObject {
             object,
             size_bytes: written.object_bytes,
             ranges: commit_ranges(&written.ranges),
-        }))
+        })
     }
 
     async fn prepare(&self, time_limit_ms: i64) -> Result<ObjectId, TakeOverError> {
@@ -273,12 +314,16 @@ impl<C: Copies> Recoverer<C> {
     }
 
     /// Proposes until the outcome is known. The metadata answers a repeated entry as the first one.
-    async fn propose(&self, command: &TakeOver) -> Result<(), TakeOverError> {
-        let what = format!("the takeover of broker {}", command.owner);
-        match self.metadata.propose_until_known(command.clone(), &what).await {
+    async fn propose(&self, owner: NodeId, command: Command) -> Result<(), TakeOverError> {
+        let what = format!("the takeover of broker {owner}");
+        match self.metadata.propose_until_known(command, &what).await {
             Ok(_) => Ok(()),
             Err(Rejection::TakeOverConflict { reason, .. }) => {
-                Err(TakeOverError::Overtaken { owner: command.owner, reason })
+                Err(TakeOverError::Overtaken { owner, reason })
+            }
+            Err(Rejection::NotContinuous { stream, .. }) => {
+                let reason = format!("another broker has committed the recovered records of stream {stream}");
+                Err(TakeOverError::Overtaken { owner, reason })
             }
             Err(rejection) => Err(ProposeError::from(rejection).into()),
         }

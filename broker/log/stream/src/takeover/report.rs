@@ -3,7 +3,7 @@
 use std::fmt;
 
 use aquifer_client::ProposeError;
-use aquifer_image::{Image, Segment};
+use aquifer_image::{Image, Level, Segment};
 use aquifer_objects::StoreError;
 use aquifer_types::{NodeId, SegmentId};
 use aquifer_wal::{Lsn, Member, Undecided};
@@ -37,6 +37,19 @@ pub enum TakeOverError {
         owner: NodeId,
         /// What does not fit.
         reason: String,
+    },
+    /// The takeover needs several metadata entries, which the cluster's feature level does not allow.
+    #[error(
+        "the WAL of broker {owner} has records of {partitions} partitions, which are too many for a takeover below \
+         aquifer.version {level}; upgrade all nodes, and run `kafka-features.sh --bootstrap-server HOST:PORT upgrade \
+         --feature aquifer.version={level}`",
+        level = Level::SCALE.0
+    )]
+    TooLarge {
+        /// The owner of the segments.
+        owner: NodeId,
+        /// Number of partitions with records that were not uploaded.
+        partitions: usize,
     },
     /// The upload of the recovered records failed. Retriable.
     #[error("could not upload the records recovered from a failed broker: {0}")]

@@ -22,6 +22,8 @@ use super::world::{NOON_MS, Node, World, batch, describe};
 use crate::marker::MARKER;
 use crate::{Copies, CopyError, Loss, OpenError, Recoverer, TakeOverError};
 
+mod parts;
+
 const OWNER: NodeId = NodeId(2);
 const MIRRORS: [NodeId; 2] = [NodeId(1), NodeId(3)];
 const CLUSTER: u64 = 7;
@@ -122,6 +124,10 @@ fn small() -> WalConfig {
 impl<'a> Owner<'a> {
     /// Brokers 2 and 3 register, 2 leads a topic with two partitions and writes to its own disk and to those of 1 and 3.
     async fn new(node: &'a Node, needed: u32) -> Self {
+        Self::leading(node, needed, 2).await
+    }
+
+    async fn leading(node: &'a Node, needed: u32, partitions: usize) -> Self {
         let tasks = TaskGroup::new();
         let broker_epoch = register(node, OWNER).await;
         register(node, MIRRORS[1]).await;
@@ -142,7 +148,7 @@ impl<'a> Owner<'a> {
             id: topic,
             replication_factor: 3,
             configs: Vec::new(),
-            leaders: vec![OWNER; 2],
+            leaders: vec![OWNER; partitions],
         };
         node.metadata.propose(create).await.expect("created");
         let open =
@@ -215,7 +221,17 @@ impl<'a> Owner<'a> {
         let broker_epoch = self.node.metadata.image().broker_epoch(node).expect("registered");
         let (metadata, store) = (self.node.metadata.clone(), world.store.clone());
         let clock = world.clock.clone();
-        Recoverer { copies: stores, metadata, store, spool: None, clock, node, broker_epoch, describe }
+        Recoverer {
+            copies: stores,
+            metadata,
+            store,
+            spool: None,
+            clock,
+            node,
+            broker_epoch,
+            describe,
+            partitions_per_entry: 10_000,
+        }
     }
 
     /// Everything that was acknowledged can be read where the partitions are now.
