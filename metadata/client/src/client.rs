@@ -113,6 +113,13 @@ impl MetadataClient {
                     self.applied(index, deadline).await?;
                     return verdict.map_err(ProposeError::Rejected);
                 }
+                Err(aquifer_quorum::ProposeError::TooLarge { bytes, limit }) => {
+                    // No retry can succeed, so this must not look like an unavailable quorum.
+                    let what = "the request must be split into smaller ones; bytes of its metadata change"
+                        .to_owned();
+                    let (given, most) = (bytes as u64, limit as u64);
+                    return Err(Rejection::OutOfLimits { what, given, least: 0, most }.into());
+                }
                 Err(error) if error.effect() == Effect::Unknown => {
                     return Err(ProposeError::Unknown { reason: error.to_string() });
                 }

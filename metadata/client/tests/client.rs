@@ -186,3 +186,15 @@ async fn a_change_of_leader_is_waited_out() {
         member.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_exceeds_an_entry_is_rejected_and_not_retried() {
+    let lab = Lab::new();
+    let quorum = lab.member(1, 1).await;
+    let client = lab.client(&quorum).await;
+    let command = set("n", &"x".repeat(aquifer_image::MAX_COMMAND_BYTES));
+    let rejection = client.propose_until_known(command, "a large change").await.unwrap_err();
+    assert!(matches!(rejection, Rejection::OutOfLimits { .. }), "{rejection}");
+    assert!(rejection.to_string().contains("split into smaller ones"), "{rejection}");
+    quorum.shutdown().await;
+}

@@ -5,10 +5,7 @@ use std::sync::Arc;
 use aquifer_client::ProposeError;
 use aquifer_controller::place;
 use aquifer_coordinator::OFFSETS_TOPIC;
-use aquifer_image::{
-    Broker, Command, CreateTopic, Image, MAX_MOVES_PER_COMMAND, MovePartition, MovePartitions,
-    check_topic_name,
-};
+use aquifer_image::{Broker, Command, CreateTopic, Image, MovePartition, MovePartitions, check_topic_name};
 use aquifer_partition::config::{ConfigSources, check_topic_configs};
 use aquifer_transactions::TRANSACTIONS_TOPIC;
 use aquifer_types::{NodeId, TopicId};
@@ -197,9 +194,8 @@ pub(crate) async fn assign(
     let moves = (from..).zip(leaders.into_iter().zip(replicas)).map(|(index, (leader, replicas))| {
         MovePartition { topic, index, to: Some(leader), replicas: Some(replicas) }
     });
-    let moves: Vec<_> = moves.collect();
-    for moves in moves.chunks(MAX_MOVES_PER_COMMAND) {
-        repeated(context, MovePartitions { moves: moves.to_vec() }).await?;
+    for command in MovePartitions::split(moves) {
+        repeated(context, command).await?;
     }
     Ok(())
 }

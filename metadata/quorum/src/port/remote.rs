@@ -109,6 +109,11 @@ impl RemoteQuorum {
     pub async fn propose(&self, command: Arc<Command>) -> Result<Committed, ProposeError> {
         let deadline = Instant::now() + self.inner.propose_limit;
         let proposal = Proposal::new(command);
+        let (bytes, limit) = (proposal.encoded().len(), crate::MAX_COMMAND_BYTES);
+        // The channel would refuse the command too, but that looks like a failed controller.
+        if bytes > limit {
+            return Err(ProposeError::TooLarge { bytes, limit });
+        }
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let Some(node) = self.controller().await.filter(|_| !left.is_zero()) else {

@@ -34,12 +34,11 @@ pub(super) fn handle(call: Call) -> Answer {
                 (topic.name, partitions)
             })
             .collect();
-        // One entry for all: it takes hold of a thousand partitions at once.
-        let done = super::move_partitions(&call, moves).await;
+        let mut results = super::move_partitions(&call, moves).await.into_iter();
         let topics = checked.into_iter().map(|(name, partitions)| {
             let told = |(index, planned): (i32, Result<(), ApiError>)| {
                 let result = ReassignablePartitionResponse::default().with_partition_index(index);
-                let done = planned.and_then(|()| done.clone());
+                let done = planned.and_then(|()| results.next().expect("each planned move has a result"));
                 let code = done.as_ref().map_or_else(|failure| failure.code, |()| NONE);
                 call.audit(code, || (format!("partition:{}-{index}", &*name.0), String::new()));
                 match done {

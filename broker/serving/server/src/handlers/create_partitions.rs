@@ -74,6 +74,7 @@ async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) ->
         ));
     }
     let more = usize::try_from(asked.count - present).unwrap_or(0);
+    image.check_partition_capacity(&topic.name, more)?;
     let (leaders, replicas) = match &asked.assignments {
         None => {
             let leaders = place(&image, more)?;

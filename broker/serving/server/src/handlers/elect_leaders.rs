@@ -89,9 +89,11 @@ async fn elect(
     limit: Duration,
 ) -> ElectLeadersResponse {
     let done = super::move_partitions(call, moves.clone()).await;
-    let image = if done.is_ok() { elected(call, &moves, limit).await } else { call.context.image() };
-    let outcome = |election: MovePartition| {
-        done.clone()?;
+    let accepted = done.iter().take_while(|result| result.is_ok()).count();
+    let image = elected(call, &moves[..accepted], limit).await;
+    let mut done = done.into_iter();
+    let mut outcome = |election: MovePartition| {
+        done.next().expect("each planned move has a result")?;
         if leads(&image, &election) {
             return Ok(());
         }
@@ -100,7 +102,7 @@ async fn elect(
     };
     let results = planned.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, election)| {
-            let result = result(index, election.and_then(&outcome));
+            let result = result(index, election.and_then(&mut outcome));
             if result.error_code != Code::ElectionNotNeeded.code() {
                 call.audit(result.error_code, || (format!("partition:{}-{index}", &*topic.0), String::new()));
             }

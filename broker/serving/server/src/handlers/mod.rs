@@ -158,10 +158,16 @@ fn replicas(image: &Image, ids: &[BrokerId]) -> Result<Vec<NodeId>, ApiError> {
     ids.iter().map(known).collect()
 }
 
-/// Proposes moves that were each found to make sense; what comes between fails all of them.
-async fn move_partitions(call: &Call, moves: Vec<MovePartition>) -> Result<(), ApiError> {
-    if !moves.is_empty() {
-        call.context.services.metadata.propose(MovePartitions { moves }).await?;
+/// Proposes validated moves, in as few metadata entries as possible, and returns the result of each move in order. A failed entry
+/// fails its own moves and all later ones.
+async fn move_partitions(call: &Call, moves: Vec<MovePartition>) -> Vec<Result<(), ApiError>> {
+    let (mut results, mut result) = (Vec::with_capacity(moves.len()), Ok(()));
+    for command in MovePartitions::split(moves) {
+        let end = results.len() + command.moves.len();
+        if result.is_ok() {
+            result = call.context.services.metadata.propose(command).await.map(drop).map_err(ApiError::from);
+        }
+        results.resize(end, result.clone());
     }
-    Ok(())
+    results
 }

@@ -203,3 +203,27 @@ async fn reassignments_that_make_no_sense_are_refused_as_kafka_does() {
     assert_eq!(shown(&mut client, "t").await, (1, vec![1]));
     node.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reassignment_of_more_partitions_than_one_entry_holds_is_split() {
+    let node = Node::start().await;
+    second(&node).await;
+    let (id, count) = (TopicId(Uuid::from_u128(9)), aquifer_image::MAX_MOVES_PER_COMMAND + 1);
+    let (name, configs, leaders) = ("t".to_owned(), Vec::new(), vec![NodeId(2); count]);
+    let create = aquifer_image::CreateTopic { name, id, replication_factor: 1, configs, leaders };
+    node.metadata.propose(create).await.expect("the topic is valid");
+    let replicas = Some(vec![BrokerId(2), BrokerId(1)]);
+    let partition =
+        |index| ReassignablePartition::default().with_partition_index(index).with_replicas(replicas.clone());
+    // Partition -1 does not exist.
+    let partitions = (-1..).take(count + 1).map(partition).collect();
+    let asked = ReassignableTopic::default().with_name(topic("t")).with_partitions(partitions);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![asked]);
+    let response = node.client().call(1, &request).await;
+    let results = &response.responses[0].partitions;
+    let failed: Vec<_> =
+        results.iter().filter(|it| it.error_code != 0).map(|it| it.partition_index).collect();
+    assert_eq!(failed, [-1]);
+    assert_eq!(node.metadata.image().assigned_partitions().count(), count);
+    node.stop().await;
+}
