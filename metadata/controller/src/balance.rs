@@ -30,7 +30,7 @@ pub fn balance(image: &Image) -> Vec<MovePartition> {
         .filter(|broker| may_lead(broker))
         .map(|broker| (broker.node, image.led_count(broker.node)))
         .collect();
-    if loads.len() < 2 || anything_moves(image) {
+    if loads.len() < 2 || anything_moves(image) || is_balanced(image, &loads) {
         return Vec::new();
     }
     let mut moves = Vec::new();
@@ -62,6 +62,15 @@ pub fn balance(image: &Image) -> Vec<MovePartition> {
     }
     moves.truncate(MAX_MOVES_PER_ROUND);
     moves
+}
+
+/// Recognises the usual case from the counts and the assigned partitions alone, without a scan of all partitions.
+fn is_balanced(image: &Image, loads: &BTreeMap<NodeId, usize>) -> bool {
+    let least = loads.values().copied().min().unwrap_or(0);
+    let is_in_place = |(topic, index)| {
+        preferred(image, topic, index, loads) == image.partition(topic, index).and_then(|it| it.leader)
+    };
+    loads.values().all(|led| *led <= least + 1) && image.assigned_partitions().all(is_in_place)
 }
 
 /// Takes a partition of the topic of which `from` leads the most above what `to` leads. The share is not empty.

@@ -1,6 +1,6 @@
 //! When partitions change their leaders without anybody asking for each.
 
-use aquifer_image::{Broker, Image, MAX_MOVES_PER_COMMAND, MovePartition};
+use aquifer_image::{Broker, Changed, Image, MAX_MOVES_PER_COMMAND, MovePartition};
 use aquifer_types::{LogIndex, NodeId};
 
 use crate::balance::{anything_moves, balance};
@@ -13,6 +13,10 @@ pub struct Rebalance {
     /// How long nothing must have happened before partitions move for balance; `None`: they never do.
     quiet_ms: Option<u64>,
     rest: Option<QuietPeriod>,
+    /// The last changes of topics and of brokers for which no urgent move was found. Moves depend on nothing else in the image.
+    checked: Option<(LogIndex, LogIndex)>,
+    /// Whether balancing found nothing to move since `checked` was set.
+    balanced: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -25,37 +29,41 @@ struct QuietPeriod {
 impl Rebalance {
     /// Balances after `quiet_ms` at rest, or never.
     pub fn new(quiet_ms: Option<u64>) -> Self {
-        Self { quiet_ms, rest: None }
+        Self { quiet_ms, rest: None, checked: None, balanced: false }
     }
 
     /// What shall move now. Brokers that leave come first, then reassignments that a failure interrupted; neither waits. `now_ms`
     /// never goes back.
+    ///
+    /// After a call that found nothing to move, further calls take constant time until a topic, a partition or a broker changes.
     pub fn due(&mut self, image: &Image, now_ms: u64) -> Vec<MovePartition> {
-        let leaving = image.brokers().filter(|broker| broker.is_live() && broker.leaving.is_some());
-        // Without anybody to take them they stay, until somebody comes.
-        let moves = leaving.filter_map(|broker| evacuate(image, broker.node).ok());
-        if let Some(moves) = moves.into_iter().find(|moves| !moves.is_empty()) {
-            self.rest = None;
-            return moves;
+        let Changed { topics, brokers, .. } = image.changed();
+        if self.checked != Some((topics, brokers)) {
+            let moves = urgent_moves(image);
+            if !moves.is_empty() {
+                self.rest = None;
+                return moves;
+            }
+            let rest = self.rest.filter(|rest| rest.brokers == brokers);
+            self.rest = at_rest(image).then(|| rest.unwrap_or(QuietPeriod { brokers, since_ms: now_ms }));
+            (self.checked, self.balanced) = (Some((topics, brokers)), false);
         }
-        let moves = continue_reassignments(image);
-        if !moves.is_empty() {
-            self.rest = None;
-            return moves;
-        }
-        let Some(quiet_ms) = self.quiet_ms else { return Vec::new() };
-        if !at_rest(image) {
-            self.rest = None;
+        let (Some(quiet_ms), Some(rest)) = (self.quiet_ms, self.rest) else { return Vec::new() };
+        if self.balanced || now_ms.saturating_sub(rest.since_ms) < quiet_ms {
             return Vec::new();
         }
-        let brokers = image.changed().brokers;
-        let rest = self.rest.filter(|rest| rest.brokers == brokers);
-        let rest = *self.rest.insert(rest.unwrap_or(QuietPeriod { brokers, since_ms: now_ms }));
-        match now_ms.saturating_sub(rest.since_ms) >= quiet_ms {
-            true => balance(image),
-            false => Vec::new(),
-        }
+        let moves = balance(image);
+        self.balanced = moves.is_empty();
+        moves
     }
+}
+
+/// The moves that do not wait for a quiet period.
+fn urgent_moves(image: &Image) -> Vec<MovePartition> {
+    let leaving = image.brokers().filter(|broker| broker.is_live() && broker.leaving.is_some());
+    // If no other broker can lead them, the partitions stay until one can.
+    let mut evacuations = leaving.filter_map(|broker| evacuate(image, broker.node).ok());
+    evacuations.find(|moves| !moves.is_empty()).unwrap_or_else(|| continue_reassignments(image))
 }
 
 /// Moves for reassignments that lost theirs, or whose next leader died: to the first of the assigned replicas that can lead. With
@@ -82,8 +90,8 @@ fn at_rest(image: &Image) -> bool {
 #[cfg(test)]
 mod tests {
     use aquifer_image::{
-        CreateTopic, DrainBroker, FenceBroker, HandOver, HandedOver, MovePartitions, RegisterBroker,
-        ResumeBroker,
+        CreateTopic, DrainBroker, ExpirePrepared, FenceBroker, HandOver, HandedOver, MovePartitions,
+        RegisterBroker, ResumeBroker,
     };
     use aquifer_types::{NodeId, TopicId};
     use uuid::Uuid;
@@ -148,6 +156,27 @@ mod tests {
         let mut rebalance = Rebalance::new(Some(QUIET_MS));
         assert_eq!(watch(&mut rebalance, &mut image, 0, 100_000), [QUIET_MS]);
         assert_eq!(counts(&image), [2, 2, 2]);
+    }
+
+    #[test]
+    fn partitions_are_not_examined_again_until_topics_or_brokers_change() {
+        let mut rebalance = Rebalance::new(Some(QUIET_MS));
+        assert_eq!(watch(&mut rebalance, &mut cluster(&[1, 2, 3]), 0, 2 * QUIET_MS), []);
+        // This image has the same change indexes, so only a scan of its partitions would find the imbalance.
+        let mut uneven = cluster(&[1, 1, 1]);
+        apply(&mut uneven, ExpirePrepared { now_ms: 0 });
+        assert_eq!(rebalance.due(&uneven, 2 * QUIET_MS), []);
+        apply(&mut uneven, MovePartitions { moves: Vec::new() });
+        assert_eq!(rebalance.due(&uneven, 2 * QUIET_MS).len(), 2);
+    }
+
+    #[test]
+    fn moves_that_were_not_applied_are_due_again() {
+        let mut image = cluster(&[1, 1, 1]);
+        let mut rebalance = Rebalance::new(Some(0));
+        assert_eq!([0, 1].map(|now_ms| rebalance.due(&image, now_ms).len()), [2, 2]);
+        apply(&mut image, DrainBroker { node: NodeId(1), for_good: false });
+        assert_eq!([2, 3].map(|now_ms| rebalance.due(&image, now_ms).len()), [3, 3]);
     }
 
     #[test]

@@ -179,11 +179,12 @@ impl Inner {
     /// What the image asks for now, as far as who shall lead next is alive.
     fn asked(&self) -> HashMap<Key, LogIndex> {
         let image = self.metadata.image();
-        let asked = |key: Key| {
-            let moving = image.partition(key.0, key.1)?.moving?;
+        let asked = |(key, _): (Key, _)| {
+            let moving =
+                image.partition(key.0, key.1).filter(|it| it.leader == Some(self.config.node))?.moving?;
             image.broker(moving.to)?.is_live().then_some((key, moving.asked_at))
         };
-        image.led_by(self.config.node).filter_map(asked).collect()
+        image.moving().filter_map(asked).collect()
     }
 
     /// Flushes once, and again as long as that gets quicker and there is `patience` left.

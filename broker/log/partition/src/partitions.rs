@@ -244,7 +244,12 @@ impl Partitions {
     /// Whether every partition that this node leads by the current image is open.
     pub fn all_open(&self) -> bool {
         let image = self.0.metadata.image();
+        let is_followed = self.0.followed.load(Ordering::Acquire) == image.changed().topics.get();
         let slots = self.0.slots();
+        // Every health check calls this. Once the slots match the image, the counter answers without a scan.
+        if is_followed && slots.len() == image.led_count(self.0.config.node) {
+            return self.0.unopened.load(Ordering::Relaxed) == 0;
+        }
         image.led_by(self.0.config.node).all(|key| slots.get(&key).is_some_and(Slot::is_open))
     }
 
@@ -305,7 +310,7 @@ impl Inner {
 
     /// The partitions are as this image says, or on their way there.
     pub(crate) fn followed_to(&self, image: &Image) {
-        self.followed.store(image.changed().topics.get(), Ordering::Relaxed);
+        self.followed.store(image.changed().topics.get(), Ordering::Release);
     }
 
     /// Puts a partition where it is looked up, or takes it away; what was there.

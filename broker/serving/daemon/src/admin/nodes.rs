@@ -146,15 +146,14 @@ impl NodeAdmin {
 
 /// What `image` alone says about a node.
 pub(super) fn recorded(image: &Image, node: NodeId, voter: bool) -> NodeReport {
-    let moves =
-        |(topic, index)| image.partition(topic, index).is_some_and(|partition| partition.moving.is_some());
+    let leads = |(topic, index)| image.partition(topic, index).is_some_and(|it| it.leader == Some(node));
     NodeReport {
         node,
         state: state(image, node, voter),
         live: image.broker(node).is_some_and(Broker::is_live),
         voter,
         leads: image.led_count(node),
-        moving: image.led_by(node).filter(|key| moves(*key)).count(),
+        moving: image.moving().filter(|(key, _)| leads(*key)).count(),
         left: Vec::new(),
         backlog: None,
         spool: None,
