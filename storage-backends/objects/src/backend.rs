@@ -16,6 +16,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, StreamExt};
 
 pub(crate) use file::FileBackend;
 pub(crate) use hdfs::HdfsBackend;
@@ -24,8 +25,8 @@ pub(crate) use memory::MemoryBackend;
 pub(crate) use s3::S3Backend;
 pub(crate) use simulated::SimulatedBackend;
 
-use crate::error::AttemptError;
-use crate::store::ObjectInfo;
+use crate::error::{AttemptError, ErrorKind};
+use crate::store::{ObjectInfo, Priority};
 
 /// A store. Keys and ranges are checked by the caller.
 ///
@@ -36,16 +37,14 @@ pub(crate) trait Backend: Debug + Send + Sync {
     /// Creates an object of all `parts`. `attempt` counts the earlier attempts that failed in their transfer: HDFS lowers the replication.
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError>;
 
-    /// Starts a streaming upload of about `expected_bytes`.
-    async fn begin(
-        &self,
-        key: &str,
-        expected_bytes: u64,
-        attempt: u32,
-    ) -> Result<Arc<dyn Session>, AttemptError>;
+    /// Starts a streaming upload.
+    async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError>;
 
     /// Reads `range`, or everything. The bytes may be fewer than asked for: the caller compares.
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError>;
+
+    /// Starts to read `range`, which is not empty. If the object ends before the range does, the caller ignores the chunks.
+    async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError>;
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError>;
 
@@ -108,6 +107,50 @@ pub(crate) struct Read {
     pub(crate) bytes: Bytes,
     /// The size of the whole object.
     pub(crate) object_size: u64,
+}
+
+/// What a backend needs to know when a streaming upload starts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UploadPlan {
+    /// The object may turn out to be smaller or larger.
+    pub(crate) expected_bytes: u64,
+    /// The number of earlier attempts that failed during their transfer.
+    pub(crate) failed_transfers: u32,
+    pub(crate) priority: Priority,
+}
+
+/// The bytes of a range, in order. The stream is not polled again after an error.
+pub(crate) type Chunks = BoxStream<'static, Result<Bytes, AttemptError>>;
+
+/// A response that is consumed gradually.
+pub(crate) struct Body {
+    pub(crate) chunks: Chunks,
+    /// The size of the whole object.
+    pub(crate) object_size: u64,
+}
+
+/// Reads `range` on demand, in pieces that end at multiples of `window_bytes`.
+fn windows<F>(range: Range<u64>, window_bytes: u64, read: impl Fn(Range<u64>) -> F + Send + 'static) -> Chunks
+where
+    F: Future<Output = Result<Bytes, AttemptError>> + Send + 'static,
+{
+    let indexes = range.start / window_bytes..range.end.div_ceil(window_bytes);
+    let read_window = move |index: u64| {
+        let window =
+            range.start.max(index * window_bytes)..range.end.min((index + 1).saturating_mul(window_bytes));
+        let expected = window.end.saturating_sub(window.start);
+        let reading = read(window);
+        async move {
+            let bytes = reading.await?;
+            // After a short window, the next one would continue at the wrong position.
+            if bytes.len() as u64 != expected {
+                let detail = format!("received {} of {expected} bytes", bytes.len());
+                return Err(AttemptError::none(ErrorKind::Unavailable, detail));
+            }
+            Ok(bytes)
+        }
+    };
+    stream::iter(indexes).then(read_window).boxed()
 }
 
 /// A page of a listing.

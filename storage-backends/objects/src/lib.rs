@@ -9,7 +9,7 @@
 //! Objects are opaque to this crate, and it is independent of Kafka.
 //!
 //! ```text
-//!   open(url, options) ──> Store ── put_new, upload, get_range, head, delete, list, sweep
+//!   open(url, options) ──> Store ── put_new, upload, get_range, download, head, delete, list, sweep
 //!                            │
 //!                            │  time limit · retries · back-pressure · bytes in flight · metrics
 //!                            v
@@ -40,6 +40,6 @@ pub use metrics::{Operation, OperationSnapshot, StoreSnapshot};
 pub use open::{check_url, open};
 pub use options::{HdfsOptions, RetryLimits, S3Options, StoreOptions};
 pub use probe::{Check, Measurement, Outcome, ProbeReport, probe, try_out};
-pub use simulated::{SimulatedStore, StoreFaults};
+pub use simulated::{SimulatedStore, StoreFaults, StoreLatency, StoreTraffic};
 pub use store::{ObjectInfo, Store, Swept, VERSIONING_ADVICE};
 pub use upload::Upload;

@@ -84,6 +84,11 @@ impl Metrics {
         metrics.times.add(took);
     }
 
+    /// Counts further bytes of an attempt whose response is consumed gradually.
+    pub(crate) fn transferred(&self, operation: Operation, bytes: u64) {
+        self.operations[operation as usize].bytes.fetch_add(bytes, Relaxed);
+    }
+
     pub(crate) fn retry(&self, wait: Duration) {
         self.retries.fetch_add(1, Relaxed);
         self.waits_ms.fetch_add(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX), Relaxed);
@@ -135,7 +140,7 @@ pub struct StoreSnapshot {
     pub reduced_writes: u64,
     /// Left-overs of interrupted uploads that were removed.
     pub swept_orphans: u64,
-    /// Bytes of uploads on their way now.
+    /// Bytes of uploads in flight, including background uploads.
     pub upload_bytes_in_flight: u64,
     /// Bytes of reads on their way now.
     pub download_bytes_in_flight: u64,

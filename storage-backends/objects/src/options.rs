@@ -15,6 +15,10 @@ options! {
         /// The maximum total size of concurrent uploads. Further uploads wait.
         pub upload_bytes_in_flight: usize =
             ours("store.upload.bytes.in.flight", Kind::Bytes { min: MIB, max: 1 << 40 }).default("128MiB"),
+        /// The maximum total size of the parts that background work, such as merging, uploads concurrently. This budget is separate
+        /// from `store.upload.bytes.in.flight`. Background uploads to S3 reach at most this size per round trip of a part.
+        pub background_upload_bytes_in_flight: usize =
+            ours("store.background.bytes.in.flight", Kind::Bytes { min: MIB, max: 1 << 40 }).default("128MiB"),
         /// The maximum total size of concurrent reads from the object store. Further reads wait.
         pub download_bytes_in_flight: usize =
             ours("store.download.bytes.in.flight", Kind::Bytes { min: MIB, max: 1 << 40 }).default("128MiB"),
@@ -99,8 +103,8 @@ options! {
         pub namenodes: Vec<String> = ours("store.hdfs.namenodes", Kind::List),
         /// The HDFS replication factor of new files. Default: the HDFS cluster's setting.
         pub replication: Option<u32> = ours("store.hdfs.replication", Kind::Int { min: 1, max: 512 }),
-        /// The HDFS block size of new files. Default: one block per object, so that each object needs only one block allocation
-        /// from the NameNode.
+        /// The HDFS block size of new files. Default: the size of the object, up to 256 MiB, so that most objects need only one
+        /// block allocation from the NameNode.
         pub block_size: Option<u64> =
             ours("store.hdfs.block.size", Kind::Bytes { min: MIB, max: 1 << 40 }),
         /// The HDFS user name when Kerberos is not used. Default: the environment variable `HADOOP_USER_NAME`, otherwise the user

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::Instant;
 
+use crate::backend::UploadPlan;
 use crate::error::{ErrorKind, StoreError};
 use crate::metrics::StoreSnapshot;
-use crate::store::{Store, VERSIONING_ADVICE};
+use crate::store::{Priority, Store, VERSIONING_ADVICE};
 
 /// What the keys of a probe begin with; a random number follows.
 const PREFIX: &str = "aquifer-probe-";
@@ -404,7 +405,8 @@ impl<'a> Probe<'a> {
     async fn orphans(&self) -> Finding {
         let key = self.key("orphan");
         let inner = &self.store.inner;
-        let session = inner.backend.begin(&key, 0, 0).await.map_err(|failure| failure.detail)?;
+        let plan = UploadPlan { expected_bytes: 0, failed_transfers: 0, priority: Priority::Foreground };
+        let session = inner.backend.begin(&key, plan).await.map_err(|failure| failure.detail)?;
         let all = inner.backend.orphans(None, i64::MAX).await.map_err(|failure| failure.detail)?;
         let own = inner.backend.orphans(Some(&key), i64::MAX).await.map_err(|failure| failure.detail)?;
         session.abort().await.map_err(|failure| failure.detail)?;

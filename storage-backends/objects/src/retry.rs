@@ -1,5 +1,6 @@
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_runtime::{Backoff, Random};
@@ -11,11 +12,16 @@ use crate::metrics::{Metrics, Operation};
 use crate::options::{RetryLimits, StoreOptions};
 use crate::pressure::Pressure;
 
+/// The lowest rate at which a store may assemble or sync an object when its upload is completed.
+const COMPLETION_BYTES_PER_SECOND: u64 = 64 << 20;
+
 /// Runs attempts of one store: time limit, retries with back-off and jitter, back-pressure, metrics.
 #[derive(Debug)]
 pub(crate) struct Retrier {
     pub(crate) store: Arc<str>,
     pub(crate) metrics: Arc<Metrics>,
+    /// The number of attempts to write that have failed.
+    pub(crate) failed_writes: AtomicU64,
     pressure: Pressure,
     pub(crate) random: Random,
     retry: RetryLimits,
@@ -28,6 +34,7 @@ pub(crate) struct Retrier {
 pub(crate) struct Call<'a> {
     pub(crate) operation: Operation,
     pub(crate) key: &'a str,
+    /// The payload. For [`Operation::Upload`], which has none, the size of the object that the store must assemble.
     pub(crate) bytes: u64,
     pub(crate) repeat: RetryPolicy,
 }
@@ -64,6 +71,7 @@ impl Retrier {
         Self {
             store,
             metrics,
+            failed_writes: AtomicU64::new(0),
             pressure: Pressure::new(random.clone()),
             random,
             retry: options.retry,
@@ -115,25 +123,55 @@ impl Retrier {
         }
     }
 
+    /// Waits for the next `call.bytes` of a response that an earlier attempt has opened. Returns whether they arrived in time; if they
+    /// did not, the caller repeats the request. Stores close idle connections, so this counts as a retry but not as a failure.
+    pub(crate) async fn continues(
+        &self,
+        call: Call<'_>,
+        transfer: impl Future<Output = Result<(), AttemptError>>,
+    ) -> bool {
+        let detail = match tokio::time::timeout(self.limit(call), transfer).await {
+            Ok(Ok(())) => return true,
+            Ok(Err(failure)) => failure.detail,
+            Err(_) => "the transfer timed out".to_owned(),
+        };
+        debug!(key = call.key, store = %self.store, detail, "a download was interrupted; resuming");
+        self.metrics.retry(Duration::ZERO);
+        false
+    }
+
+    fn limit(&self, call: Call<'_>) -> Duration {
+        let bytes_per_second = match call.operation {
+            Operation::Upload => COMPLETION_BYTES_PER_SECOND,
+            _ => self.slowest_bytes_per_second,
+        };
+        self.time_limit + Duration::from_secs_f64(call.bytes as f64 / bytes_per_second as f64)
+    }
+
     async fn once<T>(
         &self,
         call: Call<'_>,
         attempt: impl Future<Output = Result<T, AttemptError>>,
     ) -> Result<T, AttemptError> {
         self.pressure.wait().await;
-        let limit = self.time_limit
-            + Duration::from_secs_f64(call.bytes as f64 / self.slowest_bytes_per_second as f64);
+        let limit = self.limit(call);
+        let payload = if call.operation == Operation::Upload { 0 } else { call.bytes };
         let start = Instant::now();
         let result = match tokio::time::timeout(limit, attempt).await {
             Ok(result) => result,
             Err(_) => {
                 let failure =
                     AttemptError::unknown(ErrorKind::Timeout, format!("{:.1} s", limit.as_secs_f64()));
-                Err(AttemptError { in_transfer: call.bytes > 0, ..failure })
+                Err(AttemptError { in_transfer: payload > 0, ..failure })
             }
         };
         let took = start.elapsed();
-        self.metrics.attempt(call.operation, took, result.as_ref().map(|_| call.bytes).map_err(|f| f.kind));
+        self.metrics.attempt(call.operation, took, result.as_ref().map(|_| payload).map_err(|f| f.kind));
+        let is_write =
+            matches!(call.operation, Operation::PutNew | Operation::UploadPart | Operation::Upload);
+        if is_write && result.is_err() {
+            self.failed_writes.fetch_add(1, Ordering::Relaxed);
+        }
         match &result {
             Ok(_) => self.pressure.succeeded(),
             Err(failure) if failure.kind == ErrorKind::Throttled => self.pressure.throttled(),

@@ -1,6 +1,7 @@
 //! A store in memory that does to its users what a bad day does, from a seed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +37,59 @@ pub struct StoreFaults {
     pub damaged_per_mille: u64,
 }
 
+/// The fixed time that the requests of a [`SimulatedStore`] take, in addition to [`StoreFaults::latency_ms`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoreLatency {
+    /// The time of a GET, including a whole download, and of every other request that uploads no data.
+    pub get: Duration,
+    /// The time of a PUT, and of each part of a streaming upload.
+    pub put: Duration,
+}
+
+/// The requests that all processes have sent to a [`SimulatedStore`], including those that failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoreTraffic {
+    /// GET requests. A download is one request unless it is interrupted.
+    pub gets: u64,
+    /// The bytes that GET requests have returned.
+    pub read_bytes: u64,
+    /// PUT requests, and parts of streaming uploads.
+    pub puts: u64,
+    /// The bytes of PUT requests and parts.
+    pub written_bytes: u64,
+    /// DELETE requests.
+    pub deletes: u64,
+    /// Pages of listings, of objects or of incomplete uploads.
+    pub lists: u64,
+    /// All other requests: HEAD, and the start and completion of streaming uploads.
+    pub others: u64,
+}
+
+/// The kinds of request that [`StoreTraffic`] counts.
+#[derive(Clone, Copy)]
+pub(crate) enum Request {
+    Get,
+    Put { bytes: usize },
+    Delete,
+    List,
+    Other,
+}
+
+impl StoreTraffic {
+    fn count(&mut self, request: Request) {
+        match request {
+            Request::Get => self.gets += 1,
+            Request::Put { bytes } => {
+                self.puts += 1;
+                self.written_bytes += bytes as u64;
+            }
+            Request::Delete => self.deletes += 1,
+            Request::List => self.lists += 1,
+            Request::Other => self.others += 1,
+        }
+    }
+}
+
 /// A store that outlives the processes which [`attach`](Self::attach) to it. Cheap to clone.
 ///
 /// Everything is a function of the seed and of the calls, when it runs in one thread with tokio's clock paused.
@@ -45,7 +99,11 @@ pub struct SimulatedStore(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     faults: StoreFaults,
+    latency: StoreLatency,
+    traffic: StoreTraffic,
     random: Random,
+    /// Decides which downloads break, so that their length has no effect on the faults of later requests.
+    transfer_random: Random,
     clock: Clock,
     objects: BTreeMap<String, (Bytes, i64)>,
     /// The real objects while a substitute answers in the place of the store.
@@ -82,7 +140,10 @@ impl SimulatedStore {
     pub fn new(seed: u64, faults: StoreFaults, clock: Clock) -> Self {
         Self(Arc::new(Mutex::new(State {
             faults,
+            latency: StoreLatency::default(),
+            traffic: StoreTraffic::default(),
             random: Random::seeded(seed),
+            transfer_random: Random::seeded(!seed),
             clock,
             objects: BTreeMap::new(),
             hidden: None,
@@ -112,6 +173,16 @@ impl SimulatedStore {
     /// Changes what it does from now on.
     pub fn set_faults(&self, faults: StoreFaults) {
         self.state().faults = faults;
+    }
+
+    /// Sets the fixed time of all later requests.
+    pub fn set_latency(&self, latency: StoreLatency) {
+        self.state().latency = latency;
+    }
+
+    /// The requests and bytes since the store was created.
+    pub fn traffic(&self) -> StoreTraffic {
+        self.state().traffic
     }
 
     /// What it does.
@@ -153,8 +224,9 @@ impl SimulatedStore {
         self.state().objects.remove(key);
     }
 
-    pub(crate) fn request(&self, process: u64) -> SimulatedOutcome {
-        let state = self.settled();
+    pub(crate) fn request(&self, process: u64, request: Request) -> SimulatedOutcome {
+        let mut state = self.settled();
+        state.traffic.count(request);
         if state.dead.contains(&process) || state.faults.down {
             return SimulatedOutcome::Silent;
         }
@@ -167,7 +239,20 @@ impl SimulatedStore {
         }
         let answered = state.random.below(1000) >= faults.unanswered_per_mille;
         let latency = Duration::from_millis(state.random.below(faults.latency_ms + 1));
-        SimulatedOutcome::Arrives { at: Instant::now() + latency, answered }
+        let fixed =
+            if matches!(request, Request::Put { .. }) { state.latency.put } else { state.latency.get };
+        SimulatedOutcome::Arrives { at: Instant::now() + fixed + latency, answered }
+    }
+
+    /// Whether the connection of a download survives the next chunk. `None` if the store is silent.
+    pub(crate) fn transfer(&self, process: u64) -> Option<bool> {
+        let state = self.state();
+        let silent = state.dead.contains(&process) || state.faults.down;
+        (!silent).then(|| state.transfer_random.below(1000) >= state.faults.refused_per_mille)
+    }
+
+    pub(crate) fn count_read(&self, bytes: usize) {
+        self.state().traffic.read_bytes += bytes as u64;
     }
 
     pub(crate) fn issue(&self, at: Instant, write: Write) -> Slot {
@@ -192,15 +277,12 @@ impl SimulatedStore {
         self.settled().objects.get(key).cloned()
     }
 
-    pub(crate) fn list(&self, prefix: &str, after: Option<&str>) -> Vec<ObjectInfo> {
+    pub(crate) fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Vec<ObjectInfo> {
         let state = self.settled();
-        let below = |key: &str| {
-            prefix.is_empty() || key.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'))
-        };
-        let found = state
-            .objects
-            .iter()
-            .filter(|(key, _)| below(key) && after.is_none_or(|after| key.as_str() > after));
+        let folder = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
+        let start = after.unwrap_or_default().max(folder.as_str());
+        let following = state.objects.range::<str, _>((Bound::Excluded(start), Bound::Unbounded));
+        let found = following.take_while(|(key, _)| key.starts_with(&folder)).take(limit);
         let info = |(key, (bytes, modified_ms)): (&String, &(Bytes, i64))| ObjectInfo {
             key: key.clone(),
             size: bytes.len() as u64,

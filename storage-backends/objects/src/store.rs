@@ -1,5 +1,6 @@
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_checksum::Checksum;
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::backend::{Backend, Orphan};
+use crate::download::Download;
 use crate::error::{AttemptError, Effect, ErrorKind, StoreError};
 use crate::metrics::{Metrics, Operation, StoreSnapshot};
 use crate::options::StoreOptions;
@@ -19,7 +21,9 @@ use crate::upload::Upload;
 use crate::{key, metrics, probe};
 
 /// How much is read at once to compare an object with what we wanted to write.
-const COMPARE_BYTES: u64 = 8 << 20;
+const COMPARE_BYTES: u64 = 1 << 20;
+/// About this many background transfers share the network, so each of them may be that much slower before it times out.
+const BACKGROUND_TRANSFERS: u64 = 16;
 /// Who is refused tries again within seconds: if none came for so long, there is nothing left to write.
 const REFUSAL_LASTS: Duration = Duration::from_secs(60);
 /// How long the store may take to say whether it keeps versions.
@@ -40,11 +44,37 @@ pub(crate) struct Inner {
     pub(crate) backend: Box<dyn Backend>,
     pub(crate) attempts: Retrier,
     pub(crate) part_bytes: usize,
-    pub(crate) uploads: ByteLimit,
+    uploads: ByteLimit,
+    /// Separate from `attempts`, so that a store that throttles background work does not pause other requests.
+    background_attempts: Retrier,
+    background_uploads: ByteLimit,
     downloads: ByteLimit,
     pub(crate) clock: Clock,
     /// When and why the last object could not be written; none once one was.
     refusal: Mutex<Option<(Instant, StoreError)>>,
+}
+
+/// Whether clients may be waiting for a transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Priority {
+    Foreground,
+    Background,
+}
+
+impl Inner {
+    pub(crate) fn retrier(&self, priority: Priority) -> &Retrier {
+        match priority {
+            Priority::Foreground => &self.attempts,
+            Priority::Background => &self.background_attempts,
+        }
+    }
+
+    pub(crate) fn upload_limit(&self, priority: Priority) -> &ByteLimit {
+        match priority {
+            Priority::Foreground => &self.uploads,
+            Priority::Background => &self.background_uploads,
+        }
+    }
 }
 
 /// What a store says about an object.
@@ -76,9 +106,13 @@ impl Store {
         clock: Clock,
         random: Random,
     ) -> Self {
+        let slowest_bytes_per_second = options.slowest_bytes_per_second / BACKGROUND_TRANSFERS;
+        let background = StoreOptions { slowest_bytes_per_second, ..options.clone() };
         Self {
             inner: Arc::new(Inner {
                 backend,
+                background_attempts: Retrier::new(url.clone(), &background, random.clone(), metrics.clone()),
+                background_uploads: ByteLimit::new(options.background_upload_bytes_in_flight),
                 attempts: Retrier::new(url, options, random, metrics),
                 part_bytes: options.part_bytes,
                 uploads: ByteLimit::new(options.upload_bytes_in_flight),
@@ -98,6 +132,11 @@ impl Store {
     pub fn refusal(&self) -> Option<StoreError> {
         let refusal = self.inner.refusal.lock();
         refusal.as_ref().filter(|(at, _)| at.elapsed() < REFUSAL_LASTS).map(|(_, error)| error.clone())
+    }
+
+    /// The number of attempts to write that have failed since the store was opened. Background uploads do not count.
+    pub fn failed_writes(&self) -> u64 {
+        self.inner.attempts.failed_writes.load(Ordering::Relaxed)
     }
 
     /// Remembers for [`Store::refusal`] what came of writing an object.
@@ -138,7 +177,9 @@ impl Store {
             })
             .await;
         let written = match written {
-            Err(error) if error.effect == Effect::Unknown => self.resolve(error, checksum_of(parts)).await,
+            Err(error) if error.effect == Effect::Unknown => {
+                self.resolve(error, checksum_of(parts), Priority::Foreground).await
+            }
             result => result,
         };
         self.noted(written)
@@ -151,7 +192,7 @@ impl Store {
     pub async fn put_again(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
         match self.put_new(key, parts.clone()).await {
             Err(error) if error.kind == ErrorKind::AlreadyExists => {
-                self.resolve(error, checksum_of(&parts)).await
+                self.resolve(error, checksum_of(&parts), Priority::Foreground).await
             }
             result => result,
         }
@@ -163,15 +204,18 @@ impl Store {
     /// # Errors
     /// See [`Upload`].
     pub async fn upload(&self, key: &str, expected_bytes: u64) -> Result<Upload, StoreError> {
-        Upload::begin(self.clone(), key, expected_bytes).await
+        Upload::begin(self.clone(), Priority::Foreground, key, expected_bytes).await
     }
 
     /// Starts an [`upload`](Self::upload) for background work, which must not delay other uploads.
     ///
+    /// All background uploads share one budget for parts in flight, and a single upload may use all of it. The writer must therefore
+    /// await [`Upload::drain`] while it has nothing to write. The outcome has no effect on [`refusal`](Self::refusal).
+    ///
     /// # Errors
     /// See [`Upload`].
     pub async fn background_upload(&self, key: &str, expected_bytes: u64) -> Result<Upload, StoreError> {
-        Upload::begin(self.clone(), key, expected_bytes).await
+        Upload::begin(self.clone(), Priority::Background, key, expected_bytes).await
     }
 
     /// Reads exactly `range`.
@@ -388,7 +432,8 @@ impl Store {
     /// Counters since the store was opened.
     pub fn metrics(&self) -> StoreSnapshot {
         metrics::StoreSnapshot {
-            upload_bytes_in_flight: self.inner.uploads.in_flight(),
+            upload_bytes_in_flight: self.inner.uploads.in_flight()
+                + self.inner.background_uploads.in_flight(),
             download_bytes_in_flight: self.inner.downloads.in_flight(),
             credentials_end_ms: self.inner.backend.credentials_end_ms(),
             ..self.inner.attempts.metrics.snapshot()
@@ -404,8 +449,13 @@ impl Store {
     }
 
     /// A write ended with an unknown effect: looks whether the object is there and is ours.
-    pub(crate) async fn resolve(&self, error: StoreError, checksum: Checksum) -> Result<(), StoreError> {
-        match self.is_ours(&error.key, checksum).await {
+    pub(crate) async fn resolve(
+        &self,
+        error: StoreError,
+        checksum: Checksum,
+        priority: Priority,
+    ) -> Result<(), StoreError> {
+        match self.is_ours(&error.key, checksum, priority).await {
             Ok(true) => {
                 info!(key = error.key, store = self.url(), "an upload whose response was lost had succeeded");
                 Ok(())
@@ -416,15 +466,16 @@ impl Store {
         }
     }
 
-    async fn is_ours(&self, key: &str, checksum: Checksum) -> Result<bool, StoreError> {
+    async fn is_ours(&self, key: &str, checksum: Checksum, priority: Priority) -> Result<bool, StoreError> {
         let size = checksum.length();
         if self.head(key).await?.size != size {
             return Ok(false);
         }
         let mut found = Checksum::default();
+        let mut download = Download::new(self.clone(), priority, key, 0..size);
         while found.length() < size {
-            let start = found.length();
-            found = found.append(&self.get_range(key, start..size.min(start + COMPARE_BYTES)).await?);
+            let bytes = COMPARE_BYTES.min(size - found.length());
+            found = found.append(&download.read(bytes as usize).await?);
         }
         Ok(found == checksum)
     }

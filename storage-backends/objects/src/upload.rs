@@ -3,16 +3,17 @@ use std::sync::Arc;
 
 use aquifer_checksum::{Checksum, SummedBytes};
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::sync::OwnedSemaphorePermit;
 
-use crate::backend::Session;
+use crate::backend::{Session, UploadPlan};
 use crate::error::{AttemptError, Effect, ErrorKind, StoreError};
 use crate::key;
 use crate::metrics::Operation;
 use crate::retry::{Call, PriorAttempts, RetryPolicy};
-use crate::store::Store;
+use crate::store::{Priority, Store};
 
 /// A streaming upload: [`write`](Self::write) as much as you like, then [`finish`](Self::finish) or
 /// [`abort`](Self::abort). Holds a few parts in memory, never the object.
@@ -23,6 +24,7 @@ use crate::store::Store;
 #[derive(Debug)]
 pub struct Upload {
     store: Store,
+    priority: Priority,
     key: String,
     session: Arc<dyn Session>,
     /// Bytes for the next part; fewer than a part's.
@@ -35,14 +37,22 @@ pub struct Upload {
 }
 
 impl Upload {
-    pub(crate) async fn begin(store: Store, key: &str, expected_bytes: u64) -> Result<Self, StoreError> {
+    pub(crate) async fn begin(
+        store: Store,
+        priority: Priority,
+        key: &str,
+        expected_bytes: u64,
+    ) -> Result<Self, StoreError> {
         let call = Call { operation: Operation::Upload, key, bytes: 0, repeat: RetryPolicy::Idempotent };
         store.checked(call, key::check(key))?;
         let inner = &store.inner;
-        let begin = |before: PriorAttempts| inner.backend.begin(key, expected_bytes, before.failed_transfers);
-        let session = inner.attempts.run(call, begin).await?;
+        let begin = |PriorAttempts { failed_transfers, .. }| {
+            inner.backend.begin(key, UploadPlan { expected_bytes, failed_transfers, priority })
+        };
+        let session = inner.retrier(priority).run(call, begin).await?;
         Ok(Self {
             session,
+            priority,
             key: key.to_owned(),
             pending: Vec::new(),
             pending_bytes: 0,
@@ -103,11 +113,11 @@ impl Upload {
         }
         self.settle(0).await?;
         let call = self.call(Operation::Upload, RetryPolicy::Idempotent);
-        let finished = self
-            .store
-            .inner
-            .attempts
-            .run(call, |before| {
+        // A large object gets more time. Other uploads keep the short limit, by which an outage is detected.
+        let bytes = if self.priority == Priority::Background { self.size() } else { 0 };
+        let attempts = self.store.inner.retrier(self.priority);
+        let finished = attempts
+            .run(Call { bytes, ..call }, |before| {
                 let complete = self.session.complete();
                 async move {
                     complete.await.map_err(|failure| {
@@ -123,14 +133,16 @@ impl Upload {
             })
             .await;
         let finished = match finished {
-            Err(error) if error.effect == Effect::Unknown => self.store.resolve(error, self.written).await,
+            Err(error) if error.effect == Effect::Unknown => {
+                self.store.resolve(error, self.written, self.priority).await
+            }
             result => result,
         };
         if let Err(StoreError { effect: Effect::None, .. }) = &finished {
             // Certainly not ours: what was uploaded is of no use. If it stays, a sweep finds it.
-            let _ = self.store.inner.attempts.run(call, |_| self.session.abort()).await;
+            let _ = attempts.run(call, |_| self.session.abort()).await;
         }
-        self.store.noted(finished)
+        self.noted(finished)
     }
 
     /// As [`finish`](Self::finish), of an object that somebody may have written already: one with the same bytes is success.
@@ -138,9 +150,11 @@ impl Upload {
     /// # Errors
     /// As [`Store::put_again`].
     pub async fn finish_again(self) -> Result<(), StoreError> {
-        let (store, written) = (self.store.clone(), self.written);
+        let (store, written, priority) = (self.store.clone(), self.written, self.priority);
         match self.finish().await {
-            Err(error) if error.kind == ErrorKind::AlreadyExists => store.resolve(error, written).await,
+            Err(error) if error.kind == ErrorKind::AlreadyExists => {
+                store.resolve(error, written, priority).await
+            }
             finished => finished,
         }
     }
@@ -152,37 +166,75 @@ impl Upload {
     pub async fn abort(mut self) -> Result<(), StoreError> {
         self.in_flight = FuturesUnordered::new();
         let call = self.call(Operation::Upload, RetryPolicy::Idempotent);
-        self.store.inner.attempts.run(call, |_| self.session.abort()).await
+        self.store.inner.retrier(self.priority).run(call, |_| self.session.abort()).await
     }
 
     async fn send_part(&mut self) -> Result<(), StoreError> {
-        let parallel = self.session.parallel();
-        self.settle(parallel - 1).await?;
+        let (parallel, priority) = (self.session.parallel(), self.priority);
+        // The budget alone limits the parts of a background upload, unless the store needs them in order.
+        if parallel == 1 || priority == Priority::Foreground {
+            self.settle(parallel - 1).await?;
+        }
+        let bytes = self.pending_bytes as u64;
+        let claim = self.claim(bytes).await?;
         let pieces = mem::take(&mut self.pending);
-        let bytes = mem::take(&mut self.pending_bytes) as u64;
+        self.pending_bytes = 0;
         let index = self.next_part;
         self.next_part += 1;
         let (session, store, key) = (Arc::clone(&self.session), self.store.clone(), self.key.clone());
-        let claim = store.inner.uploads.claim(bytes).await;
         let repeat = if parallel > 1 { RetryPolicy::Idempotent } else { RetryPolicy::Never };
         self.in_flight.push(Box::pin(async move {
             let _claim = claim;
             let call = Call { operation: Operation::UploadPart, key: &key, bytes, repeat };
-            store.inner.attempts.run(call, |_| session.part(index, &pieces)).await
+            store.inner.retrier(priority).run(call, |_| session.part(index, &pieces)).await
         }));
+        // Start the request now, because a busy writer may not wait for this upload until the budget is used up.
+        while priority == Priority::Background
+            && let Some(Some(sent)) = self.in_flight.next().now_or_never()
+        {
+            self.part_ended(sent)?;
+        }
         Ok(())
+    }
+
+    /// Waits for a share of the budget. The parts in flight continue meanwhile, because they may hold all of it.
+    async fn claim(&mut self, bytes: u64) -> Result<OwnedSemaphorePermit, StoreError> {
+        let limit = self.store.inner.upload_limit(self.priority).clone();
+        let mut claim = std::pin::pin!(limit.claim(bytes));
+        loop {
+            tokio::select! {
+                biased;
+                claimed = &mut claim => return Ok(claimed),
+                Some(sent) = self.in_flight.next() => self.part_ended(sent)?,
+            }
+        }
     }
 
     /// Waits until at most `left` parts are on their way.
     async fn settle(&mut self, left: usize) -> Result<(), StoreError> {
-        while self.in_flight.len() > left {
-            if let Some(Err(error)) = self.in_flight.next().await {
-                self.dead = true;
-                // A part is never visible, whatever became of it.
-                return self.store.noted(Err(StoreError { effect: Effect::None, ..error }));
-            }
+        while self.in_flight.len() > left
+            && let Some(sent) = self.in_flight.next().await
+        {
+            self.part_ended(sent)?;
         }
         Ok(())
+    }
+
+    fn part_ended(&mut self, sent: Result<(), StoreError>) -> Result<(), StoreError> {
+        let Err(error) = sent else { return Ok(()) };
+        self.dead = true;
+        // The other parts would hold their share of the budget until the upload is dropped.
+        self.in_flight.clear();
+        // A part is never visible, whatever became of it.
+        self.noted(Err(StoreError { effect: Effect::None, ..error }))
+    }
+
+    fn noted(&self, written: Result<(), StoreError>) -> Result<(), StoreError> {
+        match self.priority {
+            Priority::Foreground => self.store.noted(written),
+            // A store can reject a large object and still accept the small ones that clients depend on.
+            Priority::Background => written,
+        }
     }
 
     fn alive(&self) -> Result<(), StoreError> {

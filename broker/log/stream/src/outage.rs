@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use aquifer_objects::{ErrorKind, Operation, Store};
+use aquifer_objects::{ErrorKind, Store};
 use futures::TryFutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -97,7 +97,7 @@ impl Outage {
 
     /// Resolves with the reason when the store seems to be away.
     async fn look(&self, store: &Store) -> String {
-        let (mut since, mut failed) = (Instant::now(), failed_writes(store));
+        let (mut since, mut failed) = (Instant::now(), store.failed_writes());
         loop {
             sleep(LOOK).await;
             // A single refusal says little.
@@ -107,10 +107,10 @@ impl Outage {
                 .unwrap_or_else(silent);
             let last_upload = *self.last_upload.lock();
             if last_upload > since {
-                (since, failed) = (last_upload, failed_writes(store));
+                (since, failed) = (last_upload, store.failed_writes());
             } else if let Err(reason) = answer {
                 return reason;
-            } else if failed_writes(store) >= failed + FAILED_WRITES {
+            } else if store.failed_writes() >= failed + FAILED_WRITES {
                 return "the object store responds, but uploads fail".to_owned();
             } else if since.elapsed() >= UPLOAD_LIMIT {
                 return format!(
@@ -129,14 +129,6 @@ pub(crate) async fn answers(store: &Store) -> Result<(), String> {
         }
         _ => Ok(()),
     }
-}
-
-fn failed_writes(store: &Store) -> u64 {
-    let metrics = store.metrics();
-    let is_write =
-        |operation| matches!(operation, Operation::PutNew | Operation::UploadPart | Operation::Upload);
-    let writes = metrics.operations.iter().filter(|of| is_write(of.operation));
-    writes.flat_map(|of| of.failures).map(|(_, count)| count).sum()
 }
 
 /// Writes an object to the store, and checks that the store is the cluster's current one.

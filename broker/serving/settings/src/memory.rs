@@ -30,10 +30,11 @@ const FIXED_BYTES: i64 = 192 << 20;
 const MIB: i64 = 1 << 20;
 
 /// Budgets that shrink. Requests are not among them: a request of the largest size must fit.
-const BUDGETS: [&str; 8] = [
+const BUDGETS: [&str; 9] = [
     "wal.unoffloaded.max.bytes",
     "store.offload.bytes",
     "store.upload.bytes.in.flight",
+    "store.background.bytes.in.flight",
     "store.download.bytes.in.flight",
     "memory.fetch.bytes",
     "cache.log.bytes",

@@ -19,18 +19,24 @@ use parking_lot::Mutex;
 use tracing::warn;
 use url::Url;
 
-use super::{Backend, Orphan, Page, Read, Session};
+use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, windows};
 use crate::error::{AttemptError, ErrorKind};
 use crate::key::STAGING;
 use crate::metrics::Metrics;
 use crate::options::HdfsOptions;
-use crate::store::ObjectInfo;
+use crate::store::{ObjectInfo, Priority};
 use client::{Clients, Connected};
 use failure::failure;
 use replication::{MINIMUM_FROM, REDUCED_FROM, ReducedReplication};
 
 /// The NameNode's default lower limit of a block size, and the step in which we size blocks.
 const MIB: u64 = 1 << 20;
+/// Larger objects get several blocks. HDFS charges a whole block to the quota while the block is written, needs that much free space
+/// on one volume of each DataNode, and repairs and balances whole blocks.
+const MAX_BLOCK_BYTES: u64 = 256 * MIB;
+/// A download opens its file once, and reads it from the DataNodes in windows of this size. With one read of the whole range, the
+/// client would buffer 100 packets (6.4 MiB), and an idle download would occupy a thread of the DataNode.
+const WINDOW_BYTES: u64 = MIB / 2;
 
 /// A directory in HDFS. A file is written and closed below `.uploads/`, under a name that is new for
 /// each attempt, and renamed to its place, which fails if that exists. So nobody ever reads an open file,
@@ -211,7 +217,7 @@ impl Files {
 
 /// The smallest block that holds `bytes`, so that the NameNode is asked for one block only, and a quota for no more.
 fn one_block(bytes: u64) -> u64 {
-    bytes.next_multiple_of(MIB).max(MIB)
+    bytes.clamp(MIB, MAX_BLOCK_BYTES).next_multiple_of(MIB)
 }
 
 fn info(key: String, status: &FileStatus) -> ObjectInfo {
@@ -269,15 +275,15 @@ impl Backend for HdfsBackend {
         written
     }
 
-    async fn begin(
-        &self,
-        key: &str,
-        expected_bytes: u64,
-        attempt: u32,
-    ) -> Result<Arc<dyn Session>, AttemptError> {
+    async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         let (files, staged) = (Arc::clone(&self.files), self.staged(key));
         let hdfs = files.clients.get();
-        let attempt = attempt.max(files.failed_streams.load(Ordering::Relaxed));
+        let UploadPlan { expected_bytes, failed_transfers, priority } = plan;
+        let attempt = match priority {
+            Priority::Foreground => failed_transfers.max(files.failed_streams.load(Ordering::Relaxed)),
+            // Background work replaces objects that are fully replicated, and can wait until the DataNodes have recovered.
+            Priority::Background => 0,
+        };
         // A little more than expected still has one block.
         let created =
             Box::pin(files.create(&hdfs, &staged, attempt, expected_bytes.saturating_add(MIB))).await;
@@ -288,6 +294,7 @@ impl Backend for HdfsBackend {
             staged,
             key: key.to_owned(),
             reduced,
+            priority,
             rejected: AtomicBool::new(false),
             writer: Mutex::new(Some(writer)),
             closed: AtomicBool::new(false),
@@ -309,6 +316,25 @@ impl Backend for HdfsBackend {
         let length = usize::try_from(range.end - range.start).map_err(too_large)?;
         let bytes = reader.read_range(start, length).await.map_err(|error| failure(&error).of_read())?;
         Ok(Read { bytes, object_size })
+    }
+
+    async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
+        let hdfs = self.files.clients.get();
+        let reader = hdfs.answer(hdfs.client.read(&self.files.path(key))).await;
+        let reader = reader.map_err(|error| failure(&error).of_read())?;
+        let object_size = reader.file_length() as u64;
+        // The reader needs its client. The client panics on a range past the end.
+        let file = Arc::new((reader, hdfs));
+        let range = range.start.min(object_size)..range.end.min(object_size);
+        let chunks = windows(range, WINDOW_BYTES, move |window| {
+            let file = Arc::clone(&file);
+            async move {
+                let read =
+                    file.0.read_range(window.start as usize, (window.end - window.start) as usize).await;
+                read.map_err(|error| failure(&error).of_read())
+            }
+        });
+        Ok(Body { chunks, object_size })
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
@@ -378,6 +404,8 @@ struct HdfsSession {
     staged: String,
     key: String,
     reduced: Option<ReducedReplication>,
+    /// Only foreground uploads count for `Files::failed_streams`.
+    priority: Priority,
     /// The NameNode ended the upload, so it does not count as a failed transfer.
     rejected: AtomicBool,
     /// Taken while a part is written; it stays away if that fails or is given up, because a writer that
@@ -402,7 +430,7 @@ impl Drop for HdfsSession {
     /// A stream that ends before its file is closed has failed: by an error, or by a call that never
     /// returned and was given up.
     fn drop(&mut self) {
-        if !*self.closed.get_mut() && !*self.rejected.get_mut() {
+        if self.priority == Priority::Foreground && !*self.closed.get_mut() && !*self.rejected.get_mut() {
             // More than the last step has no meaning.
             let more = |failed: u32| (failed < MINIMUM_FROM).then_some(failed + 1);
             let _ = self.files.failed_streams.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
@@ -438,7 +466,7 @@ impl Session for HdfsSession {
             Box::pin(writer.close()).await.map_err(|error| self.failed(&error))?;
             self.closed.store(true, Ordering::Release);
             // One step back towards all copies; from there a stream has two failures again.
-            let less = |failed: u32| failed.checked_sub(1);
+            let less = |failed: u32| failed.checked_sub(1).filter(|_| self.priority == Priority::Foreground);
             let _ = self.files.failed_streams.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
         }
         // On a second attempt only the rename may be missing. A file whose close failed or was given up is
@@ -467,5 +495,6 @@ mod tests {
         assert_eq!(one_block(0), MIB);
         assert_eq!(one_block(MIB), MIB);
         assert_eq!(one_block(MIB + 1), 2 * MIB);
+        assert_eq!(one_block(u64::MAX), MAX_BLOCK_BYTES);
     }
 }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use aquifer_runtime::Pool;
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::maybe_done;
+use futures::{FutureExt, StreamExt, stream};
 
-use super::{Backend, Orphan, Page, Read, Session};
+use super::{Backend, Body, Chunks, Orphan, Page, Read, Session, UploadPlan};
 use crate::error::AttemptError;
 use crate::store::ObjectInfo;
 
@@ -29,14 +31,9 @@ impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
         self.threads.run(async move { backend.put_new(&key, &parts, attempt).await }, || true).await
     }
 
-    async fn begin(
-        &self,
-        key: &str,
-        expected_bytes: u64,
-        attempt: u32,
-    ) -> Result<Arc<dyn Session>, AttemptError> {
+    async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
-        let begun = async move { backend.begin(&key, expected_bytes, attempt).await };
+        let begun = async move { backend.begin(&key, plan).await };
         let session = self.threads.run(begun, || true).await?;
         Ok(Arc::new(IsolatedSession { session, threads: self.threads.clone() }))
     }
@@ -44,6 +41,12 @@ impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         self.threads.run(async move { backend.read(&key, range).await }, || true).await
+    }
+
+    async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
+        let (backend, key) = (self.backend.clone(), key.to_owned());
+        let body = self.threads.run(async move { backend.download(&key, range).await }, || true).await?;
+        Ok(Body { chunks: read_ahead(body.chunks, self.threads.clone()), object_size: body.object_size })
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
@@ -84,6 +87,28 @@ impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
     fn credentials_end_ms(&self) -> Option<i64> {
         self.backend.credentials_end_ms()
     }
+}
+
+/// Polls `chunks` on `threads`, one chunk ahead of the consumer.
+fn read_ahead(chunks: Chunks, threads: Pool) -> Chunks {
+    let start = move |mut chunks: Chunks| {
+        let threads = threads.clone();
+        let next = async move { (chunks.next().await, chunks) };
+        let mut running = Box::pin(maybe_done(async move { threads.run(next, || true).await }));
+        // The first poll hands the future to the pool, where it continues by itself.
+        let _ = running.as_mut().now_or_never();
+        running
+    };
+    let first = start(chunks);
+    let ahead = stream::unfold((Some(first), start), |(running, start)| async move {
+        let mut running = running?;
+        running.as_mut().await;
+        let (chunk, rest) = running.as_mut().take_output()?;
+        let chunk = chunk?;
+        let next = chunk.is_ok().then(|| start(rest));
+        Some((chunk, (next, start)))
+    });
+    ahead.boxed()
 }
 
 /// An upload of such a store.
@@ -140,11 +165,15 @@ mod tests {
             unreachable!()
         }
 
-        async fn begin(&self, _: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
+        async fn begin(&self, _: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
             unreachable!()
         }
 
         async fn read(&self, _: &str, _: Option<Range<u64>>) -> Result<Read, AttemptError> {
+            unreachable!()
+        }
+
+        async fn download(&self, _: &str, _: Range<u64>) -> Result<Body, AttemptError> {
             unreachable!()
         }
 

@@ -8,7 +8,7 @@ use object_store::memory::InMemory;
 use object_store::{ObjectStore, PutMode};
 use parking_lot::Mutex;
 
-use super::{Backend, Orphan, Page, Read, Session, object};
+use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, object};
 use crate::error::AttemptError;
 use crate::store::ObjectInfo;
 
@@ -24,13 +24,17 @@ impl Backend for MemoryBackend {
         put_new(&self.objects, key, parts).await
     }
 
-    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
+    async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         let (objects, key) = (Arc::clone(&self.objects), key.to_owned());
         Ok(Arc::new(MemorySession { objects, key, parts: Mutex::default() }))
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         object::read(&*self.objects, key, range).await
+    }
+
+    async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
+        object::download(&*self.objects, key, range).await
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::path::Path;
-use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore, PutPayload};
+use object_store::{GetOptions, GetRange, GetResult, ObjectMeta, ObjectStore, PutPayload};
 
-use super::{Page, Read};
+use super::{Body, Page, Read};
 use crate::error::{AttemptError, ErrorKind};
 use crate::store::ObjectInfo;
 
@@ -157,31 +157,64 @@ fn chain<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (d
     std::iter::successors(Some(error), |&error| error.source())
 }
 
+/// The response to a GET.
+enum Response {
+    Found(Box<GetResult>),
+    /// The object ends before the range does.
+    TooShort {
+        object_size: u64,
+    },
+}
+
+async fn get(
+    store: &dyn ObjectStore,
+    key: &str,
+    range: Option<std::ops::Range<u64>>,
+) -> Result<Response, AttemptError> {
+    let options = GetOptions { range: range.clone().map(GetRange::Bounded), ..GetOptions::default() };
+    let failure = match store.get_opts(&path(key), options).await {
+        Ok(result) => return Ok(Response::Found(Box::new(result))),
+        Err(error) => failure(&error),
+    };
+    // A range that starts past the end is a 416, or a generic error whose source is private: look.
+    if let (Some(range), ErrorKind::Unavailable | ErrorKind::Truncated) = (range, failure.kind) {
+        let object_size = head(store, key).await?.size;
+        if range.end > object_size {
+            return Ok(Response::TooShort { object_size });
+        }
+    }
+    Err(failure)
+}
+
 /// Reads a range or everything.
 pub(crate) async fn read(
     store: &dyn ObjectStore,
     key: &str,
     range: Option<std::ops::Range<u64>>,
 ) -> Result<Read, AttemptError> {
-    let options = GetOptions { range: range.clone().map(GetRange::Bounded), ..GetOptions::default() };
-    let result = match store.get_opts(&path(key), options).await {
-        Ok(result) => result,
-        // A range that starts past the end is a 416, or a generic error whose source is private: look.
-        Err(error) => {
-            let failure = failure(&error);
-            if let (Some(range), ErrorKind::Unavailable | ErrorKind::Truncated) = (range, failure.kind) {
-                let size = head(store, key).await?.size;
-                if range.end > size {
-                    return Ok(Read { bytes: Bytes::new(), object_size: size });
-                }
-            }
-            return Err(failure);
-        }
+    let result = match get(store, key, range).await? {
+        Response::Found(result) => result,
+        Response::TooShort { object_size } => return Ok(Read { bytes: Bytes::new(), object_size }),
     };
     let object_size = result.meta.size;
     // A file is read by one call on a blocking thread; the stream would take one per 8 KiB.
     let bytes = result.bytes().await.map_err(|error| failure(&error))?;
     Ok(Read { bytes, object_size })
+}
+
+/// Requests a range, and leaves its bytes in the connection until they are polled.
+pub(crate) async fn download(
+    store: &dyn ObjectStore,
+    key: &str,
+    range: std::ops::Range<u64>,
+) -> Result<Body, AttemptError> {
+    Ok(match get(store, key, Some(range)).await? {
+        Response::Found(result) => {
+            let object_size = result.meta.size;
+            Body { chunks: result.into_stream().map_err(|error| failure(&error)).boxed(), object_size }
+        }
+        Response::TooShort { object_size } => Body { chunks: futures::stream::empty().boxed(), object_size },
+    })
 }
 
 pub(crate) async fn head(store: &dyn ObjectStore, key: &str) -> Result<ObjectInfo, AttemptError> {

@@ -18,7 +18,7 @@ use object_store::{HeaderValue, MultipartId, ObjectStore, PutMode, RetryConfig};
 use parking_lot::Mutex;
 use url::Url;
 
-use super::{Backend, Orphan, Page, Read, Session, object};
+use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, object};
 use crate::error::{AttemptError, ErrorKind};
 use crate::options::S3Options;
 use crate::store::ObjectInfo;
@@ -155,7 +155,7 @@ impl Backend for S3Backend {
         put.await.map(drop).map_err(|error| object::failure(&error))
     }
 
-    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
+    async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         let path = object::path(&self.full(key));
         let id = self.bucket.create_multipart(&path).await.map_err(|error| object::failure(&error))?;
         Ok(Arc::new(S3Session { bucket: Arc::clone(&self.bucket), path, id, parts: Mutex::default() }))
@@ -163,6 +163,10 @@ impl Backend for S3Backend {
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         object::read(&*self.bucket, &self.full(key), range).await
+    }
+
+    async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
+        object::download(&*self.bucket, &self.full(key), range).await
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {

@@ -10,13 +10,15 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::time::sleep_until;
 
-use super::{Backend, Orphan, Page, Read, Session};
+use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, windows};
 use crate::error::{AttemptError, ErrorKind};
-use crate::simulated::{SimulatedOutcome, SimulatedStore, Write};
+use crate::simulated::{Request, SimulatedOutcome, SimulatedStore, Write};
 use crate::store::ObjectInfo;
 
 /// Objects in one page of a listing, as with S3.
 const PAGE: usize = 1000;
+/// The size of the chunks of a download. A fault can interrupt it before each chunk.
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The store as one process reaches it.
 #[derive(Debug)]
@@ -31,8 +33,8 @@ impl SimulatedBackend {
     }
 
     /// A request that only reads: waits as long as the answer takes.
-    async fn ask(&self) -> Result<(), AttemptError> {
-        match self.store.request(self.process) {
+    async fn ask(&self, request: Request) -> Result<(), AttemptError> {
+        match self.store.request(self.process, request) {
             SimulatedOutcome::Refused(kind) => Err(AttemptError::none(kind, "simulated refusal")),
             SimulatedOutcome::Silent => pending().await,
             SimulatedOutcome::Arrives { at, answered } => {
@@ -42,8 +44,8 @@ impl SimulatedBackend {
         }
     }
 
-    async fn write(&self, write: Write) -> Result<(), AttemptError> {
-        match self.store.request(self.process) {
+    async fn write(&self, request: Request, write: Write) -> Result<(), AttemptError> {
+        match self.store.request(self.process, request) {
             SimulatedOutcome::Refused(kind) => Err(AttemptError::none(kind, "simulated refusal")),
             SimulatedOutcome::Silent => pending().await,
             SimulatedOutcome::Arrives { at, answered } => {
@@ -60,6 +62,16 @@ impl SimulatedBackend {
     }
 }
 
+fn length(parts: &[Bytes]) -> usize {
+    parts.iter().map(Bytes::len).sum()
+}
+
+fn put(key: &str, parts: &[Bytes]) -> Write {
+    let mut bytes = BytesMut::with_capacity(length(parts));
+    parts.iter().for_each(|part| bytes.extend_from_slice(part));
+    Write::Put { key: key.to_owned(), bytes: bytes.freeze() }
+}
+
 fn not_found(key: &str) -> AttemptError {
     AttemptError::none(ErrorKind::NotFound, format!("no object {key}"))
 }
@@ -67,50 +79,69 @@ fn not_found(key: &str) -> AttemptError {
 #[async_trait]
 impl Backend for SimulatedBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
-        let mut bytes = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
-        parts.iter().for_each(|part| bytes.extend_from_slice(part));
-        self.write(Write::Put { key: key.to_owned(), bytes: bytes.freeze() }).await
+        self.write(Request::Put { bytes: length(parts) }, put(key, parts)).await
     }
 
-    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
-        self.ask().await?;
+    async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
+        self.ask(Request::Other).await?;
         let backend = Self::new(self.store.clone(), self.process);
         Ok(Arc::new(SimulatedSession { backend, key: key.to_owned(), parts: Mutex::default() }))
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
-        self.ask().await?;
+        self.ask(Request::Get).await?;
         let (bytes, _) = self.store.object(key).ok_or_else(|| not_found(key))?;
         let object_size = bytes.len() as u64;
         let range = range.unwrap_or(0..object_size);
         let (start, end) = (range.start.min(object_size) as usize, range.end.min(object_size) as usize);
+        self.store.count_read(end - start);
         Ok(Read { bytes: bytes.slice(start..end), object_size })
     }
 
+    async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
+        self.ask(Request::Get).await?;
+        let (bytes, _) = self.store.object(key).ok_or_else(|| not_found(key))?;
+        let object_size = bytes.len() as u64;
+        let (store, process) = (self.store.clone(), self.process);
+        let range = range.start.min(object_size)..range.end.min(object_size);
+        let chunks = windows(range, CHUNK_BYTES, move |window| {
+            let (store, chunk) = (store.clone(), bytes.slice(window.start as usize..window.end as usize));
+            async move {
+                match store.transfer(process) {
+                    Some(true) => store.count_read(chunk.len()),
+                    Some(false) => return Err(AttemptError::none(ErrorKind::Unavailable, "simulated reset")),
+                    None => pending().await,
+                }
+                Ok(chunk)
+            }
+        });
+        Ok(Body { chunks, object_size })
+    }
+
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
-        self.ask().await?;
+        self.ask(Request::Other).await?;
         let (bytes, modified_ms) = self.store.object(key).ok_or_else(|| not_found(key))?;
         Ok(ObjectInfo { key: key.to_owned(), size: bytes.len() as u64, modified_ms })
     }
 
     async fn delete(&self, key: &str) -> Result<(), AttemptError> {
-        self.write(Write::Delete { key: key.to_owned() }).await
+        self.write(Request::Delete, Write::Delete { key: key.to_owned() }).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Page, AttemptError> {
-        self.ask().await?;
-        let mut objects = self.store.list(prefix, after);
+        self.ask(Request::List).await?;
+        let mut objects = self.store.list(prefix, after, PAGE + 1);
         let more = objects.len() > PAGE;
         objects.truncate(PAGE);
         Ok(Page { objects, more })
     }
 
     async fn orphans(&self, _key: Option<&str>, _before_ms: i64) -> Result<Vec<Orphan>, AttemptError> {
-        self.ask().await.map(|()| Vec::new())
+        self.ask(Request::List).await.map(|()| Vec::new())
     }
 
     async fn remove_orphan(&self, _orphan: &Orphan) -> Result<(), AttemptError> {
-        self.ask().await
+        self.ask(Request::Other).await
     }
 }
 
@@ -129,14 +160,14 @@ impl Session for SimulatedSession {
     }
 
     async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), AttemptError> {
-        self.backend.ask().await?;
+        self.backend.ask(Request::Put { bytes: length(pieces) }).await?;
         self.parts.lock().insert(index, pieces.to_vec());
         Ok(())
     }
 
     async fn complete(&self) -> Result<(), AttemptError> {
         let parts: Vec<Bytes> = self.parts.lock().values().flatten().cloned().collect();
-        self.backend.put_new(&self.key, &parts, 0).await
+        self.backend.write(Request::Other, put(&self.key, &parts)).await
     }
 
     async fn abort(&self) -> Result<(), AttemptError> {

@@ -123,6 +123,29 @@ async fn an_answer_that_is_cut_off_is_read_again() {
 }
 
 #[tokio::test]
+async fn a_download_resumes_at_its_position() {
+    let Some(site) = site().await else { return };
+    let whole = pattern(1, 3 << 20);
+    site.store.put_new("resumed", vec![whole.clone()]).await.expect("it is new");
+    // There are more interruptions than one read has attempts, because each read starts counting again.
+    site.proxy.inject(1, "GET", "/resumed", Fault::Answer(503, "SlowDown"));
+    site.proxy.inject(6, "GET", "/resumed", Fault::Truncate(270_001));
+    site.proxy.inject(1, "GET", "/resumed", Fault::Hang);
+    let mut download = site.store.download("resumed", 1000..3_001_000);
+    for start in (1000..3_001_000).step_by(100_000) {
+        let read = download.read(100_000).await.expect("it resumes");
+        assert!(read == whole.slice(start..start + 100_000), "{start}");
+    }
+    assert_eq!(site.proxy.heal(), 0);
+
+    site.proxy.inject(4, "GET", "/resumed", Fault::Truncate(10));
+    let mut download = site.store.download("resumed", 0..1000);
+    let error = download.read(1000).await.expect_err("every response is cut off");
+    assert_eq!((error.kind, error.effect, error.attempts), (ErrorKind::Unavailable, Effect::None, 4));
+    assert!(download.read(1000).await.expect("a failed read can be repeated") == whole.slice(..1000));
+}
+
+#[tokio::test]
 async fn a_lost_answer_of_a_put_is_resolved_by_looking() {
     let Some(site) = site().await else { return };
     site.proxy.inject(1, "PUT", "/lost", Fault::LoseReply);

@@ -17,12 +17,14 @@ use parking_lot::Mutex;
 
 use self::root::Root;
 use self::staged::{Sealed, Staged};
-use super::{Backend, Orphan, Page, Read, Session, object};
+use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, object, windows};
 use crate::error::{AttemptError, ErrorKind};
 use crate::store::ObjectInfo;
 
 /// Reads from this size on pass the page cache by.
 const DIRECT_READ_BYTES: u64 = 128 << 10;
+/// The size of one read of a download.
+const WINDOW_BYTES: u64 = 1 << 20;
 
 /// A directory. An object is written beside its place under a name with `#`, synced, linked to its own
 /// name, which fails if that exists, and the directory is synced.
@@ -87,7 +89,7 @@ impl Backend for FileBackend {
         .await
     }
 
-    async fn begin(&self, key: &str, _: u64, _: u32) -> Result<Arc<dyn Session>, AttemptError> {
+    async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         self.check_root().await?;
         let (staged, buffers) = (self.staged(key), self.buffers.clone());
         let path = staged.clone();
@@ -106,6 +108,16 @@ impl Backend for FileBackend {
             range => object::read(&self.files, key, range).await,
         };
         self.unless_away(read).await
+    }
+
+    async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
+        let object_size = self.head(key).await?.size;
+        let (path, buffers) = (self.place(key), self.buffers.clone());
+        let chunks = windows(range, WINDOW_BYTES, move |window| {
+            let (path, buffers) = (path.clone(), buffers.clone());
+            blocking(move || direct::read(&path, window, &buffers).map(|(bytes, _)| bytes))
+        });
+        Ok(Body { chunks, object_size })
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
@@ -162,7 +174,10 @@ impl Backend for FileBackend {
         let (root, only) = (self.root.path().to_owned(), key.map(str::to_owned));
         blocking(move || {
             let mut orphans = Vec::new();
-            walk(&root, &root, &mut |handle, metadata| {
+            // A file is staged in the directory of its key.
+            let directory = only.as_deref().and_then(|key| key.rsplit_once('/'));
+            let directory = directory.map_or_else(|| root.clone(), |(directory, _)| root.join(directory));
+            walk(&root, &directory, &mut |handle, metadata| {
                 let Some(key) = key_of_staged(&handle).map(str::to_owned) else { return };
                 if modified_ms(metadata) < before_ms && only.as_ref().is_none_or(|only| *only == key) {
                     orphans.push(Orphan { key, handle });

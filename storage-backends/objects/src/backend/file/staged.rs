@@ -12,6 +12,9 @@ use super::direct;
 
 /// Bytes of one write.
 const CHUNK: usize = 1 << 20;
+/// A large file is synced in steps of this size. One sync at its end could stall a WAL on the same disk, because the device's cache,
+/// or the page cache where direct I/O is unavailable, would have to be written all at once.
+const SYNC_BYTES: u64 = 64 << 20;
 
 /// A file under a temporary name. Dropped without [`publish`](Self::publish), it stays for a sweep.
 #[derive(Debug)]
@@ -46,6 +49,9 @@ impl Staged {
             part = later;
             if self.buffer.len() == CHUNK {
                 self.write_buffer()?;
+                if self.written.is_multiple_of(SYNC_BYTES) {
+                    self.file.sync_data()?;
+                }
             }
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! What every store promises: one list of cases, run against each of them.
 
 mod create;
+mod downloads;
 mod lists;
 mod ranges;
 mod uploads;
@@ -68,11 +69,14 @@ pub(crate) async fn run(subject: &Subject) {
         ranges::a_range_past_the_end_is_an_error,
         ranges::an_empty_range_is_refused,
         ranges::a_read_larger_than_the_limit_goes_alone,
+        downloads::a_download_is_one_request,
+        downloads::a_download_stays_within_its_range_and_its_object,
         lists::a_listing_is_whole_and_in_order,
         lists::a_prefix_is_of_whole_segments,
         uploads::a_streamed_object_appears_whole_at_the_end,
         uploads::a_streamed_object_may_be_empty_or_small,
         uploads::a_stream_is_held_in_bounded_memory,
+        uploads::a_background_upload_appears_whole,
         uploads::a_stream_never_replaces_an_object,
         uploads::of_racing_streams_one_wins,
         uploads::an_aborted_stream_leaves_nothing,

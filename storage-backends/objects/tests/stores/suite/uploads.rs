@@ -112,3 +112,12 @@ pub(crate) async fn a_crashed_stream_is_swept_when_it_is_old(subject: &Subject) 
     assert_eq!(swept.removed, u64::from(subject.orphans == Orphans::All));
     store.discard("upload/swept").await.expect("it goes, or has gone");
 }
+
+pub(crate) async fn a_background_upload_appears_whole(subject: &Subject) {
+    let (store, whole) = (&subject.store, pattern(8, 11 * MIB + 1));
+    let mut upload =
+        store.background_upload("upload/background", whole.len() as u64).await.expect("it begins");
+    upload.write(whole.clone()).await.expect("it is taken");
+    upload.finish().await.expect("it is new");
+    assert!(store.get("upload/background").await.expect("it is there") == whole);
+}
