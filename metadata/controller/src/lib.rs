@@ -24,7 +24,7 @@ mod rebalance;
 mod stopping;
 
 pub use balance::{MAX_MOVES_PER_ROUND, balance};
-pub use duties::{Duty, MAX_DELETES_PER_ROUND, Policy, due, next_due_ms};
+pub use duties::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search, next_due_ms};
 pub use evacuation::evacuate;
 pub use liveness::Liveness;
 pub use mirrors::{MIRROR_SLOTS, may_mirror, mirror_brokers, mirrors, mirrors_at_least, racks, successors};

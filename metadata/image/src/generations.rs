@@ -95,6 +95,13 @@ impl Image {
 
     /// The objects that the store must have, newest first.
     pub fn newest_stored(&self) -> impl Iterator<Item = ObjectId> {
-        self.objects.keys().rev().copied().filter(|id| self.is_stored(*id))
+        let committed =
+            self.objects.iter().rev().filter(|(_, state)| matches!(state, ObjectState::Committed { .. }));
+        committed.map(|(id, _)| *id).filter(|id| self.parked(*id).is_none())
+    }
+
+    /// The number of committed objects, including those in the spool.
+    pub fn committed_object_count(&self) -> usize {
+        self.objects.len() - self.prepared.len() - self.marked.len()
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aquifer_client::{MetadataClient, ProposeError};
-use aquifer_image::{AdoptStore, Image, ObjectState, Outcome};
+use aquifer_image::{AdoptStore, Image, Outcome};
 use aquifer_objects::{Effect, ErrorKind, Operation, Store, StoreError};
 use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, StoreId};
 use bytes::Bytes;
@@ -280,8 +280,7 @@ impl StoreCheck<'_> {
         let id = match id.filter(|_| may_mark) {
             Some(id) if self.adopt(id).await? == id => id,
             _ => {
-                let committed = |state: &ObjectState| matches!(state, ObjectState::Committed { .. });
-                let objects = image.objects().filter(|(_, state)| committed(state)).count() as u64;
+                let objects = image.committed_object_count() as u64;
                 let (store, cluster) = (self.store.url().to_owned(), cluster.to_string());
                 return Err(OpenError::BlankStore { store, marker: MARKER, cluster, objects }.into());
             }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use aquifer_controller::{Duty, Policy, due};
+use aquifer_controller::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search};
 use aquifer_image::{Command, Image, ObjectState};
 use aquifer_objects::{StoreError, VERSIONING_ADVICE};
 use aquifer_types::ObjectId;
@@ -20,8 +20,6 @@ use crate::{fence, generation, marker, outage};
 
 /// Deletions in flight at once.
 const DELETES_IN_FLIGHT: usize = 8;
-/// Folders that are listed at a time in search of objects that the metadata does not know: a million ids.
-const FOLDERS_PER_LOOK: u64 = 1_000;
 /// Objects smaller than this are never rewritten.
 const MOSTLY_UNUSED_FROM_BYTES: u64 = 64 << 10;
 /// Checkpoints are written again if less than this share of their object is referenced, in percent.
@@ -32,7 +30,6 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
     let stop = shared.stop.clone();
     let sweeping = async {
         let mut next_leftovers = Instant::now() + shared.config.leftover_interval;
-        let mut below = None;
         let mut keeps_versions = warn_of_versioning(&shared, false).await;
         loop {
             sleep(shared.config.sweep_interval).await;
@@ -57,9 +54,8 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
                 if let Err(error) = shared.store.sweep(shared.config.prepared_limit, is_ours).await {
                     warn!(%error, "could not clean up incomplete uploads; retrying later");
                 }
-                match remove_orphans(&shared, below).await {
-                    Ok(left) => below = left,
-                    Err(error) => warn!(%error, "could not delete orphaned objects; retrying later"),
+                if let Err(error) = remove_orphans(&shared).await {
+                    warn!(%error, "could not delete orphaned objects; retrying later");
                 }
             }
         }
@@ -88,40 +84,64 @@ async fn expire(shared: &Shared) {
 
 fn duties(shared: &Shared) -> Vec<Duty> {
     let policy = Policy { removal_delay_ms: shared.config.removal_delay_ms };
-    due(&shared.metadata.image(), &policy, shared.clock.wall_ms())
+    due(&shared.metadata.image(), &policy, shared.node, shared.clock.wall_ms())
 }
 
-/// Performs the deletions that are due.
+/// Performs this broker's share of the deletions that are due, until none is left or the store fails.
 pub(crate) async fn round(shared: &Shared) {
-    for duty in duties(shared) {
-        match duty {
-            Duty::Propose(command) => propose(shared, command).await,
-            Duty::DeleteObjects(objects) => {
-                let deleted = delete(shared, objects).await;
-                if !deleted.is_empty() {
-                    shared.gauges.objects_deleted.fetch_add(deleted.len() as u64, Ordering::Relaxed);
-                    propose(shared, Duty::deleted(deleted)).await;
+    let mut continues = true;
+    while std::mem::take(&mut continues) {
+        for duty in duties(shared) {
+            match duty {
+                Duty::Propose(command) => propose(shared, command).await,
+                Duty::DeleteObjects(objects) => {
+                    continues = delete_marked(shared, objects).await >= MAX_DELETES_PER_ROUND / 2;
                 }
             }
         }
     }
 }
 
-/// Deletes objects that the metadata does not know. A PUT may take effect after its object was given up and deleted, for example if the
-/// process was suspended for hours. One broker does this for all of them, a part of the store at a time, the newest objects first. It
-/// begins below the folder `below`, or at the end, and gives the folder where the next search goes on. It also removes folders
-/// that will stay empty, as HDFS limits their number.
-async fn remove_orphans(shared: &Shared, below: Option<u64>) -> Result<Option<u64>, StoreError> {
-    let image = shared.metadata.image();
-    let first = image.brokers().find(|broker| broker.fenced.is_none());
-    if first.is_none_or(|broker| broker.node != shared.node) {
-        return Ok(None);
+/// Deletes objects from the store and then from the metadata, and removes the folders that this leaves empty. Returns the number of
+/// objects that are gone from both.
+async fn delete_marked(shared: &Shared, objects: Vec<ObjectId>) -> usize {
+    let mut deleted = delete(shared, objects).await;
+    if deleted.is_empty() {
+        return 0;
     }
+    shared.gauges.objects_deleted.fetch_add(deleted.len() as u64, Ordering::Relaxed);
+    propose(shared, Duty::deleted(deleted.clone())).await;
+    // If several brokers empty a folder together, the one whose entry is applied last finds it unused.
+    let image = shared.metadata.image();
+    deleted.retain(|object| image.object(*object).is_none());
+    let mut folders: Vec<_> = deleted.iter().map(|object| object.get() / OBJECTS_PER_FOLDER).collect();
+    folders.sort_unstable();
+    folders.dedup();
+    for folder in folders.into_iter().filter(|folder| is_unused_folder(&image, *folder)) {
+        if let Err(error) = shared.store.remove_empty_folder(&object_folder(folder)).await {
+            debug!(%error, "could not remove an empty folder; the search for orphaned objects will retry");
+            break;
+        }
+    }
+    deleted.len()
+}
+
+/// Whether all ids of a folder have been assigned and removed again, so that no object will be written to it.
+fn is_unused_folder(image: &Image, folder: u64) -> bool {
+    let mut ids = folder * OBJECTS_PER_FOLDER..(folder + 1) * OBJECTS_PER_FOLDER;
+    ids.end <= image.next_object().get() && ids.all(|id| image.object(ObjectId(id)).is_none())
+}
+
+/// Deletes objects that the metadata does not know, in this broker's share of the folders. A PUT may take effect after its object was
+/// given up and deleted, for example if the process was suspended for hours. It also removes folders that will stay empty, as HDFS
+/// limits their number.
+async fn remove_orphans(shared: &Shared) -> Result<(), StoreError> {
+    let image = shared.metadata.image();
     // Ids are given out once and in order: one that this image knew and knows no more never comes back.
     let known = image.next_object().get();
-    let end = below.unwrap_or_else(|| known.div_ceil(OBJECTS_PER_FOLDER));
-    let begin = end.saturating_sub(FOLDERS_PER_LOOK);
-    for folder in (begin..end).rev() {
+    let interval_ms = shared.config.leftover_interval.as_millis().max(1) as u64;
+    let search = shared.clock.wall_ms().unsigned_abs() / interval_ms;
+    for folder in folders_to_search(&image, shared.node, known.div_ceil(OBJECTS_PER_FOLDER), search) {
         let stored = shared.store.list(&object_folder(folder)).await?;
         let ids = stored.iter().filter_map(|object| object_of(&object.key));
         let strays: Vec<_> = ids.filter(|id| id.get() < known && image.object(*id).is_none()).collect();
@@ -130,12 +150,11 @@ async fn remove_orphans(shared: &Shared, below: Option<u64>) -> Result<Option<u6
             info!(deleted, folder, "deleted orphaned objects that the metadata no longer references");
             shared.gauges.objects_deleted.fetch_add(deleted as u64, Ordering::Relaxed);
         }
-        let mut ids = folder * OBJECTS_PER_FOLDER..(folder + 1) * OBJECTS_PER_FOLDER;
-        if stored.is_empty() && ids.end <= known && ids.all(|id| image.object(ObjectId(id)).is_none()) {
+        if stored.is_empty() && is_unused_folder(&image, folder) {
             shared.store.remove_empty_folder(&object_folder(folder)).await?;
         }
     }
-    Ok((begin > 0).then_some(begin))
+    Ok(())
 }
 
 /// Asks for new checkpoints where the newest one keeps a large object of which nearly all is deleted. Otherwise a partition that is no
@@ -183,7 +202,14 @@ async fn delete(shared: &Shared, objects: Vec<ObjectId>) -> Vec<ObjectId> {
     let allowed = objects.into_iter().take_while(|_| shared.fence.allows_deletion());
     let deletions = allowed.map(|object| async move {
         let key = object_key(object);
-        match shared.store.discard(&key).await {
+        // Only an upload that was never committed is likely to have left parts behind. The periodic cleanup finds all others.
+        let was_committed = matches!(
+            shared.metadata.image().object(object),
+            Some(ObjectState::Marked { commit: Some(_), .. })
+        );
+        let deleted =
+            if was_committed { shared.store.delete(&key).await } else { shared.store.discard(&key).await };
+        match deleted {
             Ok(()) => {
                 shared.cold.forget(object);
                 debug!(key, "deleted an object");

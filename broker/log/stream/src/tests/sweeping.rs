@@ -239,6 +239,34 @@ async fn a_stream_that_moved_away_does_not_hold_up_the_retention_of_others() {
     world.stop(node).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_backlog_of_deletions_is_cleared_without_pauses_and_its_folders_are_removed_with_it() {
+    let mut world = World::new(70).await;
+    let simulated = aquifer_objects::SimulatedStore::new(
+        70,
+        aquifer_objects::StoreFaults::default(),
+        world.clock.clone(),
+    );
+    world.store = simulated.attach(&StoreOptions::default(), world.clock.clone(), Random::seeded(70)).0;
+    let node = world.start().await;
+    let (broker, broker_epoch) = node.streams.registration();
+    let now_ms = world.clock.wall_ms();
+    let prepare = PrepareObjects { node: broker, broker_epoch, count: 3_500, now_ms, time_limit_ms: 1_000 };
+    node.metadata.propose(prepare).await.expect("prepared");
+    world.hand.advance(2_000);
+    crate::sweep::round(&node.streams.0).await;
+    assert_eq!(node.metadata.image().marked_count(), 3_500);
+
+    // The metrics count the removal of a folder as a deletion.
+    let deletes = || world.store.metrics().operations[aquifer_objects::Operation::Delete as usize].attempts;
+    let before = deletes() - simulated.traffic().deletes;
+    world.hand.advance(600_000);
+    crate::sweep::round(&node.streams.0).await;
+    assert_eq!(node.metadata.image().marked_count(), 0);
+    assert_eq!(deletes() - simulated.traffic().deletes - before, 3);
+    world.stop(node).await;
+}
+
 /// HDFS limits how many folders there may be beside each other.
 #[tokio::test(start_paused = true)]
 async fn a_folder_goes_when_its_objects_have_gone_and_no_more_can_come() {
