@@ -19,6 +19,7 @@
 //! ranges of a stream.
 
 mod apply;
+mod backlog;
 mod check;
 mod codec;
 mod command;

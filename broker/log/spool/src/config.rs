@@ -5,6 +5,12 @@ use serde::{Deserialize, Serialize};
 const LARGEST_DEFAULT_BYTES: u64 = 256 << 30;
 /// Number of full WALs that the reserve holds: a rolling restart of three brokers, which all use the same spools, and one more failure.
 const RESERVED_TAKEOVERS: u64 = 4;
+/// The lowest default of `wal.spool.max.ranges`.
+const MIN_DEFAULT_RANGES: u64 = 1_000_000;
+/// Twice the ranges that are waiting to be merged on a broker with 2 000 written partitions.
+const RANGES_PER_BROKER: u64 = 500_000;
+/// Merging makes the ranges of spooled objects at least this large.
+const MERGED_RANGE_BYTES: u64 = 4_000_000;
 
 options! {
     /// The settings of a broker's spool.
@@ -19,7 +25,8 @@ options! {
         pub size_bytes: Option<u64> = ours("wal.spool.size", Kind::Bytes { min: 0, max: i64::MAX }),
         /// The maximum number of ranges in all spooled objects of the cluster. An object has one range for each partition that it
         /// contains, and each range uses about 100 bytes of memory on every node. At this limit, the spool is treated as full.
-        pub max_ranges: u64 = ours("wal.spool.max.ranges", Kind::Int { min: 1_000, max: i64::MAX }).default("1000000"),
+        /// Default: for each broker in the cluster, 500 000 plus 250 000 per TB of `wal.spool.size`, and at least 1 000 000 in total.
+        pub max_ranges: Option<u64> = ours("wal.spool.max.ranges", Kind::Int { min: 1_000, max: i64::MAX }),
     } and {
         /// Objects leave this much of the file system free: the metadata may lie on it too.
         pub free_bytes: u64 = 1 << 30,
@@ -49,6 +56,12 @@ impl SpoolConfig {
     pub(crate) fn limit_bytes(&self, room_bytes: u64) -> u64 {
         self.size_bytes.unwrap_or((room_bytes / 2).min(LARGEST_DEFAULT_BYTES))
     }
+
+    /// The maximum number of spooled ranges in a cluster of `brokers`, whose spools are assumed to have `limit_bytes` each.
+    pub(crate) fn range_limit(&self, brokers: u64, limit_bytes: u64) -> u64 {
+        let per_broker = RANGES_PER_BROKER + limit_bytes / MERGED_RANGE_BYTES;
+        self.max_ranges.unwrap_or(brokers.saturating_mul(per_broker).max(MIN_DEFAULT_RANGES))
+    }
 }
 
 #[cfg(test)]
@@ -61,5 +74,13 @@ mod tests {
         assert_eq!(sizes, [20 << 30, 256 << 30]);
         let given = SpoolConfig { size_bytes: Some(1 << 40), ..SpoolConfig::default() };
         assert_eq!(given.limit_bytes(4 << 40), 1 << 40);
+    }
+
+    #[test]
+    fn the_range_limit_grows_with_the_cluster_unless_it_is_given() {
+        let limits = [1, 3, 30].map(|brokers| SpoolConfig::default().range_limit(brokers, 1_000_000_000_000));
+        assert_eq!(limits, [1_000_000, 2_250_000, 22_500_000]);
+        let given = SpoolConfig { max_ranges: Some(5_000), ..SpoolConfig::default() };
+        assert_eq!(given.range_limit(30, 1 << 40), 5_000);
     }
 }

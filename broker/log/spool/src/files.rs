@@ -2,7 +2,7 @@
 //!
 //! A file is written under a temporary name, and gets its own once all of it is synced. It never changes after that.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, Range};
 use std::path::PathBuf;
 use std::pin::pin;
@@ -82,6 +82,8 @@ struct Inner {
 #[derive(Debug, Default)]
 struct State {
     entries: BTreeMap<Key, Entry>,
+    /// The objects whose replicas were written or changed their condition since [`SpoolFiles::take_changed`].
+    changed: BTreeSet<ObjectId>,
     /// Size of all files, those that are being written included.
     used_bytes: u64,
     /// The one that was used last is at the back.
@@ -93,6 +95,12 @@ struct State {
 }
 
 impl State {
+    fn note_change(&mut self, key: Key) {
+        if let Key::Whole(object) = key {
+            self.changed.insert(object);
+        }
+    }
+
     fn take(&mut self, key: Key) -> Option<Entry> {
         self.open.retain(|(other, _)| *other != key);
         let entry = self.entries.remove(&key)?;
@@ -145,8 +153,9 @@ impl SpoolFiles {
         self.0.limit_bytes
     }
 
-    pub(crate) fn max_ranges(&self) -> u64 {
-        self.0.config.max_ranges
+    /// `wal.spool.max.ranges` in a cluster with this many brokers.
+    pub(crate) fn max_ranges(&self, brokers: u64) -> u64 {
+        self.0.config.range_limit(brokers, self.0.limit_bytes)
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {
@@ -177,6 +186,20 @@ impl SpoolFiles {
     /// Whether there is a copy in which no damage was found.
     pub(crate) fn has(&self, key: Key) -> bool {
         self.state().entries.get(&key).is_some_and(|entry| entry.damaged.is_none())
+    }
+
+    /// All objects of which it has a replica, intact or not.
+    pub(crate) fn replicas(&self) -> Vec<ObjectId> {
+        let whole = |key: &Key| match key {
+            Key::Whole(object) => Some(*object),
+            Key::Excerpt(_) => None,
+        };
+        self.state().entries.keys().map_while(whole).collect()
+    }
+
+    /// The objects whose replicas were written, or found to be damaged or intact, since the last call.
+    pub(crate) fn take_changed(&self) -> BTreeSet<ObjectId> {
+        std::mem::take(&mut self.state().changed)
     }
 
     /// The objects after `after` of which it has an intact excerpt, in order, and at most `most` of them.
@@ -231,8 +254,7 @@ impl SpoolFiles {
             read => read,
         };
         if let Err(FileError::Damaged(reason)) = &read
-            && let Some(entry) = self.state().entries.get_mut(&key)
-            && entry.damaged.replace(Instant::now()).is_none()
+            && self.found_damaged(key)
         {
             let path = self.path().join(key.to_string());
             error!(path = %path.display(), reason, "a spool replica is damaged; check the disk of wal.dir");
@@ -279,18 +301,35 @@ impl SpoolFiles {
         Ok(file)
     }
 
-    /// Notes that all of a copy was read without damage.
-    pub(crate) fn found_intact(&self, key: Key) {
-        self.state().entries.entry(key).and_modify(|entry| entry.damaged = None);
+    /// Notes that a copy is damaged. Returns whether it was considered intact until now.
+    fn found_damaged(&self, key: Key) -> bool {
+        let mut state = self.state();
+        state.note_change(key);
+        state.entries.get_mut(&key).is_some_and(|entry| entry.damaged.replace(Instant::now()).is_none())
     }
 
-    /// Removes the copies that are not `needed`.
-    pub(crate) async fn retain(&self, needed: impl Fn(Key) -> bool) {
-        let keys: Vec<Key> = self.state().entries.keys().copied().collect();
-        for key in keys.into_iter().filter(|key| !needed(*key)) {
-            if self.state().take(key).is_some() {
-                self.remove(&key.to_string()).await;
+    /// Notes that all of a copy was read without damage.
+    pub(crate) fn found_intact(&self, key: Key) {
+        let mut state = self.state();
+        state.note_change(key);
+        state.entries.entry(key).and_modify(|entry| entry.damaged = None);
+    }
+
+    /// Removes the excerpts that are not `needed`.
+    pub(crate) async fn retain_excerpts(&self, needed: impl Fn(ObjectId) -> bool) {
+        let keys: Vec<Key> =
+            self.state().entries.range(Key::Excerpt(ObjectId(0))..).map(|(key, _)| *key).collect();
+        for key in keys {
+            if matches!(key, Key::Excerpt(object) if !needed(object)) {
+                self.discard(key).await;
             }
+        }
+    }
+
+    /// Removes a copy, if it exists.
+    pub(crate) async fn discard(&self, key: Key) {
+        if self.state().take(key).is_some() {
+            self.remove(&key.to_string()).await;
         }
     }
 
@@ -350,6 +389,7 @@ impl NewFile {
         state.take(self.key);
         state.used_bytes += file.length();
         state.entries.insert(self.key, Entry::new(file.length()));
+        state.note_change(self.key);
         state.keep_open(self.key, file);
         Ok(())
     }

@@ -19,6 +19,7 @@ mod config;
 mod content;
 mod files;
 mod handover;
+mod inventory;
 mod page;
 mod placement;
 mod remote;

@@ -116,7 +116,7 @@ impl Spool {
                 return Err(MissingCopies { path: files.path(), objects });
             }
             // Metadata that were restored from a backup give these ids out again.
-            files.retain(|key| !matches!(key, Key::Excerpt(object) if object >= image.next_object())).await;
+            files.retain_excerpts(|object| object < image.next_object()).await;
         }
         let (tell, status) = watch::channel(SpoolStatus::default());
         let spool = Self { parts: Arc::new(parts), status };
@@ -382,11 +382,7 @@ impl Spool {
     /// Removes this broker's excerpts that are not `needed` by this image, unless their objects may still be committed.
     pub async fn retain_excerpts(&self, image: &Image, needed: impl Fn(ObjectId) -> bool) {
         let Some(files) = &self.parts.files else { return };
-        let stays = |key| match key {
-            Key::Excerpt(object) => needed(object) || may_be_committed(image, object),
-            Key::Whole(_) => true,
-        };
-        files.retain(stays).await;
+        files.retain_excerpts(|object| needed(object) || may_be_committed(image, object)).await;
     }
 
     fn keepers(&self, image: &Image, object: ObjectId) -> Vec<NodeId> {

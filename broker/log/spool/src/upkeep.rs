@@ -10,20 +10,22 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_disk::DeviceFailure;
 use aquifer_image::{DropCopies, Image, MAX_OBJECTS_PER_COMMAND, ObjectState, Parked};
 use aquifer_runtime::{Backoff, OnEnd};
 use aquifer_types::{NodeId, ObjectId};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, warn};
 
 use crate::content::Key;
+use crate::inventory::Inventory;
 use crate::placement::{self, COPIES};
-use crate::spool::may_be_committed;
-use crate::status::Observer;
+use crate::status::{Capacity, Observer};
 use crate::{Quota, Spool, SpoolFiles, SpoolParts, SpoolStatus};
 
 /// Interval between two looks.
@@ -38,40 +40,46 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Starts the tasks. They end with their group.
 pub(crate) fn start(spool: &Spool, status: watch::Sender<SpoolStatus>) {
     let tasks = &spool.parts.tasks;
-    let (looking, stopping) = (spool.clone(), tasks.stopping().clone());
+    let inventory = Arc::new(Mutex::new(Inventory::new(spool.parts.node)));
+    let (looking, updated, stopping) = (spool.clone(), Arc::clone(&inventory), tasks.stopping().clone());
     // As for the WAL: a broker whose disk has failed must not count as a holder.
     tasks.spawn("spool-upkeep", OnEnd::StopGroup, async move {
-        stopping.run_until_cancelled(look_after(looking, status)).await.map_or(Ok(()), Err)
+        stopping.run_until_cancelled(look_after(looking, &updated, status)).await.map_or(Ok(()), Err)
     });
     if let Some(files) = spool.parts.files.clone() {
         let (repairing, stopping) = (spool.clone(), tasks.stopping().clone());
         tasks.spawn("spool-repair", OnEnd::StopGroup, async move {
-            stopping.run_until_cancelled(repair(repairing, files)).await;
+            stopping.run_until_cancelled(repair(repairing, files, &inventory)).await;
             Ok::<_, Infallible>(())
         });
     }
 }
 
 /// Runs until the disk fails.
-async fn look_after(spool: Spool, tell: watch::Sender<SpoolStatus>) -> DeviceFailure {
+async fn look_after(
+    spool: Spool,
+    inventory: &Mutex<Inventory>,
+    tell: watch::Sender<SpoolStatus>,
+) -> DeviceFailure {
     let (mut observer, mut log_at) = (Observer::default(), Instant::now() + CHECK_AGAIN);
     loop {
         let image = spool.image();
-        let (mut used_bytes, mut room_bytes) = (0, 0);
-        let max_ranges = spool.parts.files.as_ref().map_or(u64::MAX, SpoolFiles::max_ranges);
+        let brokers = image.brokers().count() as u64;
+        let mut capacity = Capacity { used_bytes: 0, room_bytes: 0, max_ranges: u64::MAX, brokers };
+        let unneeded = inventory.lock().update(&image, spool.parts.files.as_ref());
         if let Some(files) = &spool.parts.files {
             if let Some(failure) = files.failure() {
                 return failure;
             }
-            // One that was parked by a process that is gone, and not committed, is listed until its time limit.
-            let is_needed = |object| match image.object(object) {
-                Some(ObjectState::Committed { .. }) => image.parked(object).is_some(),
-                _ => may_be_committed(&image, object),
-            };
-            files.retain(|key| !matches!(key, Key::Whole(object) if !is_needed(object))).await;
-            (used_bytes, room_bytes) = (files.used_bytes(), files.room_bytes().await.unwrap_or(0));
+            for object in unneeded {
+                files.discard(Key::Whole(object)).await;
+            }
+            capacity.used_bytes = files.used_bytes();
+            capacity.room_bytes = files.room_bytes().await.unwrap_or(0);
+            capacity.max_ranges = files.max_ranges(brokers);
         }
-        let status = observer.look(&image, used_bytes, room_bytes, max_ranges, Instant::now());
+        let totals = inventory.lock().totals;
+        let status = observer.look(totals, capacity, Instant::now());
         tell.send_replace(status);
         if status.unreadable_objects > 0 && Instant::now() >= log_at {
             log_at = Instant::now() + LOG_INTERVAL;
@@ -82,17 +90,15 @@ async fn look_after(spool: Spool, tell: watch::Sender<SpoolStatus>) -> DeviceFai
                  accept the loss of these records with `aquifer recover ID --accept-loss`"
             );
         }
-        drop_missing(&spool, &image).await;
+        let missing = inventory.lock().missing.iter().copied().take(MAX_OBJECTS_PER_COMMAND).collect();
+        drop_missing(&spool, &image, missing).await;
         sleep(LOOK).await;
     }
 }
 
 /// Takes this broker off the holders of objects that it lacks.
-async fn drop_missing(spool: &Spool, image: &Image) {
+async fn drop_missing(spool: &Spool, image: &Image, objects: Vec<ObjectId>) {
     let SpoolParts { node, broker_epoch, ref metadata, .. } = *spool.parts;
-    let listed = spool.held(image).map(|(object, ..)| object);
-    let missing = listed.filter(|object| !spool.holds(*object));
-    let objects: Vec<_> = missing.take(MAX_OBJECTS_PER_COMMAND).collect();
     if objects.is_empty() {
         return;
     }
@@ -117,11 +123,12 @@ enum Repair {
 }
 
 /// Makes one copy after the other, in at most half of the time.
-async fn repair(spool: Spool, files: SpoolFiles) {
+async fn repair(spool: Spool, files: SpoolFiles, inventory: &Mutex<Inventory>) {
     // Objects that failed wait until all others had their turn.
     let (mut backoff, mut failed) = (Backoff::new(LOOK, LONGEST_PAUSE), BTreeSet::new());
     loop {
-        let Some((object, size_bytes, repair)) = next_repair(&spool, &files, &spool.image(), &failed) else {
+        let next = next_repair(&spool, &files, &inventory.lock(), &failed);
+        let Some((object, size_bytes, repair)) = next else {
             failed.clear();
             sleep(LOOK).await;
             continue;
@@ -145,10 +152,10 @@ async fn repair(spool: Spool, files: SpoolFiles) {
 fn next_repair(
     spool: &Spool,
     files: &SpoolFiles,
-    image: &Image,
+    inventory: &Inventory,
     failed: &BTreeSet<ObjectId>,
 ) -> Option<(ObjectId, u64, Repair)> {
-    let node = spool.parts.node;
+    let (node, image) = (spool.parts.node, &spool.image());
     let repair = |object, parked: &Parked| {
         let entry = files.entry(Key::Whole(object))?;
         if !parked.holders.contains(&node) {
@@ -158,14 +165,15 @@ fn next_repair(
         let targets = is_first.then(|| placement::targets(image, node, object, &parked.holders));
         targets.filter(|targets| !targets.is_empty()).map(Repair::Send)
     };
-    let counted =
-        image.backlog().map(|(object, parked)| (placement::sound_copies(image, parked), object, parked));
-    let mut short: Vec<_> =
-        counted.filter(|(copies, object, _)| *copies < COPIES && !failed.contains(object)).collect();
-    short.sort_unstable_by_key(|(copies, object, _)| (*copies, Reverse(*object)));
-    short
-        .into_iter()
-        .find_map(|(_, object, parked)| Some((object, parked.size_bytes, repair(object, parked)?)))
+    let candidates = inventory.repairable.iter().map(|(_, Reverse(object))| *object);
+    candidates.filter(|object| !failed.contains(object)).find_map(|object| {
+        // The image can be newer than the inventory.
+        let is_committed = matches!(image.object(object), Some(ObjectState::Committed { .. }));
+        let parked = image
+            .parked(object)
+            .filter(|parked| is_committed && placement::sound_copies(image, parked) < COPIES)?;
+        Some((object, parked.size_bytes, repair(object, parked)?))
+    })
 }
 
 async fn perform(spool: &Spool, object: ObjectId, size_bytes: u64, repair: Repair) -> Result<(), String> {

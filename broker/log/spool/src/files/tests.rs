@@ -59,7 +59,8 @@ async fn objects_stay_within_the_size_and_excerpts_are_taken_beyond_it() {
     let refused = put(&files, SECOND, object(2 * MIB)).await.unwrap_err();
     assert!(refused.to_string().contains("wal.spool.size"), "{refused}");
     put(&files, Key::Excerpt(ObjectId(2)), object(2 * MIB)).await.unwrap();
-    files.retain(|_| false).await;
+    files.discard(FIRST).await;
+    files.retain_excerpts(|_| false).await;
     assert_eq!(files.used_bytes(), 0);
     put(&files, SECOND, object(2 * MIB)).await.unwrap();
 }

@@ -239,7 +239,7 @@ async fn a_damaged_copy_is_never_uploaded_and_is_given_up_only_when_asked() {
 #[tokio::test(start_paused = true)]
 async fn the_spool_counts_as_full_when_its_objects_have_too_many_ranges() {
     let (mut world, store) = world(97, 64 * MIB).await;
-    world.spool.as_mut().expect("there is one").max_ranges = 10;
+    world.spool.as_mut().expect("there is one").max_ranges = Some(10);
     let (node, _, owner) = begun(&world).await;
     store.set_faults(SILENT());
     let mut flushes = 0;
