@@ -369,7 +369,15 @@ mod tests {
         );
         apply(
             &mut image,
-            CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges: vec![range] },
+            CommitObject {
+                node,
+                broker_epoch,
+                object,
+                size_bytes,
+                now_ms,
+                ranges: vec![range],
+                index_bytes: 0,
+            },
         );
         assert_eq!(stop_hazards(&image, ONE, &all_three(), 1), []);
         fence(&mut image, TWO);

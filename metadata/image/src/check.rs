@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use aquifer_types::{NodeId, ObjectId};
 
-use crate::entities::{ObjectState, SegmentState, Stream, StreamKind};
+use crate::entities::{ObjectState, SegmentState, Share, Stream, StreamKind};
 use crate::image::Image;
+use crate::manifests::{Extent, Summary};
 use crate::names::check_topic_name;
 use crate::snapshot::derive;
 
@@ -92,23 +93,33 @@ impl Image {
             ensure!(id.0 < self.next_stream, "stream id {id} was never allocated");
             let Stream { start, end, .. } = *stream;
             let (mut next, mut bytes, mut records, mut ranges) = (None, 0, 0, 0);
-            for range in self.ranges(id, 0) {
-                ensure!(range.first < range.end, "stream {id}: empty range at {}", range.first);
+            for extent in self.extents(id, 0) {
+                let (first, extent_end) = (extent.first(), extent.end());
+                ensure!(first < extent_end, "stream {id}: empty range at {first}");
+                let (extent_bytes, extent_records) = match extent {
+                    Extent::Listed(range) => {
+                        ensure!(range.end > start, "stream {id}: range at {first} is below {start}");
+                        ranges += 1;
+                        (range.bytes, range.records)
+                    }
+                    Extent::Sealed(manifest) => (manifest.summary.bytes, manifest.summary.records),
+                };
+                (bytes, records) = (bytes + extent_bytes, records + extent_records);
+                if next.is_none() && extent_end <= start {
+                    continue;
+                }
+                ensure!(next.is_none_or(|next| next == first), "stream {id}: gap before {first}");
                 ensure!(
-                    next.is_none_or(|next| next == range.first),
-                    "stream {id}: gap before {}",
-                    range.first
-                );
-                ensure!(
-                    next.is_some() || range.first <= start,
+                    next.is_some() || first <= start,
                     "stream {id}: no range contains its start offset {start}"
                 );
-                ensure!(range.end > start, "stream {id}: range at {} is below {start}", range.first);
-                next = Some(range.end);
-                (bytes, records, ranges) = (bytes + range.bytes, records + range.records, ranges + 1);
+                next = Some(extent_end);
             }
             ensure!(next.unwrap_or(end) == end, "stream {id}: ranges end at {next:?}, not at {end}");
-            ensure!(ranges > 0 || start >= end, "stream {id}: no range contains offsets {start} to {end}");
+            ensure!(
+                next.is_some() || start >= end,
+                "stream {id}: no range contains offsets {start} to {end}"
+            );
             let compacted = stream.compacted;
             ensure!(compacted <= end, "stream {id}: compacted up to {compacted}, beyond its end {end}");
             let totals = (stream.bytes, stream.records, stream.ranges);
@@ -126,11 +137,28 @@ impl Image {
             let (ranges, bytes) = live.entry(range.object).or_default();
             (*ranges, *bytes) = (*ranges + 1, *bytes + range.bytes);
         }
+        // The ranges of manifests are not known here, so only their sum can be compared with that of the objects.
+        let (mut in_manifests, mut in_objects) = (Share::default(), Share::default());
+        for manifest in self.all_manifests() {
+            let (stream, block, Summary { first, end, ranges, bytes, .. }) =
+                (manifest.stream, manifest.block, manifest.summary);
+            ensure!(
+                stream.0 < self.next_stream && block.first <= first && end <= block.end,
+                "stream {stream}: the manifest at {first} is invalid"
+            );
+            live.entry(block.object).or_default().0 += 1;
+            in_manifests = Share { ranges: in_manifests.ranges + ranges, bytes: in_manifests.bytes + bytes };
+        }
         for (&id, state) in &self.objects {
             ensure!(id.0 < self.next_object, "object id {id} was never allocated");
             let counted = live.remove(&id);
             match *state {
-                ObjectState::Committed { live_ranges, live_bytes, .. } => {
+                ObjectState::Committed { live_ranges, live_bytes, sealed, .. } => {
+                    let Share { ranges, bytes } = sealed;
+                    in_objects =
+                        Share { ranges: in_objects.ranges + ranges, bytes: in_objects.bytes + bytes };
+                    let counted = counted.or((ranges > 0).then_some((0, 0)));
+                    let counted = counted.map(|listed| (listed.0 + ranges, listed.1 + bytes));
                     let kept = (live_ranges, live_bytes);
                     ensure!(
                         counted == Some(kept),
@@ -143,6 +171,10 @@ impl Image {
             }
         }
         ensure!(live.is_empty(), "ranges refer to objects that do not exist: {:?}", live.keys());
+        ensure!(
+            in_manifests == in_objects,
+            "manifests have {in_manifests:?} sealed, but objects have {in_objects:?}"
+        );
         Ok(())
     }
 
@@ -198,6 +230,8 @@ impl Image {
         ensure!(self.led == rebuilt.led, "the index of leaders is wrong");
         ensure!(self.prepared == rebuilt.prepared, "the index of prepared objects is wrong");
         ensure!(self.marked == rebuilt.marked, "the index of marked objects is wrong");
+        ensure!(self.sparse == rebuilt.sparse, "the index of sparse objects is wrong");
+        ensure!(self.releasable == rebuilt.releasable, "the index of releasable streams is wrong");
         Ok(())
     }
 
@@ -269,8 +303,9 @@ mod tests {
         let text = violation(|image| _ = image.ranges.insert((stream, 0), range));
         assert!(text.ends_with("a range belongs to no stream"), "{text}");
 
-        let commit = Commit { at_ms: 0, size_bytes: 0, fingerprint: 0 };
-        let state = ObjectState::Committed { commit, live_ranges: 1, live_bytes: 5 };
+        let commit = Commit { at_ms: 0, size_bytes: 0, fingerprint: 0, index_bytes: 0 };
+        let state =
+            ObjectState::Committed { commit, live_ranges: 1, live_bytes: 5, sealed: Share::default() };
         let text = violation(|image| _ = image.objects.insert(object, state));
         assert!(text.ends_with("object id 1 was never allocated"), "{text}");
         let text = violation(|image| {

@@ -8,6 +8,9 @@
 //! The version is the [`Level`] that a reader must support: of a command the one that it needs, of a snapshot the one in force. So a
 //! release that would misread something refuses it, and says why. Within a level nothing changes; a later one adds fields with defaults,
 //! and enum variants.
+//!
+//! From [`Level::SCALE`] on, the commands that list many ranges write their structs as arrays, which takes a third of the space. A field
+//! that is added to one of these structs must therefore come last. Snapshots have [compact tables](crate::packed) from the same level on.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -73,7 +76,12 @@ const SNAPSHOT: Kind = Kind { name: "snapshot", mark: b'S' };
 /// The bytes of a command.
 pub fn encode_command(command: &Command) -> Vec<u8> {
     let mut bytes = vec![COMMAND.mark, command.level().version()];
-    write_named(command, &mut bytes);
+    let is_frequent =
+        matches!(command, Command::CommitObject(_) | Command::SealRanges(_) | Command::UnsealRanges(_));
+    match is_frequent && command.level() >= Level::SCALE {
+        true => rmp_serde::encode::write(&mut bytes, command).expect("a Vec accepts every byte"),
+        false => write_named(command, &mut bytes),
+    }
     bytes
 }
 

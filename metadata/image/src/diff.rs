@@ -1,6 +1,6 @@
 //! What differs between two images. Parts that the two share are skipped without being looked at.
 
-use aquifer_types::TopicId;
+use aquifer_types::{StreamId, TopicId};
 use imbl::ordmap::DiffItem;
 
 use crate::entities::{Partition, Topic};
@@ -55,4 +55,13 @@ pub(crate) fn partition_changes<'a>(
         };
         PartitionChange { topic, index, old, new }
     })
+}
+
+impl Image {
+    /// The streams that were added, changed or removed since an older image. The cost depends on the changes, not on the number of streams.
+    pub fn stream_changes<'a>(&'a self, older: &'a Image) -> impl Iterator<Item = StreamId> {
+        older.streams.diff(&self.streams).map(|item| match item {
+            DiffItem::Add(id, _) | DiffItem::Update { new: (id, _), .. } | DiffItem::Remove(id, _) => *id,
+        })
+    }
 }

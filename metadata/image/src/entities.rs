@@ -189,11 +189,11 @@ pub struct Stream {
     pub start: u64,
     /// Offset after the last committed one. What follows is only in the WAL.
     pub end: u64,
-    /// Sum over the live ranges. A range that is wanted in part counts whole.
+    /// Sum over the live ranges, listed or sealed. A range that is wanted in part counts whole.
     pub bytes: u64,
     /// Sum over the live ranges.
     pub records: u64,
-    /// Number of live ranges.
+    /// The number of ranges that the image lists. Sealed ranges are not included.
     pub ranges: u64,
     /// Everything before this offset is compacted: it has at most one record of each key.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -205,7 +205,7 @@ pub struct Stream {
 }
 
 /// A live range of a stream. Ranges of a stream touch each other and end at its committed end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommittedRange {
     /// The stream.
     pub stream: StreamId,
@@ -242,6 +242,18 @@ pub struct Commit {
     pub size_bytes: u64,
     /// Over size and ranges; tells a retry from another commit under the same id.
     pub fingerprint: u64,
+    /// The size of the object's index and footer, so that one request can fetch both; 0 if it is unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub index_bytes: u32,
+}
+
+/// Some of the live ranges of an object.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// Their number.
+    pub ranges: u64,
+    /// The bytes of their batches.
+    pub bytes: u64,
 }
 
 /// Where an object is in its life.
@@ -260,10 +272,13 @@ pub enum ObjectState {
     Committed {
         /// The commit.
         commit: Commit,
-        /// Live ranges in it.
+        /// The live ranges in it, listed or sealed. In an object of manifests, each manifest counts as a range without bytes.
         live_ranges: u64,
         /// Bytes of the live ranges.
         live_bytes: u64,
+        /// The live ranges that are sealed.
+        #[serde(default, skip_serializing_if = "is_default")]
+        sealed: Share,
     },
     /// Nobody needs it; to be deleted once readers with an older image are done.
     Marked {
@@ -272,6 +287,22 @@ pub enum ObjectState {
         /// Its commit, if it had one.
         commit: Option<Commit>,
     },
+}
+
+impl ObjectState {
+    /// Smaller objects are never worth rewriting.
+    const SPARSE_FROM_BYTES: u64 = 64 << 10;
+
+    /// What the object format adds to a range, at least.
+    const RANGE_OVERHEAD_BYTES: u64 = 168;
+
+    /// Whether the object is worth rewriting, because its live ranges would take less than a quarter of its size. An object of manifests
+    /// is never sparse.
+    pub fn is_sparse(&self) -> bool {
+        let Self::Committed { commit, live_ranges, live_bytes, .. } = *self else { return false };
+        let needed = live_bytes + live_ranges * Self::RANGE_OVERHEAD_BYTES;
+        commit.size_bytes >= Self::SPARSE_FROM_BYTES && live_bytes > 0 && needed < commit.size_bytes / 4
+    }
 }
 
 /// An object that lies in the spools of brokers, and is not known to be in the store.

@@ -71,6 +71,8 @@ impl Command {
         match self {
             Self::Bootstrap(bootstrap) if !bootstrap.credentials.is_empty() => Level::SECURITY,
             Self::Bootstrap(bootstrap) if !bootstrap.features.is_empty() => Level::FEATURES,
+            Self::CommitObject(commit) if commit.index_bytes > 0 => Level::SCALE,
+            Self::MergeRanges(merge) if merge.index_bytes > 0 => Level::SCALE,
             Self::MergeRanges(merge) if merge.ranges.iter().any(MergedRange::is_of_compaction) => {
                 Level::TRANSACTIONS
             }
@@ -110,6 +112,7 @@ impl Command {
             Self::MarkCompacted(_) => Level::TRANSACTIONS,
             Self::ParkObject(_) | Self::DropCopies(_) | Self::MarkStored(_) => Level::SPOOL,
             Self::ReserveGeneration(_) | Self::ConfirmGeneration(_) => Level::GENERATIONS,
+            Self::SealRanges(_) | Self::UnsealRanges(_) => Level::SCALE,
         }
     }
 

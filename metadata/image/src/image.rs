@@ -15,6 +15,7 @@ use crate::entities::{
     is_default,
 };
 use crate::generations::Generations;
+use crate::manifests::Manifest;
 use crate::security::Security;
 
 /// Configs of one resource, by name.
@@ -69,6 +70,8 @@ pub struct Image {
     pub(crate) configs: OrdMap<ConfigResource, Configs>,
     pub(crate) streams: OrdMap<StreamId, Stream>,
     pub(crate) ranges: OrdMap<(StreamId, u64), RangeMeta>,
+    /// By stream and first offset.
+    pub(crate) manifests: OrdMap<(StreamId, u64), Manifest>,
     pub(crate) objects: OrdMap<ObjectId, ObjectState>,
     /// Of objects that are prepared or committed.
     pub(crate) parked: OrdMap<ObjectId, Arc<Parked>>,
@@ -80,6 +83,8 @@ pub struct Image {
     pub(crate) led: OrdMap<NodeId, OrdSet<(TopicId, i32)>>,
     pub(crate) prepared: OrdSet<(i64, ObjectId)>,
     pub(crate) marked: OrdSet<(i64, ObjectId)>,
+    pub(crate) sparse: OrdSet<ObjectId>,
+    pub(crate) releasable: OrdSet<StreamId>,
 }
 
 impl Image {
@@ -102,7 +107,7 @@ impl Image {
     /// sees it.
     pub fn is_store_settled(&self, node: NodeId) -> bool {
         let sees = |broker: &Broker| broker.node != node && broker.is_live() && broker.store.is_some();
-        !self.ranges.is_empty() || self.brokers().any(sees)
+        !self.ranges.is_empty() || !self.manifests.is_empty() || self.brokers().any(sees)
     }
 
     /// Who may log in, and what each may do.
@@ -267,8 +272,7 @@ impl Image {
         self.partition(stream.topic, stream.partition)?.leader
     }
 
-    /// The stream's live ranges in order, beginning with the one that contains `from` or, if there is
-    /// none, with the first one after it.
+    /// The stream's listed ranges that end after `from`, in offset order. [`extents`](Self::extents) also has the sealed ones.
     pub fn ranges(&self, stream: StreamId, from: u64) -> impl DoubleEndedIterator<Item = CommittedRange> {
         let first = match self.ranges.get_prev(&(stream, from)) {
             Some((&(found, first), meta)) if found == stream && meta.end > from => first,
@@ -277,7 +281,7 @@ impl Image {
         self.ranges.range((stream, first)..=(stream, u64::MAX)).map(|(key, meta)| meta.at(key))
     }
 
-    /// The live range that contains an offset.
+    /// The listed range that contains an offset.
     pub fn range_at(&self, stream: StreamId, offset: u64) -> Option<CommittedRange> {
         let (key, meta) = self.ranges.get_prev(&(stream, offset))?;
         (key.0 == stream && meta.end > offset).then(|| meta.at(key))

@@ -8,7 +8,8 @@
 //!   metadata log    ... | 41 CreateTopic | 42 PrepareObjects | 43 CommitObject | ...
 //!                                  |  apply (no clock, no I/O, no randomness)
 //!   Image   brokers --- topics -- partitions --+-- data stream -- ranges --+
-//!           segments    configs                +-- meta stream -- ranges --+-> objects
+//!           segments    configs                |      +-- manifests -------+
+//!                                              +-- meta stream -- ranges --+-> objects
 //!
 //!   an object:   Prepared --commit--> Committed --last range released--> Marked --> (forgotten)
 //!                    +--------------- time limit -------------------------^
@@ -29,8 +30,10 @@ pub mod features;
 mod generations;
 mod image;
 mod limits;
+mod manifests;
 mod names;
 mod outcome;
+mod packed;
 mod rejection;
 pub mod retention;
 mod security;
@@ -43,12 +46,13 @@ pub use command::*;
 pub use diff::{PartitionChange, TopicChange};
 pub use entities::{
     Broker, Commit, CommittedRange, Endpoint, Leaving, Moving, ObjectState, Parked, Partition, Reassignment,
-    SecurityProtocol, Segment, SegmentMember, SegmentState, Stream, StreamKind, Topic,
+    SecurityProtocol, Segment, SegmentMember, SegmentState, Share, Stream, StreamKind, Topic,
 };
 pub use features::Level;
 pub use generations::{ConfirmGeneration, Generation, Generations, ReserveGeneration};
 pub use image::{Changed, Configs, Image};
 pub use limits::*;
+pub use manifests::{Extent, Head, Manifest, ManifestBlock, Summary};
 pub use names::{INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, check_topic_name};
 pub use rejection::Rejection;
 pub use security::{Acl, AclFilter, DelegationToken, Named, QuotaEntity, ScramKeys, Security};

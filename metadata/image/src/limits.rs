@@ -11,6 +11,12 @@ pub const MAX_CONFIG_RESOURCES: usize = 100_000;
 pub const MAX_PARTITIONS_PER_TOPIC: usize = 100_000;
 /// Ranges in one object: room for the data and meta streams of 50 000 partitions.
 pub const MAX_RANGES_PER_OBJECT: usize = 100_000;
+/// Ranges in one manifest. A reader fetches a manifest with one request.
+pub const MAX_RANGES_PER_MANIFEST: usize = 8_192;
+
+/// Ranges that one command unseals.
+pub const MAX_UNSEALED_RANGES: usize = 2 * MAX_RANGES_PER_MANIFEST;
+
 /// Streams in one trim.
 pub const MAX_TRIMS_PER_COMMAND: usize = 100_000;
 /// Object ids handed out or removed by one command.

@@ -4,6 +4,7 @@ use aquifer_types::StreamId;
 
 use crate::entities::{CommittedRange, ObjectState};
 use crate::image::Image;
+use crate::manifests::{Extent, Manifest};
 
 /// What a topic's configs ask for. `None` (Kafka's -1) is "no limit".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -24,29 +25,79 @@ pub fn time_ms(image: &Image, range: &CommittedRange) -> i64 {
     }
 }
 
-/// The stream's new start, or `None` if all of it stays.
-///
-/// Whole ranges go, oldest first, as Kafka's segments do: by time while the range's largest timestamp is
-/// more than `ms` before `now_ms`; by size while what stays, `tail_bytes` included, is not below `bytes`.
-/// `tail_bytes` is what the stream has in the WAL only; the tail itself never goes. See [`time_ms`].
-pub fn new_start(
-    image: &Image,
-    stream: StreamId,
-    retention: Retention,
-    tail_bytes: u64,
-    now_ms: i64,
-) -> Option<u64> {
-    let mut kept_bytes = image.stream(stream)?.bytes.saturating_add(tail_bytes);
-    let mut start = None;
-    for range in image.ranges(stream, 0) {
-        let time_ms = time_ms(image, &range);
-        let too_old = retention.ms.is_some_and(|ms| now_ms.saturating_sub(time_ms) > ms);
-        let too_much = retention.bytes.is_some_and(|bytes| kept_bytes.saturating_sub(range.bytes) >= bytes);
-        if !too_old && !too_much {
-            break;
-        }
-        kept_bytes = kept_bytes.saturating_sub(range.bytes);
-        start = Some(range.end);
+/// What retention deletes from a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Expiry {
+    /// The end of the last listed range or whole manifest that has expired.
+    pub start: Option<u64>,
+    /// The manifest that follows, if its first range has expired too.
+    pub partial: Option<PartialExpiry>,
+}
+
+/// A manifest that must be read to find a stream's new start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartialExpiry {
+    /// The manifest.
+    pub manifest: Manifest,
+    rule: Rule,
+}
+
+impl PartialExpiry {
+    /// The stream's new start, given the manifest's ranges.
+    pub fn start(&self, ranges: &[CommittedRange]) -> Option<u64> {
+        let mut rule = self.rule;
+        let expired =
+            ranges.iter().take_while(|range| rule.deletes(range.end, range.bytes, range.max_timestamp_ms));
+        expired.last().map(|range| range.end)
     }
-    start
+}
+
+/// Decides about the ranges of a stream, oldest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Rule {
+    retention: Retention,
+    now_ms: i64,
+    /// The stream's present start.
+    start: u64,
+    kept_bytes: u64,
+}
+
+impl Rule {
+    /// Whether the next ranges are deleted. If so, they no longer count as kept.
+    fn deletes(&mut self, end: u64, bytes: u64, time_ms: i64) -> bool {
+        let rest = self.kept_bytes.saturating_sub(bytes);
+        let is_deleted = end <= self.start
+            || self.retention.ms.is_some_and(|ms| self.now_ms.saturating_sub(time_ms) > ms)
+            || self.retention.bytes.is_some_and(|limit| rest >= limit);
+        if is_deleted {
+            self.kept_bytes = rest;
+        }
+        is_deleted
+    }
+}
+
+/// Applies retention to a stream. The cost depends on what has expired, not on the size of the stream.
+///
+/// Whole ranges are deleted, oldest first, like Kafka's log segments. A range is deleted if its [`time_ms`] is more than `ms` before
+/// `now_ms`, or if at least `bytes` remain without it. `tail_bytes`, the records that are only in the WAL, count as remaining.
+pub fn expiry(image: &Image, stream: StreamId, retention: Retention, tail_bytes: u64, now_ms: i64) -> Expiry {
+    let mut expiry = Expiry::default();
+    let Some(live) = image.stream(stream) else { return expiry };
+    let mut rule =
+        Rule { retention, now_ms, start: live.start, kept_bytes: live.bytes.saturating_add(tail_bytes) };
+    for extent in image.extents(stream, 0) {
+        let summary = extent.summary(image);
+        if rule.deletes(summary.end, summary.bytes, summary.max_timestamp_ms) {
+            expiry.start = Some(summary.end);
+            continue;
+        }
+        let (head, before_head) = (summary.head, rule);
+        if let Extent::Sealed(manifest) = extent
+            && rule.deletes(head.end, head.bytes, head.timestamp_ms)
+        {
+            expiry.partial = Some(PartialExpiry { manifest, rule: before_head });
+        }
+        break;
+    }
+    expiry
 }

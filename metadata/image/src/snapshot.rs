@@ -11,8 +11,11 @@ use crate::command::ConfigResource;
 use crate::entities::{
     Broker, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic, is_default,
 };
+use crate::features::Level;
 use crate::generations::Generations;
 use crate::image::{Changed, Configs, Image};
+use crate::manifests::Manifest;
+use crate::packed::{Packing, Unpacked};
 use crate::security::Security;
 
 /// What is written: borrowed from the image, field by field as in [`SnapshotRead`].
@@ -42,8 +45,13 @@ pub(crate) struct SnapshotWritten<'a> {
     reassignments: &'a OrdMap<(TopicId, i32), Reassignment>,
     configs: &'a OrdMap<ConfigResource, Configs>,
     streams: &'a OrdMap<StreamId, Stream>,
-    ranges: &'a OrdMap<(StreamId, u64), RangeMeta>,
-    objects: &'a OrdMap<ObjectId, ObjectState>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ranges: Option<&'a OrdMap<(StreamId, u64), RangeMeta>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    objects: Option<&'a OrdMap<ObjectId, ObjectState>>,
+    /// Replaces `ranges` and `objects` from [`Level::SCALE`] on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    packed: Option<(Packing<'a, RangeMeta>, Packing<'a, ObjectState>, Packing<'a, Manifest>)>,
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     parked: &'a OrdMap<ObjectId, Arc<Parked>>,
     segments: &'a OrdMap<SegmentId, Arc<Segment>>,
@@ -77,8 +85,11 @@ pub(crate) struct SnapshotRead {
     reassignments: OrdMap<(TopicId, i32), Reassignment>,
     configs: OrdMap<ConfigResource, Configs>,
     streams: OrdMap<StreamId, Stream>,
+    #[serde(default)]
     ranges: OrdMap<(StreamId, u64), RangeMeta>,
+    #[serde(default)]
     objects: OrdMap<ObjectId, ObjectState>,
+    packed: Option<(Unpacked<RangeMeta>, Unpacked<ObjectState>, Unpacked<Manifest>)>,
     #[serde(default)]
     parked: OrdMap<ObjectId, Arc<Parked>>,
     segments: OrdMap<SegmentId, Arc<Segment>>,
@@ -86,6 +97,7 @@ pub(crate) struct SnapshotRead {
 
 impl<'a> SnapshotWritten<'a> {
     pub(crate) fn of(image: &'a Image) -> Self {
+        let is_packed = image.level() >= Level::SCALE;
         Self {
             applied: image.applied,
             cluster_id: image.cluster_id,
@@ -105,8 +117,13 @@ impl<'a> SnapshotWritten<'a> {
             reassignments: &image.reassignments,
             configs: &image.configs,
             streams: &image.streams,
-            ranges: &image.ranges,
-            objects: &image.objects,
+            ranges: (!is_packed).then_some(&image.ranges),
+            objects: (!is_packed).then_some(&image.objects),
+            packed: is_packed.then_some((
+                Packing(&image.ranges),
+                Packing(&image.objects),
+                Packing(&image.manifests),
+            )),
             parked: &image.parked,
             segments: &image.segments,
         }
@@ -116,6 +133,10 @@ impl<'a> SnapshotWritten<'a> {
 impl SnapshotRead {
     /// The image, or what does not fit.
     pub(crate) fn into_image(self) -> Result<Image, String> {
+        let (ranges, objects, manifests) = match self.packed {
+            Some((ranges, objects, manifests)) => (ranges.0, objects.0, manifests.0),
+            None => (self.ranges, self.objects, OrdMap::new()),
+        };
         let mut image = Image {
             applied: self.applied,
             cluster_id: self.cluster_id,
@@ -135,8 +156,9 @@ impl SnapshotRead {
             reassignments: self.reassignments,
             configs: self.configs,
             streams: self.streams,
-            ranges: self.ranges,
-            objects: self.objects,
+            ranges,
+            manifests,
+            objects,
             parked: self.parked,
             segments: self.segments,
             ..Image::default()
@@ -161,6 +183,7 @@ pub(crate) fn derive(image: &mut Image) {
     image.led = led.into_iter().collect();
     image.prepared.clear();
     image.marked.clear();
+    image.sparse.clear();
     for (&id, state) in &image.objects {
         match *state {
             ObjectState::Prepared { deadline_ms, .. } => {
@@ -169,7 +192,13 @@ pub(crate) fn derive(image: &mut Image) {
             ObjectState::Marked { at_ms, .. } => {
                 image.marked.insert((at_ms, id));
             }
+            ObjectState::Committed { .. } if state.is_sparse() => {
+                image.sparse.insert(id);
+            }
             ObjectState::Committed { .. } => {}
         }
     }
+    let mut sealed: Vec<_> = image.all_manifests().map(|manifest| manifest.stream).collect();
+    sealed.dedup();
+    image.releasable = sealed.into_iter().filter(|stream| image.is_releasable(*stream)).collect();
 }

@@ -164,6 +164,7 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         store_wait: STORE_WAIT,
         removal_delay_ms: 2_000,
         merge_from: 3,
+        merge_interval: Duration::from_secs(1),
         sweep_interval: if idle_sweeper { Duration::from_secs(3_600) } else { Duration::from_secs(1) },
         leftover_interval: Duration::from_secs(if idle_sweeper { 3_600 } else { 5 }),
         ..StreamsConfig::default()

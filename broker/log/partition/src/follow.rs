@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use aquifer_image::retention::Expiry;
 use aquifer_image::{Image, Partition as PartitionMetadata, PartitionChange, TopicChange};
 use aquifer_options::Options as _;
 use aquifer_runtime::{Backoff, OnEnd};
@@ -226,28 +227,33 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
 impl Inner {
     /// Raises the start of every log that retention has outgrown; the number of them.
     pub(crate) async fn apply_retention(&self) -> usize {
-        let image = self.metadata.image();
-        let now_ms = self.shared.clock.wall_ms();
-        let open = self.open();
-        let mut trims = Vec::new();
-        let mut concerned = Vec::new();
+        let (image, now_ms) = (self.metadata.image(), self.shared.clock.wall_ms());
+        let (mut trims, mut sealed, mut concerned) = (Vec::new(), Vec::new(), Vec::new());
+        let mut open = self.open();
+        open.sort_unstable_by_key(|partition| partition.stream_id());
         for partition in open {
-            if let Some(trim) = partition.expired(&image, now_ms) {
-                trims.push(trim);
-                concerned.push(partition);
+            let Expiry { start, partial } = partition.expired(&image, now_ms);
+            trims.extend(start.map(|start| (partition.stream_id(), start)));
+            sealed.extend(partial);
+            if start.is_some() || partial.is_some() {
+                concerned.push((partition.log_start_offset(), partition));
             }
         }
-        if trims.is_empty() {
-            return 0;
-        }
-        if let Err(error) = self.streams.trim(trims).await {
+        drop(image);
+        let trimming = async {
+            self.streams.trim(trims).await?;
+            self.streams.trim_sealed(&sealed).await
+        };
+        if let Err(error) = trimming.await {
             warn!(%error, partitions = concerned.len(), "retention could not delete old records; retrying at the next check");
-            return 0;
         }
-        for partition in &concerned {
+        concerned.retain(|(start, partition)| partition.log_start_offset() > *start);
+        for (_, partition) in &concerned {
             partition.trimmed();
         }
-        info!(partitions = concerned.len(), "retention deleted old records");
+        if !concerned.is_empty() {
+            info!(partitions = concerned.len(), "retention deleted old records");
+        }
         concerned.len()
     }
 

@@ -127,6 +127,10 @@ impl Partitions {
         clock: Clock,
         tasks: &TaskGroup,
     ) -> Self {
+        let (node, options) = (config.node, config.options.clone());
+        streams.set_merge_policy(move |image, topic| {
+            TopicConfig::new(&ConfigSources::new(image, node, &options, Some(&topic.configs))).merge_policy()
+        });
         let lead = LeadershipCheck::new(config.node, metadata.clone());
         let (check_compressed, decompressors) = (config.check_compressed, Decompressors::default());
         let (verification_clock, traffic) = (VerificationClock::default(), Topics::default());
@@ -519,7 +523,10 @@ mod tests {
         };
         let object = ObjectId(image.next_object().get() - 1);
         let (size_bytes, ranges) = (200, vec![range]);
-        apply(&mut image, CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges });
+        apply(
+            &mut image,
+            CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes: 0 },
+        );
         assert!(!is_fresh(&image, &partition), "its producers are to be read from what is in the store");
     }
 }

@@ -1,9 +1,8 @@
 //! DeleteRecords and retention: raising the start of the log.
 
 use aquifer_image::Image;
-use aquifer_image::retention::new_start;
+use aquifer_image::retention::{Expiry, expiry};
 use aquifer_stream::TrimError;
-use aquifer_types::StreamId;
 
 use crate::error::DeleteError;
 use crate::partition::{Partition, kafka_offset, stream_offset};
@@ -47,15 +46,17 @@ impl Partition {
         Ok(self.log_start_offset())
     }
 
-    /// What retention would delete now: the stream and its new start.
-    pub(crate) fn expired(&self, image: &Image, now_ms: i64) -> Option<(StreamId, u64)> {
+    /// What retention would delete now.
+    pub(crate) fn expired(&self, image: &Image, now_ms: i64) -> Expiry {
         let config = self.config();
         if self.is_closed() || !config.delete {
-            return None;
+            return Expiry::default();
         }
-        let stream = self.stream_id();
-        let start = new_start(image, stream, config.retention, self.stream().tail_bytes(), now_ms)?;
-        (kafka_offset(start) > self.log_start_offset()).then_some((stream, start))
+        let expiry = expiry(image, self.stream_id(), config.retention, self.stream().tail_bytes(), now_ms);
+        Expiry {
+            start: expiry.start.filter(|start| kafka_offset(*start) > self.log_start_offset()),
+            ..expiry
+        }
     }
 
     /// The start of the stream moved.

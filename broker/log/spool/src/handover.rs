@@ -95,7 +95,15 @@ mod tests {
         let ranges = vec![range];
         apply(
             &mut image,
-            CommitObject { node, broker_epoch, object: OBJECT, size_bytes: 99, now_ms: 0, ranges },
+            CommitObject {
+                node,
+                broker_epoch,
+                object: OBJECT,
+                size_bytes: 99,
+                now_ms: 0,
+                ranges,
+                index_bytes: 0,
+            },
         );
         apply(&mut image, DrainBroker { node: LEAVER, for_good: true });
         image

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use aquifer_image::MAX_RANGES_PER_MANIFEST;
 use aquifer_options::{Kind, options, ours};
 
 /// When a record counts as durable: only then it is acknowledged, and below the high watermark.
@@ -59,6 +60,28 @@ options! {
         /// The size in bytes of the in-memory cache of blocks read from the object store.
         pub block_cache_bytes: u64 =
             ours("cache.block.bytes", Kind::Bytes { min: 8 * MIB, max: i64::MAX }).default("64MiB"),
+        /// The target size of merged objects. Uploads are merged into large objects in the background, and an object that is at
+        /// least an eighth of this size is not merged again. Merging streams its objects, so this size does not affect memory use.
+        pub merged_object_bytes: u64 =
+            ours("store.merge.object.bytes", Kind::Bytes { min: 2 * MIB, max: 8 << 30 }).default("1GiB"),
+        /// Uploads that contain many small ranges are merged when this many of them have accumulated. One merge reads up to twice
+        /// as many uploads at the same time, each through its own connection. A lower value reduces the size of the metadata, but
+        /// produces smaller ranges and objects.
+        pub merge_from: usize = ours("store.merge.min.uploads", Kind::Int { min: 2, max: 128 }).default("32"),
+        /// Small objects that do not contain many small ranges are merged when they reach this age. Their records are therefore
+        /// written only once if they are deleted earlier.
+        pub merge_age: Duration =
+            ours("store.merge.age.ms", Kind::Int { min: 1_000, max: 86_400_000 }).default("1800000"),
+        /// How often the broker checks for objects to merge and ranges to seal.
+        pub merge_interval: Duration =
+            ours("store.merge.interval.ms", Kind::Int { min: 100, max: 3_600_000 }).default("10000"),
+        /// The minimum rate of a merge in bytes per second. Above this rate, a merge runs twice as fast as its records were written,
+        /// or four times as fast while merging is behind. Raise it to merge old data faster, for example after an upgrade.
+        pub min_merge_rate: u64 =
+            ours("store.merge.min.bytes.per.second", Kind::Bytes { min: MIB, max: i64::MAX }).default("32MiB"),
+        /// When a partition has this many merged ranges, they are moved from the metadata to a manifest in the object store.
+        /// Requires `aquifer.version` 7.
+        pub seal_from: usize = ours("store.seal.min.ranges", Kind::Int { min: 2, max: 4_096 }).default("16"),
     } and {
         /// When a record counts as durable. With [`Durability::Store`] producers wait for the upload, so `upload_age` should be
         /// short.
@@ -71,12 +94,21 @@ options! {
         pub prepared_limit: Duration = Duration::from_secs(3600),
         /// Memory for the indexes of objects.
         pub index_cache_bytes: u64 = 8 << 20,
-        /// Minimum number of adjacent small ranges of a stream that are merged into one.
-        pub merge_from: usize = 16,
-        /// Interval between two searches for unreferenced objects and for ranges to merge, and between two store generations.
+        /// Memory for decoded manifests.
+        pub manifest_cache_bytes: u64 = 16 << 20,
+        /// The maximum number of ranges in a manifest.
+        pub manifest_ranges: usize = MAX_RANGES_PER_MANIFEST,
+        /// The interval between two searches for unreferenced objects and sealed ranges, and between two store generations.
         pub sweep_interval: Duration = Duration::from_secs(10),
-        /// Interval between two searches of the store for objects and unfinished uploads that the metadata does not know, and
-        /// of the metadata for mostly unused objects.
+        /// The interval between two searches of the store for objects and incomplete uploads that the metadata does not know. A sparse
+        /// object is rewritten after half of this time.
         pub leftover_interval: Duration = Duration::from_secs(3600),
+    }
+}
+
+impl StreamsConfig {
+    /// The maximum number of objects that one merge reads.
+    pub(crate) fn max_merge_sources(&self) -> usize {
+        2 * self.merge_from
     }
 }

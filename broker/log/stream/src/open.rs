@@ -148,6 +148,7 @@ impl Streams {
             broker_epoch,
             cluster,
             segments: Segments::new(segment, members.len() + 1),
+            merging: merge::MergeQueue::default(),
             stall: Mutex::default(),
             closed: AtomicBool::new(false),
             fence: Fence::new(),
@@ -176,6 +177,7 @@ impl Streams {
         shared.tasks.spawn("store-fence", OnEnd::StopGroup, fence::run(Arc::clone(&shared)));
         shared.tasks.spawn("sweeper", OnEnd::StopGroup, sweep::run(Arc::clone(&shared)));
         shared.tasks.spawn("merger", OnEnd::StopGroup, merge::run(Arc::clone(&shared)));
+        shared.tasks.spawn("releaser", OnEnd::StopGroup, crate::manifest::release::run(Arc::clone(&shared)));
         shared.tasks.spawn("commit-monitor", OnEnd::StopGroup, crate::readiness::run(Arc::clone(&shared)));
         if let Some(spool) = &shared.spool {
             shared.tasks.spawn(

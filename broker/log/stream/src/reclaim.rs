@@ -58,7 +58,7 @@ pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infalli
 
 /// The size that a copy of the object's live ranges would have, if that is less than half of the object.
 fn reclaimable(state: &ObjectState) -> Option<u64> {
-    let ObjectState::Committed { commit, live_ranges, live_bytes } = *state else { return None };
+    let ObjectState::Committed { commit, live_ranges, live_bytes, .. } = *state else { return None };
     let needed = live_bytes + live_ranges * RANGE_OVERHEAD_BYTES;
     (commit.size_bytes >= SMALLEST_OBJECT_BYTES && needed < commit.size_bytes / 2).then_some(needed)
 }
@@ -139,15 +139,16 @@ async fn rewrite(shared: &Arc<Shared>, image: &Image, runs: &[Run]) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use aquifer_image::Commit;
+    use aquifer_image::{Commit, Share};
 
     use super::*;
 
     #[test]
     fn only_objects_that_would_shrink_by_half_are_rewritten() {
         let is_rewritten = |size_bytes, live_ranges, live_bytes| {
-            let commit = Commit { at_ms: 0, size_bytes, fingerprint: 0 };
-            reclaimable(&ObjectState::Committed { commit, live_ranges, live_bytes }).is_some()
+            let commit = Commit { at_ms: 0, size_bytes, fingerprint: 0, index_bytes: 0 };
+            reclaimable(&ObjectState::Committed { commit, live_ranges, live_bytes, sealed: Share::default() })
+                .is_some()
         };
         assert!(is_rewritten(1 << 20, 2, 400_000));
         assert!(!is_rewritten(1 << 20, 2, 600_000));

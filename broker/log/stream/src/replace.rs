@@ -72,6 +72,7 @@ pub(crate) async fn commit(
         size_bytes: written.object_bytes,
         now_ms: shared.clock.wall_ms(),
         ranges: written.ranges.iter().map(merged).collect(),
+        index_bytes: written.index_bytes(&shared.metadata.image()),
     };
     let merged = shared.metadata.propose_until_known(merge, "the replacement of spooled objects").await;
     merged.map(drop).map_err(|rejection| rejection.to_string())

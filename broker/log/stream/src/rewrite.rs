@@ -21,7 +21,7 @@ use crate::fence::{self, WriteGuard};
 use crate::format::StreamKind;
 use crate::shared::{Shared, object_key};
 use crate::upload::{NewObject, Target, WrittenObject, prepare_object};
-use crate::{Batch, ReadError, Stream, merge};
+use crate::{Batch, ReadError, Stream, UnsealError, manifest, merge};
 
 /// Larger objects are uploaded in parts, so that none is in memory as a whole.
 const SINGLE_PUT_BYTES: u64 = 16 << 20;
@@ -38,6 +38,9 @@ pub enum RewriteError {
     /// The metadata quorum refused the command, or did not answer.
     #[error("could not commit the compacted records: {0}")]
     Metadata(#[from] ProposeError),
+    /// The ranges could not be taken out of their manifest.
+    #[error(transparent)]
+    Unseal(#[from] UnsealError),
 }
 
 /// An object that will take the place of adjacent ranges of a stream.
@@ -63,11 +66,18 @@ impl fmt::Debug for Rewrite {
 impl Stream {
     /// Begins to read the committed ranges from the one with the offset `from` on: as many as may become one range, and none that begins
     /// at or after `to`. `None` if there is none.
-    pub fn scan(&self, from: u64, to: u64) -> Option<Scan> {
+    ///
+    /// # Errors
+    /// A manifest cannot be read.
+    pub async fn scan(&self, from: u64, to: u64) -> Result<Option<Scan>, ReadError> {
         let shared = &self.0.shared;
         let image = shared.metadata.image();
-        let ranges = merge::next_run(shared, &image, self.id(), from, to);
-        (!ranges.is_empty()).then(|| Scan::new(shared, &image, ranges))
+        let from = from.max(image.stream(self.id()).map_or(0, |stream| stream.start));
+        let mut located = manifest::locate(shared, &image, self.id(), from, 250).await?;
+        let ranges: Vec<_> =
+            located.iter().map(|(range, _)| *range).take_while(|range| range.first < to).collect();
+        located.truncate(merge::run_length(shared, &image, &ranges));
+        Ok((!located.is_empty()).then(|| Scan::new(shared, located)))
     }
 
     /// Notes that the stream is compacted up to an offset. From then on, readers get what is left, and not what memory still holds.
@@ -122,7 +132,8 @@ impl Rewrite {
     /// As for [`commit`](Self::commit).
     pub async fn commit_if(self, is_wanted: impl FnOnce() -> bool) -> Result<bool, RewriteError> {
         let Self { shared, stream, object, read, new, guard } = self;
-        let WrittenObject { object_bytes, ranges } = new.finish().await?;
+        let object_written = new.finish().await?;
+        let WrittenObject { object_bytes, ref ranges, .. } = object_written;
         guard.confirm(&shared, &object_key(object)).await.map_err(RewriteError::Marker)?;
         if !is_wanted() {
             return Ok(false);
@@ -142,7 +153,9 @@ impl Rewrite {
             size_bytes: object_bytes,
             now_ms: shared.clock.wall_ms(),
             ranges: vec![merged],
+            index_bytes: object_written.index_bytes(&shared.metadata.image()),
         };
+        manifest::unseal(&shared, stream, first..end).await?;
         shared.metadata.propose(command).await?;
         debug!(%stream, %object, first, end, records = kept.records, bytes = kept.bytes, "rewrote a range of a stream");
         let image = shared.metadata.image();

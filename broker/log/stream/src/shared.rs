@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
+use aquifer_image::Image;
 use aquifer_objects::Store;
 use aquifer_runtime::{CancellationToken, Clock, TaskGroup};
 use aquifer_spool::Spool;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::cold::ColdReader;
 use crate::fence::Fence;
+use crate::merge::MergeQueue;
 use crate::outage::Outage;
 use crate::readiness::Stall;
 use crate::segment::Segments;
@@ -52,6 +54,7 @@ pub(crate) struct Shared {
     /// The result of the last sample of the commit progress.
     pub(crate) stall: Mutex<Stall>,
     pub(crate) cold: ColdReader,
+    pub(crate) merging: MergeQueue,
     /// Refuses appends.
     pub(crate) closed: AtomicBool,
     /// Whether the store is known to be this cluster's current one.
@@ -113,6 +116,9 @@ pub(crate) struct Gauges {
     pub(crate) caught_up_bytes: AtomicU64,
     pub(crate) objects_deleted: AtomicU64,
     pub(crate) ranges_merged: AtomicU64,
+    pub(crate) merged_bytes: AtomicU64,
+    pub(crate) merge_failures: AtomicU64,
+    pub(crate) ranges_sealed: AtomicU64,
 }
 
 /// Producers are throttled from this filling of the WAL on, in percent.
@@ -242,6 +248,13 @@ impl Shared {
         self.renewing.lock().clear();
         self.evictable.lock().clear();
     }
+}
+
+/// Whether `node` is responsible for this share of the work that belongs to no partition leader. Shares rotate among the serving brokers.
+pub(crate) fn is_responsible(image: &Image, node: NodeId, share: u64) -> bool {
+    let serving = || image.brokers().filter(|broker| broker.serves());
+    let turn = share.checked_rem(serving().count() as u64);
+    turn.and_then(|turn| serving().nth(turn as usize)).is_some_and(|broker| broker.node == node)
 }
 
 /// Objects in one folder, as HDFS limits the entries of a directory.

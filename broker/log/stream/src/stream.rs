@@ -172,6 +172,7 @@ impl StreamInner {
         drop(log);
         self.shared.gauges.unoffloaded_bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.shared.signals.space.notify_waiters();
+        self.shared.merging.note([self.data]);
         self.shared.evictable.lock().push_back((Arc::clone(self), end));
         // Batches that were recovered from the WAL of another mode were durable before.
         if self.shared.config.durability == Durability::Store && end > self.committed_end() {
@@ -462,6 +463,7 @@ impl Stream {
         shared.outage.is_on() && {
             let image = shared.metadata.image();
             image.range_at(self.0.data, offset).is_some_and(|range| image.parked(range.object).is_none())
+                || image.manifest_at(self.0.data, offset).is_some()
         }
     }
 
@@ -527,7 +529,7 @@ impl Stream {
         self.0.log.lock().cache.unoffloaded_bytes()
     }
 
-    /// The ranges in committed objects, in offset order.
+    /// The ranges that the metadata lists, in offset order. Sealed ranges are not included.
     pub fn ranges(&self) -> Vec<StreamRange> {
         let image = self.0.shared.metadata.image();
         let ranges = image.ranges(self.0.data, 0);

@@ -65,7 +65,7 @@ pub struct StreamStats {
     pub tail_cache_bytes: u64,
     /// Memory of the block cache.
     pub block_cache_bytes: u64,
-    /// Memory of the index cache.
+    /// Memory of the caches of object indexes and manifests.
     pub index_cache_bytes: u64,
     /// Objects committed since the start.
     pub objects_committed: u64,
@@ -79,6 +79,14 @@ pub struct StreamStats {
     pub objects_deleted: u64,
     /// Small ranges of streams that became part of larger ones since the start.
     pub ranges_merged: u64,
+    /// The bytes of the objects that merges have written since the start.
+    pub merged_bytes: u64,
+    /// Rounds of merging or sealing that failed.
+    pub merge_failures: u64,
+    /// For how long merges have not caught up with the uploads.
+    pub merge_backlog_seconds: u64,
+    /// Ranges that were moved from the metadata to manifests since the start.
+    pub ranges_sealed: u64,
     /// Blocks that reads found in the block cache.
     pub block_hits: u64,
     /// Blocks that had to be fetched.
@@ -117,6 +125,7 @@ impl Streams {
             Arc::clone(streams.entry(data).or_insert_with(new))
         };
         inner.bind(meta, checkpoints.end)?;
+        shared.merging.note([data]);
         Ok(Stream(inner))
     }
 
@@ -358,6 +367,10 @@ impl Streams {
             caught_up_bytes: read(&gauges.caught_up_bytes),
             objects_deleted: read(&gauges.objects_deleted),
             ranges_merged: read(&gauges.ranges_merged),
+            merged_bytes: read(&gauges.merged_bytes),
+            merge_failures: read(&gauges.merge_failures),
+            merge_backlog_seconds: shared.merging.backlog().as_secs(),
+            ranges_sealed: read(&gauges.ranges_sealed),
             block_hits: read(&cold.block_hits),
             block_misses: read(&cold.block_misses),
             fetches: read(&cold.fetches),

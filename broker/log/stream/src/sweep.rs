@@ -1,14 +1,10 @@
 //! Deletes unreferenced objects, as the controller's rules say.
-//!
-//! A partition's newest checkpoint lies in the object of the last records before it, and outlives them. It is written again when little
-//! else of a large object is referenced, so that the object can be deleted.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use aquifer_controller::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search};
-use aquifer_image::{Command, Image, ObjectState};
+use aquifer_image::{Command, ObjectState};
 use aquifer_objects::{StoreError, VERSIONING_ADVICE};
 use aquifer_types::ObjectId;
 use futures::StreamExt;
@@ -20,10 +16,6 @@ use crate::{fence, generation, marker, outage};
 
 /// Deletions in flight at once.
 const DELETES_IN_FLIGHT: usize = 8;
-/// Objects smaller than this are never rewritten.
-const MOSTLY_UNUSED_FROM_BYTES: u64 = 64 << 10;
-/// Checkpoints are written again if less than this share of their object is referenced, in percent.
-const RENEW_BELOW_PERCENT: u64 = 5;
 
 /// Sweeps until the streams stop.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
@@ -43,7 +35,6 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
                 continue;
             }
             round(&shared).await;
-            renew_checkpoints(&shared);
             if Instant::now() >= next_leftovers {
                 next_leftovers = Instant::now() + shared.config.leftover_interval;
                 keeps_versions = warn_of_versioning(&shared, keeps_versions).await;
@@ -155,41 +146,6 @@ async fn remove_orphans(shared: &Shared) -> Result<(), StoreError> {
         }
     }
     Ok(())
-}
-
-/// Asks for new checkpoints where the newest one keeps a large object of which nearly all is deleted. Otherwise a partition that is no
-/// longer written would keep its last object for ever, whatever its retention.
-fn renew_checkpoints(shared: &Shared) {
-    let image = shared.metadata.image();
-    let streams: Vec<_> = shared.streams.lock().values().cloned().collect();
-    let renewing: BTreeMap<_, _> = streams
-        .into_iter()
-        .filter(|stream| {
-            let newest = stream.meta().and_then(|meta| image.last_range(meta));
-            newest.is_some_and(|range| is_mostly_unused(&image, range.object, RENEW_BELOW_PERCENT))
-        })
-        .map(|stream| (stream.data, stream))
-        .collect();
-    if renewing.is_empty() {
-        return;
-    }
-    debug!(
-        partitions = renewing.len(),
-        "rewriting checkpoints so that the objects that contain them can be deleted"
-    );
-    shared.renewing.lock().extend(renewing);
-    shared.signals.ask_flush();
-}
-
-/// Whether the object is large, and less than this share of it is referenced.
-pub(crate) fn is_mostly_unused(image: &Image, object: ObjectId, below_percent: u64) -> bool {
-    match image.object(object) {
-        Some(ObjectState::Committed { commit, live_bytes, .. }) => {
-            commit.size_bytes >= MOSTLY_UNUSED_FROM_BYTES
-                && live_bytes.saturating_mul(100) < commit.size_bytes.saturating_mul(below_percent)
-        }
-        _ => false,
-    }
 }
 
 /// Deletes objects from a store that has just passed a check: in any other store, these ids may name objects that are needed. Returns

@@ -14,17 +14,22 @@ use crate::rejection::Rejection;
 use crate::retention::time_ms;
 
 pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome, Rejection> {
-    let MergeRanges { node, broker_epoch, object, size_bytes, now_ms, ref ranges } = *command;
+    let MergeRanges { node, broker_epoch, object, size_bytes, now_ms, ref ranges, index_bytes } = *command;
     check_epoch(image, node, broker_epoch)?;
     let fingerprint = objects::fingerprint(size_bytes, ranges.iter().flat_map(words));
     let standing = objects::standing(image, object, (node, broker_epoch), fingerprint)?;
     let CommitStatus::New { deadline_ms } = standing else { return Ok(Outcome::Done) };
     check(command)?;
-    objects::enter(image, object, deadline_ms, Commit { at_ms: now_ms, size_bytes, fingerprint });
+    objects::enter(
+        image,
+        object,
+        deadline_ms,
+        Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes },
+    );
     for range in ranges {
         replace(image, command, *range);
     }
-    objects::mark_if_unneeded(image, object, now_ms);
+    objects::review(image, object, now_ms);
     Ok(Outcome::Done)
 }
 
@@ -58,16 +63,17 @@ fn check(command: &MergeRanges) -> Result<(), Rejection> {
 /// Puts one range in the place of the live ones that it is made of, unless these are others by now.
 fn replace(image: &mut Image, command: &MergeRanges, merged: MergedRange) {
     let MergedRange { stream: id, first, end, read, kept } = merged;
-    // Live ranges of a stream touch each other: if the outermost fit, those between them do.
     let old = image.ranges.range((id, first)..(id, end.max(first)));
     let old: Vec<_> = old.map(|(key, range)| (*key, *range)).collect();
     let begins = old.first().is_some_and(|(key, _)| key.1 == first);
     let ends = old.last().is_some_and(|(_, range)| range.end == end);
+    // Sealed ranges may lie between listed ones.
+    let adjacent = old.windows(2).all(|pair| pair[0].1.end == pair[1].0.1);
     let as_read = match read {
         0 => image.level() < Level::TRANSACTIONS,
         read => read == objects_read(old.iter().map(|(_, range)| range.object)),
     };
-    if !(begins && ends && as_read) {
+    if !(begins && ends && adjacent && as_read) {
         return;
     }
     let mut sum = RangeMeta { end, object: command.object, records: 0, bytes: 0, max_timestamp_ms: -1 };

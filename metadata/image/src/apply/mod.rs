@@ -6,6 +6,7 @@
 mod features;
 mod generations;
 mod leaving;
+mod manifests;
 mod merges;
 mod moves;
 mod objects;
@@ -67,6 +68,8 @@ impl Image {
             Command::CommitObject(command) => objects::commit(self, command),
             Command::MergeRanges(command) => merges::merge(self, command),
             Command::MarkCompacted(command) => merges::mark_compacted(self, command),
+            Command::SealRanges(command) => manifests::seal(self, command),
+            Command::UnsealRanges(command) => manifests::unseal(self, command),
             Command::TrimStreams(command) => objects::trim(self, command),
             Command::ExpirePrepared(command) => objects::expire_prepared(self, command),
             Command::RemoveObjects(command) => objects::remove(self, command),

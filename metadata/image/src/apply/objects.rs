@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, StreamId};
 
+use super::manifests::note_releasable;
 use super::{check_count, check_epoch};
 use crate::command::{
     AdoptStore, CommitObject, ExpirePrepared, Outcome, PrepareObjects, RemoveObjects, StreamRange,
     TrimStreams,
 };
-use crate::entities::{Commit, ObjectState, RangeMeta, Stream};
+use crate::entities::{Commit, ObjectState, RangeMeta, Share, Stream};
 use crate::features::Level;
 use crate::image::Image;
 use crate::limits::{
@@ -108,12 +109,12 @@ pub(super) fn standing(
 
 /// Makes the ranges of a checked commit part of their streams.
 pub(super) fn carry_out(image: &mut Image, command: &CommitObject, deadline_ms: i64) {
-    let CommitObject { object, size_bytes, now_ms, .. } = *command;
+    let CommitObject { object, size_bytes, now_ms, index_bytes, .. } = *command;
     enter(
         image,
         object,
         deadline_ms,
-        Commit { at_ms: now_ms, size_bytes, fingerprint: fingerprint_of(command) },
+        Commit { at_ms: now_ms, size_bytes, fingerprint: fingerprint_of(command), index_bytes },
     );
     for range in &command.ranges {
         add_range(image, object, range, now_ms);
@@ -121,7 +122,7 @@ pub(super) fn carry_out(image: &mut Image, command: &CommitObject, deadline_ms: 
     if image.level() >= Level::SPOOL {
         note_replay(image, &command.ranges);
     }
-    mark_if_unneeded(image, object, now_ms);
+    review(image, object, now_ms);
 }
 
 /// Notes which records lie behind their partition's newest checkpoint. A checkpoint covers all records up to those of its own commit.
@@ -147,7 +148,8 @@ fn note_replay(image: &mut Image, ranges: &[StreamRange]) {
 /// A prepared object is committed; its ranges come next.
 pub(super) fn enter(image: &mut Image, object: ObjectId, deadline_ms: i64, commit: Commit) {
     image.prepared.remove(&(deadline_ms, object));
-    image.objects.insert(object, ObjectState::Committed { commit, live_ranges: 0, live_bytes: 0 });
+    let sealed = Share::default();
+    image.objects.insert(object, ObjectState::Committed { commit, live_ranges: 0, live_bytes: 0, sealed });
 }
 
 fn gone(image: &Image, command: &CommitObject) -> Vec<StreamId> {
@@ -231,13 +233,17 @@ pub(super) fn put_range(image: &mut Image, key: (StreamId, u64), range: RangeMet
 /// A range that was live is no more, or lies elsewhere by now: its object may be needed by nobody.
 pub(super) fn take_range(image: &mut Image, key: (StreamId, u64), range: RangeMeta, now_ms: i64) {
     image.ranges.remove(&key);
-    let Some(ObjectState::Committed { live_ranges, live_bytes, .. }) = image.objects.get_mut(&range.object)
-    else {
+    release(image, range.object, range.bytes, now_ms);
+}
+
+/// Subtracts a live range of `bytes` bytes from an object.
+pub(super) fn release(image: &mut Image, object: ObjectId, bytes: u64, now_ms: i64) {
+    let Some(ObjectState::Committed { live_ranges, live_bytes, .. }) = image.objects.get_mut(&object) else {
         unreachable!("a live range keeps its object committed");
     };
     *live_ranges -= 1;
-    *live_bytes -= range.bytes;
-    mark_if_unneeded(image, range.object, now_ms);
+    *live_bytes -= bytes;
+    review(image, object, now_ms);
 }
 
 pub(super) fn trim(image: &mut Image, command: &TrimStreams) -> Result<Outcome, Rejection> {
@@ -267,11 +273,15 @@ fn raise_start(image: &mut Image, id: StreamId, start: u64, now_ms: i64) {
     }
     stream.start = start;
     release_while(image, id, now_ms, |range| range.end <= start);
+    note_releasable(image, id);
 }
 
-/// Releases all ranges of a stream that is about to be removed.
+/// Releases the listed ranges of a stream that is about to be removed. Its sealed ranges are left for a broker to release.
 pub(super) fn release_all(image: &mut Image, id: StreamId, now_ms: i64) {
     release_while(image, id, now_ms, |_| true);
+    if image.manifests(id, 0).next().is_some() {
+        image.releasable.insert(id);
+    }
 }
 
 /// Releases a stream's ranges from the oldest on, as long as they are not wanted.
@@ -288,9 +298,15 @@ fn release_while(image: &mut Image, id: StreamId, now_ms: i64, unwanted: impl Fn
     }
 }
 
-/// A committed object without a live range is marked.
-pub(super) fn mark_if_unneeded(image: &mut Image, id: ObjectId, now_ms: i64) {
-    if let Some(&ObjectState::Committed { commit, live_ranges: 0, .. }) = image.objects.get(&id) {
+/// Marks a committed object that has no live range, and updates the index of sparse objects.
+pub(super) fn review(image: &mut Image, id: ObjectId, now_ms: i64) {
+    let Some(&state) = image.objects.get(&id) else { return };
+    match (state.is_sparse(), image.sparse.contains(&id)) {
+        (true, false) => drop(image.sparse.insert(id)),
+        (false, true) => drop(image.sparse.remove(&id)),
+        _ => {}
+    }
+    if let ObjectState::Committed { commit, live_ranges: 0, .. } = state {
         mark(image, id, Some(commit), now_ms);
     }
 }

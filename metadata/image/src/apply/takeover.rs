@@ -69,7 +69,7 @@ fn conflict(command: &TakeOver, reason: String) -> Rejection {
 fn commit_of(command: &TakeOver, recovered: &RecoveredObject) -> CommitObject {
     let RecoveredObject { object, size_bytes, ref ranges } = *recovered;
     let TakeOver { node, broker_epoch, now_ms, .. } = *command;
-    CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges: ranges.clone() }
+    CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges: ranges.clone(), index_bytes: 0 }
 }
 
 /// Whether this is a repetition: the segments are gone, and the objects are committed as they are named.

@@ -23,6 +23,9 @@ pub struct MergeRanges {
     pub now_ms: i64,
     /// At most one range per stream. It begins where a live one begins, and ends where that one or a later one ends.
     pub ranges: Vec<MergedRange>,
+    /// See [`Commit::index_bytes`](crate::Commit::index_bytes). It must be 0 below [`Level::SCALE`](crate::Level::SCALE).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub index_bytes: u32,
 }
 
 /// A part of [`MergeRanges`]. Its time is that of the youngest of the ranges that it takes the place of.

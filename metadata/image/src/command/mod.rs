@@ -1,22 +1,24 @@
 //! What can be asked of the replicated state. A command carries every fact that `apply` needs, the time
 //! included, because `apply` has neither clock nor randomness.
 
-use aquifer_types::{
-    BrokerEpoch, ClusterId, DiskId, LogIndex, NodeId, ObjectId, SegmentId, StoreId, StreamId, TopicId,
-};
+use aquifer_types::{BrokerEpoch, ClusterId, DiskId, LogIndex, NodeId, ObjectId, SegmentId, TopicId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 mod features;
+mod manifests;
 mod merges;
 mod moves;
+mod objects;
 mod security;
 mod spool;
 mod takeover;
 
 pub use self::features::*;
+pub use self::manifests::*;
 pub use self::merges::*;
 pub use self::moves::*;
+pub use self::objects::*;
 pub use self::security::*;
 pub use self::spool::*;
 pub use self::takeover::*;
@@ -109,6 +111,10 @@ pub enum Command {
     ReserveGeneration(ReserveGeneration),
     /// Records that the store has the announced generation.
     ConfirmGeneration(ConfirmGeneration),
+    /// Replaces adjacent ranges and manifests of streams with one manifest each.
+    SealRanges(SealRanges),
+    /// Moves ranges from manifests back into the image, and releases those that are no longer needed.
+    UnsealRanges(UnsealRanges),
 }
 
 /// See [`Command::Bootstrap`].
@@ -418,103 +424,6 @@ pub struct RecoveredObject {
     pub ranges: Vec<StreamRange>,
 }
 
-/// See [`Command::AdoptStore`]. Answered by [`Outcome::StoreAdopted`].
-///
-/// The first one stays as long as something is in it, or another live broker sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AdoptStore {
-    /// The broker.
-    pub node: NodeId,
-    /// Its registration.
-    pub broker_epoch: BrokerEpoch,
-    /// What the marker in its store says.
-    pub store: StoreId,
-}
-
-/// See [`Command::PrepareObjects`]. Answered by [`Outcome::ObjectsPrepared`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PrepareObjects {
-    /// The uploader.
-    pub node: NodeId,
-    /// Its registration.
-    pub broker_epoch: BrokerEpoch,
-    /// How many ids, at least one; they are consecutive.
-    pub count: u32,
-    /// The proposer's wall clock.
-    pub now_ms: i64,
-    /// How long the ids may stay uncommitted.
-    pub time_limit_ms: i64,
-}
-
-/// One stream's part of an object that is being committed. Offsets are the stream's; `end` is exclusive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StreamRange {
-    /// The stream.
-    pub stream: StreamId,
-    /// First offset: must be the stream's committed end.
-    pub first: u64,
-    /// Offset after the last one.
-    pub end: u64,
-    /// Records; at most one per offset. A checkpoint in a meta stream is one record.
-    pub records: u64,
-    /// Bytes of the batches.
-    pub bytes: u64,
-    /// Largest record timestamp, or -1 if the records have none.
-    pub max_timestamp_ms: i64,
-    /// The range makes all older ones of its stream superfluous (a checkpoint in a meta stream): the
-    /// stream's start moves to `first`.
-    #[serde(default)]
-    pub replaces_older: bool,
-}
-
-/// See [`Command::CommitObject`]. Answered by [`Outcome::ObjectCommitted`].
-///
-/// All or nothing, except that ranges of streams that were deleted meanwhile are left out and reported.
-/// A retry with the same content is answered as success, also when its ranges were trimmed since.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CommitObject {
-    /// The committer: must lead every stream.
-    pub node: NodeId,
-    /// Its registration, which must also be the one that prepared the object.
-    pub broker_epoch: BrokerEpoch,
-    /// The object, prepared before.
-    pub object: ObjectId,
-    /// Bytes in the store.
-    pub size_bytes: u64,
-    /// The proposer's wall clock.
-    pub now_ms: i64,
-    /// At most one range per stream.
-    pub ranges: Vec<StreamRange>,
-}
-
-/// See [`Command::TrimStreams`]. Answered by [`Outcome::StreamsTrimmed`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TrimStreams {
-    /// The proposer: must lead every stream.
-    pub node: NodeId,
-    /// Its registration.
-    pub broker_epoch: BrokerEpoch,
-    /// The proposer's wall clock.
-    pub now_ms: i64,
-    /// Streams and their new starts. A start never goes back: a lower one changes nothing. It may lie
-    /// above the committed end, when records are deleted that are still in the WAL.
-    pub trims: Vec<(StreamId, u64)>,
-}
-
-/// See [`Command::ExpirePrepared`]. Answered by [`Outcome::PreparedExpired`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExpirePrepared {
-    /// The controller's wall clock.
-    pub now_ms: i64,
-}
-
-/// See [`Command::RemoveObjects`]. Answered by [`Outcome::ObjectsRemoved`]; unknown ids were removed before.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RemoveObjects {
-    /// Marked objects whose bytes are gone from the store.
-    pub objects: Vec<ObjectId>,
-}
-
 /// `From` for each command's own type, so that `propose(CommitObject { .. }.into())` reads well.
 macro_rules! into_command {
     ($($name:ident),* $(,)?) => {
@@ -575,4 +484,6 @@ into_command!(
     MarkStored,
     ReserveGeneration,
     ConfirmGeneration,
+    SealRanges,
+    UnsealRanges,
 );

@@ -78,7 +78,16 @@ fn the_superseded_process_is_refused_everything() {
         AllocateProducerIds { node, broker_epoch, count: 1 }.into(),
         OpenSegment { node, broker_epoch, disk, members: Vec::new(), needed: 0 }.into(),
         PrepareObjects { node, broker_epoch, count: 1, now_ms, time_limit_ms: 1 }.into(),
-        CommitObject { node, broker_epoch, object, size_bytes: 1, now_ms, ranges: Vec::new() }.into(),
+        CommitObject {
+            node,
+            broker_epoch,
+            object,
+            size_bytes: 1,
+            now_ms,
+            ranges: Vec::new(),
+            index_bytes: 0,
+        }
+        .into(),
         TrimStreams { node, broker_epoch, now_ms, trims: Vec::new() }.into(),
     ];
     for command in old {

@@ -84,7 +84,15 @@ impl Cluster {
     /// A commit of [`NODE`] at time 10.
     pub(crate) fn commit_of(&self, object: ObjectId, ranges: Vec<StreamRange>) -> CommitObject {
         let broker_epoch = self.epoch(NODE);
-        CommitObject { node: NODE, broker_epoch, object, size_bytes: 10_000, now_ms: 10, ranges }
+        CommitObject {
+            node: NODE,
+            broker_epoch,
+            object,
+            size_bytes: 10_000,
+            now_ms: 10,
+            ranges,
+            index_bytes: 0,
+        }
     }
 
     /// Prepares and commits an object.
@@ -106,7 +114,7 @@ impl Cluster {
             MergedRange { stream, first, end, read, kept: None }
         };
         let ranges = ranges.iter().map(merged).collect();
-        MergeRanges { node, broker_epoch, object, size_bytes: 10_000, now_ms: 15, ranges }
+        MergeRanges { node, broker_epoch, object, size_bytes: 10_000, now_ms: 15, ranges, index_bytes: 0 }
     }
 
     /// The same, of which compaction left only `kept`.

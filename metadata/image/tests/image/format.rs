@@ -60,6 +60,7 @@ fn one_of_each() -> Vec<Command> {
             size_bytes: 8_192,
             now_ms,
             ranges: vec![range(StreamId(1), 0, 300), checkpoint],
+            index_bytes: 0,
         }
         .into(),
         TrimStreams { node, broker_epoch, now_ms, trims: vec![(StreamId(1), 20)] }.into(),
@@ -111,7 +112,18 @@ fn one_of_each_leaving() -> Vec<Command> {
 fn one_of_each_merging() -> Vec<Command> {
     let (node, broker_epoch, now_ms) = (NODE, BrokerEpoch(2), 1_700_000_000_000);
     let ranges = vec![MergedRange { stream: StreamId(1), first: 20, end: 300, read: 0, kept: None }];
-    vec![MergeRanges { node, broker_epoch, object: ObjectId(5), size_bytes: 8_192, now_ms, ranges }.into()]
+    vec![
+        MergeRanges {
+            node,
+            broker_epoch,
+            object: ObjectId(5),
+            size_bytes: 8_192,
+            now_ms,
+            ranges,
+            index_bytes: 0,
+        }
+        .into(),
+    ]
 }
 
 /// The same for what the release that tells stores apart added.
@@ -127,7 +139,16 @@ fn one_of_each_of_compaction() -> Vec<Command> {
     let merged = |stream, kept| MergedRange { stream: StreamId(stream), first: 20, end: 300, read, kept };
     let ranges = vec![merged(1, None), merged(3, Some(kept))];
     vec![
-        MergeRanges { node, broker_epoch, object: ObjectId(5), size_bytes: 8_192, now_ms, ranges }.into(),
+        MergeRanges {
+            node,
+            broker_epoch,
+            object: ObjectId(5),
+            size_bytes: 8_192,
+            now_ms,
+            ranges,
+            index_bytes: 0,
+        }
+        .into(),
         MarkCompacted { node, broker_epoch, streams: vec![(StreamId(1), 300)] }.into(),
         AlterConfigs {
             resource: ConfigResource::Topic("orders".to_owned()),

@@ -386,7 +386,7 @@ impl Run {
             };
             SegmentEnd { segment: segment.id, sealed_at, end_lsn }
         };
-        let CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges } = commit;
+        let CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, .. } = commit;
         Some(TakeOver {
             node,
             broker_epoch,
@@ -443,7 +443,15 @@ impl Run {
             ranges.insert(stream, MergedRange { stream, first, end, read, kept });
         }
         let (broker_epoch, ranges) = (self.epoch(node), ranges.into_values().collect());
-        Some(MergeRanges { node, broker_epoch, object, size_bytes: 10_000, now_ms: self.now_ms, ranges })
+        Some(MergeRanges {
+            node,
+            broker_epoch,
+            object,
+            size_bytes: 10_000,
+            now_ms: self.now_ms,
+            ranges,
+            index_bytes: 0,
+        })
     }
 
     /// An object that waits to be committed, and who prepared it.
@@ -468,7 +476,15 @@ impl Run {
             ranges.insert(id, StreamRange { replaces_older, ..range(id, first, first + length) });
         }
         let (broker_epoch, ranges) = (self.epoch(node), ranges.into_values().collect());
-        Some(CommitObject { node, broker_epoch, object, size_bytes: 10_000, now_ms: self.now_ms, ranges })
+        Some(CommitObject {
+            node,
+            broker_epoch,
+            object,
+            size_bytes: 10_000,
+            now_ms: self.now_ms,
+            ranges,
+            index_bytes: 0,
+        })
     }
 
     fn enter(&mut self, command: Command) {

@@ -1,5 +1,5 @@
 use aquifer_image::StreamRange;
-use aquifer_image::retention::{Retention, new_start};
+use aquifer_image::retention::{Retention, expiry};
 use aquifer_types::StreamId;
 
 use crate::fixture::{Cluster, range};
@@ -25,7 +25,7 @@ fn by_size(bytes: u64) -> Retention {
 #[test]
 fn without_limits_everything_stays() {
     let (cluster, a) = three_ranges();
-    assert_eq!(new_start(&cluster.image, a, Retention::default(), u64::MAX, i64::MAX), None);
+    assert_eq!(expiry(&cluster.image, a, Retention::default(), u64::MAX, i64::MAX).start, None);
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn a_range_goes_when_its_newest_record_is_too_old() {
     for (now_ms, expected) in
         [(i64::MIN, None), (109, None), (110, Some(10)), (119, Some(10)), (120, Some(20)), (1_000, Some(30))]
     {
-        assert_eq!(new_start(&cluster.image, a, by_time(100), 0, now_ms), expected, "at {now_ms}");
+        assert_eq!(expiry(&cluster.image, a, by_time(100), 0, now_ms).start, expected, "at {now_ms}");
     }
 }
 
@@ -44,7 +44,7 @@ fn an_old_range_behind_a_young_one_stays() {
     let a = cluster.data(0);
     cluster.commit(vec![StreamRange { max_timestamp_ms: 900, ..range(a, 0, 10) }]);
     cluster.commit(vec![StreamRange { max_timestamp_ms: 5, ..range(a, 10, 20) }]);
-    assert_eq!(new_start(&cluster.image, a, by_time(100), 0, 1_000), None);
+    assert_eq!(expiry(&cluster.image, a, by_time(100), 0, 1_000).start, None);
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn ranges_go_while_what_stays_is_large_enough() {
         (100, u64::MAX, Some(30)),
     ] {
         assert_eq!(
-            new_start(&cluster.image, a, by_size(bytes), tail, 0),
+            expiry(&cluster.image, a, by_size(bytes), tail, 0).start,
             expected,
             "{bytes} with tail {tail}"
         );
@@ -73,14 +73,14 @@ fn records_without_timestamps_are_as_old_as_their_commit() {
     let a = cluster.data(0);
     cluster.commit(vec![StreamRange { max_timestamp_ms: -1, ..range(a, 0, 10) }]);
     // The fixture commits at time 10.
-    assert_eq!(new_start(&cluster.image, a, by_time(100), 0, 110), None);
-    assert_eq!(new_start(&cluster.image, a, by_time(100), 0, 111), Some(10));
+    assert_eq!(expiry(&cluster.image, a, by_time(100), 0, 110).start, None);
+    assert_eq!(expiry(&cluster.image, a, by_time(100), 0, 111).start, Some(10));
 }
 
 #[test]
 fn a_stream_that_is_empty_or_gone_has_nothing_to_lose() {
     let (cluster, _) = three_ranges();
     let unlimited_greed = Retention { ms: Some(0), bytes: Some(0) };
-    assert_eq!(new_start(&cluster.image, cluster.data(1), unlimited_greed, 10, i64::MAX), None);
-    assert_eq!(new_start(&cluster.image, StreamId(999), unlimited_greed, 0, i64::MAX), None);
+    assert_eq!(expiry(&cluster.image, cluster.data(1), unlimited_greed, 10, i64::MAX).start, None);
+    assert_eq!(expiry(&cluster.image, StreamId(999), unlimited_greed, 0, i64::MAX).start, None);
 }

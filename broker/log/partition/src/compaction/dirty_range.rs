@@ -1,6 +1,7 @@
 //! Decides whether a partition is due, and how much of it. Pure.
 
-use aquifer_image::{CommittedRange, Image, retention};
+use aquifer_image::{CommittedRange, Extent, Image, Summary};
+use aquifer_types::ObjectId;
 
 use super::ActiveSegment;
 use crate::config::CompactionRules;
@@ -28,8 +29,20 @@ impl Partition {
     pub(crate) fn dirty_range(&self, image: &Image, now_ms: i64) -> Option<DirtyRange> {
         let config = self.config();
         let stream = image.stream(self.stream_id()).filter(|_| config.compact && !self.is_closed())?;
-        let time = |range| CommittedRange { max_timestamp_ms: retention::time_ms(image, &range), ..range };
-        let ranges: Vec<_> = image.ranges(stream.id, stream.start).map(time).collect();
+        // A manifest counts as one range.
+        let range = |extent: Extent| {
+            let Summary { first, end, records, bytes, max_timestamp_ms, .. } = extent.summary(image);
+            CommittedRange {
+                stream: stream.id,
+                first,
+                end,
+                object: ObjectId(0),
+                records,
+                bytes,
+                max_timestamp_ms,
+            }
+        };
+        let ranges: Vec<_> = image.extents(stream.id, stream.start).map(range).collect();
         let compacted = stream.compacted.max(stream.start);
         let (stable, active) = (stream_offset(self.last_stable_offset()), *self.active_segment());
         dirty_range(&ranges, compacted, stable, &active, &config.compaction, now_ms)
@@ -97,7 +110,7 @@ fn closed_end(dirty: &[CommittedRange], active_base: u64, rules: &CompactionRule
 
 #[cfg(test)]
 mod tests {
-    use aquifer_types::{ObjectId, StreamId};
+    use aquifer_types::StreamId;
 
     use super::*;
 

@@ -122,7 +122,7 @@ async fn read_keys(
     let mut keys = Keys::new(dirty.records, context.keys_bytes);
     let (mut next, mut failed) = (from, 0);
     while next < to {
-        let Some(mut scan) = partition.stream().scan(next, to) else { break };
+        let Some(mut scan) = partition.stream().scan(next, to).await? else { break };
         let aborts = aborts(partition, &scan);
         loop {
             let batches = match portion(partition, dirty, &mut scan, context).await {
@@ -194,7 +194,7 @@ async fn rewrite(
     context: &CompactionContext<'_>,
 ) -> Result<(u64, u64), CompactionError> {
     for _ in 0..TRIES {
-        let Some(scan) = partition.stream().scan(next, end) else { return Ok((end, 0)) };
+        let Some(scan) = partition.stream().scan(next, end).await? else { return Ok((end, 0)) };
         let ranges_end = scan.end();
         match Box::pin(try_rewrite(partition, dirty, filter.clone(), scan, context)).await {
             Ok(Some((after, gone))) => {

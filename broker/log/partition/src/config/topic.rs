@@ -5,6 +5,7 @@ use aquifer_options::entries;
 use aquifer_record::{
     Compression, CreateTimeBounds, MAX_DECOMPRESSED_BYTES, Rules, TargetCompression, TimestampType,
 };
+use aquifer_stream::MergePolicy;
 
 use super::definition::Definition;
 use super::effective::ConfigSources;
@@ -83,6 +84,17 @@ impl TopicConfig {
             segment_ms: number(sources, "segment.ms"),
         };
         Self { rules, compact, compaction, delete, retention, min_insync_replicas }
+    }
+
+    /// How the topic's ranges may be merged. Compaction judges a range by its newest record, so a range must not span much of any time
+    /// limit that compaction has to respect.
+    pub(crate) fn merge_policy(&self) -> MergePolicy {
+        let CompactionRules { min_lag_ms, max_lag_ms, segment_ms, .. } = self.compaction;
+        let min_lag_span_ms = if min_lag_ms > 0 { min_lag_ms / 2 } else { i64::MAX };
+        MergePolicy {
+            retention: if self.delete { self.retention } else { Retention::default() },
+            uncompacted_span_ms: self.compact.then_some(segment_ms.min(max_lag_ms / 4).min(min_lag_span_ms)),
+        }
     }
 }
 

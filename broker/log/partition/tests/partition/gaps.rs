@@ -15,7 +15,7 @@ pub(crate) async fn erase(node: &Node, partition: &Partition, offsets: &[u64]) {
     let metadata = *node.metadata.image().partition(id.topic_id, id.index).unwrap();
     let stream = node.streams.stream(metadata.data, metadata.meta).unwrap();
     for range in stream.ranges() {
-        let mut scan = stream.scan(range.first, range.end).unwrap();
+        let mut scan = stream.scan(range.first, range.end).await.unwrap().unwrap();
         let mut new = scan.rewrite().await.unwrap();
         while let Some(batches) = scan.next().await.unwrap() {
             for batch in batches {

@@ -19,20 +19,27 @@ use crate::ReadError;
 use crate::format::{Block, IndexEntry, ObjectIndex, StreamKind};
 use crate::shared::Shared;
 
-type Key = (ObjectId, usize);
+/// An object, and the position of a block in it. Readers of one block may know different parts of the object's index.
+type Key = (ObjectId, u64);
 type Fetch = SharedFuture<oneshot::Receiver<Result<Arc<Run>, ReadError>>>;
 
 /// Adjacent blocks that were fetched together.
 #[derive(Debug)]
-pub(super) struct Run {
+pub(crate) struct Run {
     first_block: usize,
+    positions: Vec<u64>,
     blocks: Vec<Result<Block, ReadError>>,
 }
 
 impl Run {
     /// The block of this number, which must be one of the run. Damage of one block leaves the others readable.
-    pub(super) fn block(&self, number: usize) -> Result<&Block, ReadError> {
+    pub(crate) fn block(&self, number: usize) -> Result<&Block, ReadError> {
         self.blocks[number - self.first_block].as_ref().map_err(Clone::clone)
+    }
+
+    /// The block at this position, which must be one of the run.
+    fn block_at(&self, position: u64) -> Result<Block, ReadError> {
+        self.blocks[self.positions.partition_point(|earlier| *earlier < position)].clone()
     }
 }
 
@@ -41,10 +48,10 @@ pub(super) struct BlockCache(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// By object and number of the first block.
+    /// By object and position of the first block.
     runs: Lru<Key, Arc<Run>>,
-    /// For each cached block, the number of its run's first block.
-    run_of: HashMap<Key, usize>,
+    /// For each cached block, the position of its run's first block.
+    run_of: HashMap<Key, u64>,
     /// For each block that is being fetched, its fetch.
     fetching: HashMap<Key, Fetch>,
 }
@@ -67,8 +74,8 @@ impl BlockCache {
     }
 
     /// Whether a block is cached or being fetched.
-    pub(super) fn is_expected(&self, object: ObjectId, number: usize) -> bool {
-        self.0.lock().expects((object, number))
+    pub(super) fn is_expected(&self, object: ObjectId, position: u64) -> bool {
+        self.0.lock().expects((object, position))
     }
 }
 
@@ -83,10 +90,8 @@ impl State {
     }
 
     fn keep(&mut self, object: ObjectId, run: &Arc<Run>, bytes: u64) {
-        let first = run.first_block;
-        for number in first..first + run.blocks.len() {
-            self.run_of.insert((object, number), first);
-        }
+        let first = run.positions[0];
+        self.run_of.extend(run.positions.iter().map(|position| ((object, *position), first)));
         let evicted = self.runs.insert((object, first), Arc::clone(run), bytes);
         if !evicted.is_empty() {
             let State { runs, run_of, .. } = self;
@@ -99,43 +104,44 @@ impl State {
 pub(super) fn cached_block(
     shared: &Shared,
     object: ObjectId,
-    number: usize,
+    position: u64,
 ) -> Option<Result<Block, ReadError>> {
-    let run = shared.cold.blocks.0.lock().cached((object, number))?;
+    let run = shared.cold.blocks.0.lock().cached((object, position))?;
     shared.cold.counters.block_hits.fetch_add(1, Ordering::Relaxed);
-    Some(run.block(number).cloned())
+    Some(run.block_at(position))
 }
 
 /// The block of this number. If it is neither cached nor being fetched, it is fetched with up to `window` bytes of those behind it.
-pub(super) async fn block(
+pub(crate) async fn block(
     shared: &Arc<Shared>,
     place: &RangeLocation,
     index: &Arc<ObjectIndex>,
     number: usize,
     window: u64,
 ) -> Result<Block, ReadError> {
-    let object = place.object;
+    let key = |number: usize| (place.object, index.entries[number].position);
+    let position = index.entries[number].position;
     let cold = &shared.cold;
     let fetch = {
         let mut state = cold.blocks.0.lock();
-        if let Some(run) = state.cached((object, number)) {
+        if let Some(run) = state.cached(key(number)) {
             cold.counters.block_hits.fetch_add(1, Ordering::Relaxed);
-            return run.block(number).cloned();
+            return run.block_at(position);
         }
-        match state.fetching.get(&(object, number)) {
+        match state.fetching.get(&key(number)) {
             Some(fetch) => fetch.clone(),
             None => {
-                let blocks = run_from(index, number, window, |next| state.expects((object, next)));
+                let blocks = run_from(index, number, window, |next| state.expects(key(next)));
                 cold.counters.block_misses.fetch_add(blocks.len() as u64, Ordering::Relaxed);
                 let fetch = start_fetch(shared, place, index, blocks.clone());
-                state.fetching.extend(blocks.map(|number| ((object, number), fetch.clone())));
+                state.fetching.extend(blocks.map(|number| (key(number), fetch.clone())));
                 fetch
             }
         }
     };
     // The task that fetches gives no answer only if the node stops.
     let fetched = fetch.await.unwrap_or(Err(ReadError::Closed(place.stream)));
-    fetched?.block(number).cloned()
+    fetched?.block_at(position)
 }
 
 /// Fetches in a task of its own, which goes on when one of the readers that share it goes away.
@@ -146,13 +152,13 @@ fn start_fetch(
     blocks: std::ops::Range<usize>,
 ) -> Fetch {
     let (answer, fetch) = oneshot::channel();
-    let (task, place, index) = (Arc::clone(shared), *place, Arc::clone(index));
+    let (task, place, index) = (Arc::clone(shared), place.clone(), Arc::clone(index));
     shared.tasks.spawn("block-fetch", OnEnd::Continue, async move {
         let fetched = read_run(&task, &place, &index, blocks.clone()).await;
         {
             let mut state = task.cold.blocks.0.lock();
             for number in blocks.clone() {
-                state.fetching.remove(&(place.object, number));
+                state.fetching.remove(&(place.object, index.entries[number].position));
             }
             // Damaged blocks are not cached, so that the next reader asks the store again.
             if let Ok(run) = &fetched
@@ -192,7 +198,7 @@ fn run_from(
 }
 
 /// Fetches a run, and once more if a block of it is damaged, as that may have happened in transit.
-pub(super) async fn read_run(
+pub(crate) async fn read_run(
     shared: &Shared,
     place: &RangeLocation,
     index: &ObjectIndex,
@@ -229,14 +235,15 @@ async fn fetch_run(
     };
     let span = first.position..last.position + last.size;
     let bytes = cold.get(place, span.clone()).await?;
-    let mut run = Run { first_block: blocks.start, blocks: Vec::with_capacity(entries.len()) };
+    let positions = entries.iter().map(|entry| entry.position).collect();
+    let mut run = Run { first_block: blocks.start, positions, blocks: Vec::with_capacity(entries.len()) };
     for (number, entry) in blocks.zip(entries) {
         // The store gave exactly the span that was asked for.
         let from = (entry.position - span.start) as usize;
         let decoded = decode(&bytes.slice(from..from + entry.size as usize), entry);
         run.blocks.push(decoded.map_err(|reason| {
             // The error names the damaged block's own stream.
-            let place = RangeLocation { stream: StreamId(entry.stream), ..*place };
+            let place = RangeLocation { stream: StreamId(entry.stream), ..place.clone() };
             place.damaged(Some((number, entry.first, entry.end)), reason)
         }));
     }
@@ -244,7 +251,7 @@ async fn fetch_run(
 }
 
 /// Decodes a block and compares it with its index entry.
-pub(super) fn decode(bytes: &Bytes, entry: &IndexEntry) -> Result<Block, String> {
+pub(crate) fn decode(bytes: &Bytes, entry: &IndexEntry) -> Result<Block, String> {
     let block = Block::decode(bytes).map_err(|damage| damage.to_string())?;
     let found = (block.kind, block.stream, block.first(), block.end());
     if found == (entry.kind, entry.stream, entry.first, entry.end) {

@@ -16,7 +16,7 @@ use crate::ReadError;
 use crate::format::{FOOTER_BYTES, Footer, ObjectIndex};
 use crate::shared::Shared;
 
-/// The first read of an object fetches this many of its last bytes: the footer, and the whole index of all but the largest objects.
+/// If the size of an object's index is unknown, the first read fetches this many of its last bytes, which usually include the index.
 const TAIL_BYTES: u64 = 64 << 10;
 
 type Fetch = SharedFuture<oneshot::Receiver<Result<Arc<ObjectIndex>, ReadError>>>;
@@ -55,6 +55,9 @@ pub(super) async fn index(
     shared: &Arc<Shared>,
     place: &RangeLocation,
 ) -> Result<Arc<ObjectIndex>, ReadError> {
+    if let Some(index) = &place.index {
+        return holds(place, Arc::clone(index));
+    }
     let object = place.object;
     let fetch = {
         let mut state = shared.cold.indexes.0.lock();
@@ -73,15 +76,10 @@ pub(super) async fn index(
 /// Fetches in a task of its own, which goes on when one of the readers that share it goes away.
 fn start_fetch(shared: &Arc<Shared>, place: &RangeLocation) -> Fetch {
     let (answer, fetch) = oneshot::channel();
-    let (task, place) = (Arc::clone(shared), *place);
+    let (task, place) = (Arc::clone(shared), place.clone());
     shared.tasks.spawn("index-fetch", OnEnd::Continue, async move {
         let cold = &task.cold;
-        let mut fetched = cold.read_index(&place).await;
-        if matches!(fetched, Err(ReadError::Damaged(_) | ReadError::Missing { .. })) {
-            // The bytes may have been damaged in transit: only damage that a second fetch finds too is reported.
-            fetched = cold.read_index(&place).await;
-        }
-        let fetched = fetched.map(Arc::new).map_err(|error| cold.count_damage(error));
+        let fetched = cold.read_checked_index(&place).await.map(Arc::new);
         {
             let mut state = cold.indexes.0.lock();
             state.fetching.remove(&(place.object, place.is_state));
@@ -99,10 +97,15 @@ fn start_fetch(shared: &Arc<Shared>, place: &RangeLocation) -> Fetch {
 
 /// Gives the index back if it has the offsets that the metadata names for `place`.
 pub(super) fn holds(place: &RangeLocation, index: Arc<ObjectIndex>) -> Result<Arc<ObjectIndex>, ReadError> {
+    check_range(place, &index).map(|()| index)
+}
+
+/// Checks that an index has the offsets that the metadata names for `place`.
+pub(crate) fn check_range(place: &RangeLocation, index: &ObjectIndex) -> Result<(), ReadError> {
     let blocks = &index.entries[index.blocks_of(place.stream.get())];
     let held = blocks.first().zip(blocks.last()).map(|(first, last)| (first.first, last.end));
     if held == Some((place.first, place.end)) {
-        return Ok(index);
+        return Ok(());
     }
     let reason = match held {
         Some((first, end)) => format!("the object's index lists offsets {first}..{end} for the stream"),
@@ -112,6 +115,16 @@ pub(super) fn holds(place: &RangeLocation, index: Arc<ObjectIndex>) -> Result<Ar
 }
 
 impl ColdReader {
+    /// Reads the index of an object without the cache.
+    pub(crate) async fn read_checked_index(&self, place: &RangeLocation) -> Result<ObjectIndex, ReadError> {
+        let mut fetched = self.read_index(place).await;
+        if matches!(fetched, Err(ReadError::Damaged(_) | ReadError::Missing { .. })) {
+            // The bytes may have been damaged in transit: only damage that a second fetch finds too is reported.
+            fetched = self.read_index(place).await;
+        }
+        fetched.map_err(|error| self.count_damage(error))
+    }
+
     async fn read_index(&self, place: &RangeLocation) -> Result<ObjectIndex, ReadError> {
         let object_bytes = place.object_bytes;
         if object_bytes < FOOTER_BYTES as u64 {
@@ -119,6 +132,7 @@ impl ColdReader {
         }
         // An excerpt may have nothing in front of the index.
         let from = object_bytes.saturating_sub(match self.has_excerpt(place) {
+            _ if place.index_bytes >= FOOTER_BYTES as u64 => place.index_bytes,
             true => FOOTER_BYTES as u64,
             false => TAIL_BYTES,
         });

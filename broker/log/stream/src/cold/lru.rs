@@ -5,7 +5,7 @@ use std::hash::Hash;
 ///
 /// The newest entry always stays, however large, so that its reader makes progress.
 #[derive(Debug)]
-pub(super) struct Lru<K, V> {
+pub(crate) struct Lru<K, V> {
     budget: u64,
     bytes: u64,
     uses: u64,
@@ -21,21 +21,21 @@ struct Entry<V> {
 }
 
 impl<K: Hash + Eq + Copy, V> Lru<K, V> {
-    pub(super) fn new(budget: u64) -> Self {
+    pub(crate) fn new(budget: u64) -> Self {
         Lru { budget, bytes: 0, uses: 0, entries: HashMap::new(), by_use: BTreeMap::new() }
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
     #[cfg(test)]
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Lru::new(self.budget);
     }
 
     /// Gives an entry, and marks it as used.
-    pub(super) fn get(&mut self, key: &K) -> Option<&V> {
+    pub(crate) fn get(&mut self, key: &K) -> Option<&V> {
         let entry = self.entries.get_mut(key)?;
         self.by_use.remove(&entry.used);
         self.uses += 1;
@@ -45,7 +45,7 @@ impl<K: Hash + Eq + Copy, V> Lru<K, V> {
     }
 
     /// Adds an entry. Returns the entries that were evicted for it, or replaced by it.
-    pub(super) fn insert(&mut self, key: K, value: V, bytes: u64) -> Vec<V> {
+    pub(crate) fn insert(&mut self, key: K, value: V, bytes: u64) -> Vec<V> {
         let mut gone: Vec<V> = self.remove(&key).into_iter().collect();
         self.uses += 1;
         self.bytes += bytes;
@@ -60,11 +60,11 @@ impl<K: Hash + Eq + Copy, V> Lru<K, V> {
         gone
     }
 
-    pub(super) fn contains(&self, key: &K) -> bool {
+    pub(crate) fn contains(&self, key: &K) -> bool {
         self.entries.contains_key(key)
     }
 
-    pub(super) fn remove(&mut self, key: &K) -> Option<V> {
+    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
         let entry = self.entries.remove(key)?;
         self.by_use.remove(&entry.used);
         self.bytes -= entry.bytes;

@@ -1,7 +1,7 @@
 //! Reads from objects, for consumers that lag behind the log cache.
 //!
 //! ```text
-//!   read(offset) ─> image: which object ─> index cache ─> which block ─> block cache ─> batches
+//!   read(offset) ─> image or manifest ───> index cache ─> which block ─> block cache ─> batches
 //!                                              │ miss                        │ miss
 //!                                              └── last bytes of object      └── one ranged read of 1-4 MiB
 //!                          readers of the same blocks share one fetch; read-ahead fetches before they ask
@@ -25,19 +25,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aquifer_client::MetadataClient;
-use aquifer_image::{CommittedRange, Image, ObjectState};
+use aquifer_image::{CommittedRange, Image, Manifest, ObjectState};
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_spool::Spool;
 use aquifer_types::{ClusterId, ObjectId, StreamId};
 use tokio::sync::Semaphore;
 
 use self::blocks::BlockCache;
+pub(crate) use self::blocks::{block, decode as decode_block, read_run};
 use self::indexes::IndexCache;
+pub(crate) use self::indexes::check_range;
+pub(crate) use self::lru::Lru;
 pub(crate) use self::read_ahead::ReadAhead;
 use self::readers::Readers;
 pub use self::scan::Scan;
 pub(crate) use self::source::read_excerpt;
 pub(crate) use self::whole::read_whole;
+use crate::format::ObjectIndex;
+use crate::manifest::PageCache;
 use crate::shared::{object_key, object_of};
 use crate::{DamagedObject, ReadError, StreamsConfig};
 
@@ -53,6 +58,7 @@ pub(crate) struct ColdReader {
     cluster: ClusterId,
     indexes: IndexCache,
     blocks: BlockCache,
+    pub(crate) pages: PageCache,
     read_aheads: Arc<Semaphore>,
     readers: Readers,
     pub(crate) counters: Counters,
@@ -69,7 +75,7 @@ pub(crate) struct Counters {
 }
 
 /// A range of a stream in an object.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct RangeLocation {
     pub(crate) stream: StreamId,
     pub(crate) object: ObjectId,
@@ -78,28 +84,54 @@ pub(crate) struct RangeLocation {
     pub(crate) end: u64,
     /// Whether excerpts have it.
     pub(crate) is_state: bool,
+    /// The size of the object's index and footer; 0 if it is unknown.
+    pub(crate) index_bytes: u64,
+    /// The range's part of the object's index, if a manifest has provided it.
+    pub(crate) index: Option<Arc<ObjectIndex>>,
 }
 
 impl RangeLocation {
     /// `None` if the image has no such committed object.
     pub(crate) fn of(image: &Image, range: CommittedRange) -> Option<RangeLocation> {
-        let (ObjectState::Committed { commit, .. } | ObjectState::Marked { commit: Some(commit), .. }) =
-            image.object(range.object)?
-        else {
-            return None;
-        };
-        Some(RangeLocation {
-            stream: range.stream,
-            object: range.object,
-            object_bytes: commit.size_bytes,
-            first: range.first,
-            end: range.end,
-            is_state: crate::excerpts::is_state(image, &range),
+        let CommittedRange { stream, first, end, object, .. } = range;
+        let is_state = crate::excerpts::is_state(image, &range);
+        Some(Self { stream, first, end, is_state, ..Self::of_object(image, object)? })
+    }
+
+    /// As [`of`](Self::of), but reports an object that the image no longer has as missing.
+    pub(crate) fn required(image: &Image, range: CommittedRange) -> Result<Self, ReadError> {
+        let CommittedRange { stream, first, end, object, .. } = range;
+        Self::of(image, range).ok_or_else(|| ReadError::Missing {
+            key: object_key(object),
+            stream,
+            first,
+            end,
         })
     }
 
+    /// A location that serves only to read the index of an object.
+    pub(crate) fn of_object(image: &Image, object: ObjectId) -> Option<Self> {
+        let (ObjectState::Committed { commit, .. } | ObjectState::Marked { commit: Some(commit), .. }) =
+            image.object(object)?
+        else {
+            return None;
+        };
+        Some(Self {
+            object,
+            object_bytes: commit.size_bytes,
+            index_bytes: commit.index_bytes.into(),
+            ..Self::default()
+        })
+    }
+
+    /// The location of a manifest. Its position is known, so the object's size and index are not needed.
+    pub(crate) fn of_manifest(manifest: &Manifest) -> Self {
+        let (first, end) = (manifest.summary.first, manifest.summary.end);
+        Self { stream: manifest.stream, object: manifest.block.object, first, end, ..Self::default() }
+    }
+
     /// The error for damage of this whole range, or of one block: its number, first offset and end.
-    fn damaged(&self, block: Option<(usize, u64, u64)>, reason: String) -> ReadError {
+    pub(crate) fn damaged(&self, block: Option<(usize, u64, u64)>, reason: String) -> ReadError {
         let (first, end) = block.map_or((self.first, self.end), |(_, first, end)| (first, end));
         ReadError::Damaged(Arc::new(DamagedObject {
             key: object_key(self.object),
@@ -140,6 +172,7 @@ impl ColdReader {
             cluster,
             indexes: IndexCache::new(config.index_cache_bytes),
             blocks: BlockCache::new(config.block_cache_bytes),
+            pages: PageCache::new(config.manifest_cache_bytes),
             read_aheads: Arc::new(Semaphore::new(READ_AHEADS_IN_FLIGHT)),
             readers: Readers::new(config.block_cache_bytes),
             counters: Counters::default(),
@@ -153,7 +186,7 @@ impl ColdReader {
 
     /// Memory of the block cache and the index cache.
     pub(crate) fn cached_bytes(&self) -> (u64, u64) {
-        (self.blocks.bytes(), self.indexes.bytes())
+        (self.blocks.bytes(), self.indexes.bytes() + self.pages.bytes())
     }
 
     /// Empties the caches, so that the next reads go to the store.
@@ -161,6 +194,7 @@ impl ColdReader {
     pub(crate) fn clear(&self) {
         self.blocks.clear();
         self.indexes.clear();
+        self.pages.clear();
     }
 
     fn fetched(&self, bytes: u64) {
@@ -169,7 +203,7 @@ impl ColdReader {
     }
 
     /// Counts and logs damage once per fetch, however many readers share it.
-    fn count_damage(&self, error: ReadError) -> ReadError {
+    pub(crate) fn count_damage(&self, error: ReadError) -> ReadError {
         // A parked object is deleted as soon as nobody needs it.
         let is_needed =
             |object| matches!(self.metadata.image().object(object), Some(ObjectState::Committed { .. }));

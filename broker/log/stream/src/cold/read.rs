@@ -2,58 +2,62 @@
 
 use std::sync::Arc;
 
-use aquifer_image::CommittedRange;
+use aquifer_image::{CommittedRange, ObjectState};
 use aquifer_runtime::OnEnd;
 use aquifer_types::StreamId;
 use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::try_join_all;
 
 use super::blocks::{block, cached_block};
 use super::indexes::index;
 use super::{RangeLocation, read_ahead};
 use crate::format::{Block, ObjectIndex};
+use crate::manifest::locate;
+use crate::shared::object_of;
 use crate::stream::StreamInner;
 use crate::{Batch, ReadError, ReadRequest};
 
 /// How often a read is tried, as the metadata may change while it runs.
 const LOOKS: usize = 3;
+/// The maximum number of ranges that one read-ahead fetches.
+const RANGES_AHEAD: usize = 16;
 
 impl StreamInner {
     /// Reads from objects; falls back to the log cache if the offset is there after all.
     pub(crate) async fn read_cold(self: &Arc<Self>, request: &ReadRequest) -> Result<Vec<Batch>, ReadError> {
-        let mut last = None;
+        let mut missing = None;
         for _ in 0..LOOKS {
             // The image has the range of every evicted batch, as batches are evicted only after their commit was applied here.
             let image = self.shared.metadata.image();
-            let range = image.range_at(self.data, request.offset);
-            let place = range.and_then(|range| RangeLocation::of(&image, range));
-            let Some(place) = place else {
-                let (start, end) =
-                    image.stream(self.data).map_or((0, 0), |stream| (stream.start, stream.end));
-                // A trim may have taken effect although its answer was lost.
+            let (start, end) = image.stream(self.data).map_or((0, 0), |stream| (stream.start, stream.end));
+            // A trim may have taken effect although its answer was lost.
+            if start > self.start() {
                 self.raise_start(start);
-                if let Some(answer) = self.read_cached(request) {
-                    return answer;
-                }
-                return Err(self.hole(request.offset, end));
-            };
-            match self.read_place(request, &place).await {
-                // The object was deleted meanwhile, as its records were trimmed or merged into another one: try again.
-                Err(error @ ReadError::Missing { .. }) => last = Some(error),
-                result => return result,
-            }
-            let image = self.shared.metadata.image();
-            let moved = |range: CommittedRange| range.object != place.object;
-            if !image.range_at(self.data, request.offset).is_none_or(moved) {
-                break;
-            }
-            if let Some(trimmed) = image.stream(self.data).map(|stream| stream.start) {
-                self.raise_start(trimmed);
             }
             if let Some(answer) = self.read_cached(request) {
                 return answer;
             }
+            let read = match locate(&self.shared, &image, self.data, request.offset, 1).await {
+                Ok(mut found) => match found.pop() {
+                    Some((_, place)) => self.read_place(request, place).await,
+                    None => return Err(self.hole(request.offset, end)),
+                },
+                Err(error) => Err(error),
+            };
+            match read {
+                // The object or the manifest was deleted meanwhile, as its ranges were trimmed or replaced: try again.
+                Err(ReadError::Missing { ref key, .. }) if !self.is_needed(key) => missing = read.err(),
+                result => return result,
+            }
         }
-        Err(last.unwrap_or_else(|| self.hole(request.offset, 0)))
+        Err(missing.unwrap_or_else(|| self.hole(request.offset, 0)))
+    }
+
+    fn is_needed(&self, key: &str) -> bool {
+        let image = self.shared.metadata.image();
+        object_of(key)
+            .is_none_or(|object| matches!(image.object(object), Some(ObjectState::Committed { .. })))
     }
 
     fn hole(&self, offset: u64, end: u64) -> ReadError {
@@ -63,85 +67,98 @@ impl StreamInner {
     async fn read_place(
         self: &Arc<Self>,
         request: &ReadRequest,
-        place: &RangeLocation,
+        mut place: RangeLocation,
     ) -> Result<Vec<Batch>, ReadError> {
         let shared = &self.shared;
         let share = shared.cold.readers.share(self.data);
         let (window, goes_on) = self.read_ahead.lock().window(request.offset);
         let window = window.min(share);
-        let index = index(shared, place).await?;
-        let Some(mut number) = index.block_at(self.data.get(), request.offset) else {
+
+        let mut index = index(shared, &place).await?;
+        let Some(number) = index.block_at(self.data.get(), request.offset) else {
             let reason = format!("the object's index does not contain offset {}", request.offset);
             return Err(place.damaged(None, reason));
         };
         let mut taker = BatchCollector::new(request, self.committed_end());
-        let mut current = block(shared, place, &index, number, window).await?;
-        while taker.take(&current)
-            && index.entries.get(number + 1).is_some_and(|e| e.stream == self.data.get())
-        {
-            number += 1;
-            // Only cached blocks: the reader has something to go on with.
-            match cached_block(shared, place.object, number) {
-                Some(Ok(next)) => current = next,
-                // The reader gets the error when it asks for this block.
-                Some(Err(_)) | None => break,
+        let mut current = block(shared, &place, &index, number, window).await?;
+        // Only cached blocks follow, because the reader has something to go on with. It gets any error when it asks for that block.
+        while taker.take(&current) {
+            if current.end() == place.end {
+                let following = goes_on.then(|| self.range_after(&place).now_or_never()).flatten().flatten();
+                let Some(following) = following else { break };
+                (place, index) = following;
             }
+            let next =
+                index.block_at(self.data.get(), current.end()).map(|number| index.entries[number].position);
+            let Some(Ok(next)) = next.and_then(|position| cached_block(shared, place.object, position))
+            else {
+                break;
+            };
+            current = next;
         }
+
         let next = taker.taken.last().map_or(request.offset, |batch| batch.end);
         self.read_ahead.lock().note(request.offset, next);
         // With less room, what is fetched ahead would push out what other readers are about to get to.
         if goes_on && share >= read_ahead::NARROWEST_WINDOW {
-            self.read_ahead(place, &index, next, window);
+            self.read_ahead(&place, &index, next, window);
         }
         Ok(taker.taken)
+    }
+
+    async fn range_after(&self, place: &RangeLocation) -> Option<(RangeLocation, Arc<ObjectIndex>)> {
+        let image = self.shared.metadata.image();
+        let (_, place) = locate(&self.shared, &image, self.data, place.end, 1).await.ok()?.pop()?;
+        let index = index(&self.shared, &place).await.ok()?;
+        Some((place, index))
     }
 
     /// Begins to fetch what a reader that goes on from `next` will ask for.
     fn read_ahead(self: &Arc<Self>, place: &RangeLocation, index: &Arc<ObjectIndex>, next: u64, window: u64) {
         let shared = &self.shared;
-        let mut wanted = None;
-        let mut ahead = 0;
-        let mut offset = next;
-        // The first block within the window that is neither cached nor being fetched.
-        while let Some(number) = index.block_at(self.data.get(), offset) {
+        let (mut offset, mut ahead) = (next, 0);
+        // The first block within the window that is neither cached nor being fetched, or else the end of the range.
+        while let Some(entry) = index.block_at(self.data.get(), offset).map(|number| index.entries[number]) {
             if ahead >= window {
                 return;
             }
-            if !shared.cold.blocks.is_expected(place.object, number) {
-                wanted = Some((*place, offset));
+            if !shared.cold.blocks.is_expected(place.object, entry.position) {
                 break;
             }
-            ahead += index.entries[number].size;
-            offset = index.entries[number].end;
+            (offset, ahead) = (entry.end, ahead + entry.size);
         }
-        if wanted.is_none() {
-            // The object ends within the window: continue with the next one.
-            let image = shared.metadata.image();
-            let following =
-                image.range_at(self.data, place.end).and_then(|range| RangeLocation::of(&image, range));
-            wanted = following.map(|following| (following, place.end));
-        }
-        let Some((place, offset)) = wanted else { return };
         let Ok(permit) = Arc::clone(&shared.cold.read_aheads).try_acquire_owned() else { return };
         let stream = Arc::clone(self);
         let window = window.max(read_ahead::NARROWEST_WINDOW);
         shared.tasks.spawn("read-ahead", OnEnd::Continue, async move {
             let stop = stream.shared.stop.clone();
             // The reader gets the error when it asks for the same blocks.
-            let _ = stop.run_until_cancelled(stream.fetch_ahead(&place, offset, window)).await;
+            let _ = stop.run_until_cancelled(stream.fetch_ahead(offset, window)).await;
             drop(permit);
             Ok::<_, String>(())
         });
     }
 
-    async fn fetch_ahead(&self, place: &RangeLocation, offset: u64, window: u64) -> Result<(), ReadError> {
-        let index = index(&self.shared, place).await?;
-        if let Some(number) = index.block_at(self.data.get(), offset)
-            && !self.shared.cold.blocks.is_expected(place.object, number)
-        {
-            block(&self.shared, place, &index, number, window).await?;
-        }
-        Ok(())
+    /// Fetches about `window` bytes from `offset` on. Small ranges lie in different objects, and are fetched concurrently.
+    async fn fetch_ahead(&self, offset: u64, window: u64) -> Result<(), ReadError> {
+        let shared = &self.shared;
+        let ranges = locate(shared, &shared.metadata.image(), self.data, offset, RANGES_AHEAD).await?;
+        let mut bytes = 0;
+        let fetch = |(range, place): (CommittedRange, RangeLocation)| {
+            let room = window.checked_sub(bytes).filter(|room| *room > 0)?;
+            bytes += range.bytes;
+            Some(async move {
+                let index = index(shared, &place).await?;
+                if let Some(number) = index.block_at(self.data.get(), offset.max(place.first))
+                    && !shared.cold.blocks.is_expected(place.object, index.entries[number].position)
+                {
+                    block(shared, &place, &index, number, room.max(read_ahead::NARROWEST_WINDOW)).await?;
+                }
+                Ok(())
+            })
+        };
+        let fetches: Vec<_> = ranges.into_iter().map_while(fetch).collect();
+        try_join_all(fetches).await.map(drop)
     }
 
     /// The block that holds `offset` of a range.

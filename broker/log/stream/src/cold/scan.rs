@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use aquifer_image::{CommittedRange, Image};
+use aquifer_image::CommittedRange;
 
 use super::RangeLocation;
 use super::blocks::read_run;
@@ -40,11 +40,8 @@ impl fmt::Debug for Scan {
 }
 
 impl Scan {
-    pub(crate) fn new(shared: &Arc<Shared>, image: &Image, ranges: Vec<CommittedRange>) -> Self {
-        let place = |range: &CommittedRange| {
-            RangeLocation::of(image, *range).expect("an image has the objects of its ranges")
-        };
-        let places = ranges.iter().map(place).collect();
+    pub(crate) fn new(shared: &Arc<Shared>, located: Vec<(CommittedRange, RangeLocation)>) -> Self {
+        let (ranges, places) = located.into_iter().unzip();
         Self { shared: Arc::clone(shared), ranges, places, current: None }
     }
 

@@ -1,12 +1,14 @@
-//! Search for batches by timestamp: among ranges in the image, blocks in the index, batches in the block, then in the log cache.
+//! Search for batches by timestamp: among ranges in the image and in manifests, blocks in the index, batches in the block, then in the log cache.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
-use aquifer_image::CommittedRange;
+use aquifer_image::{CommittedRange, Extent};
 
 use super::RangeLocation;
 use super::indexes::index;
 use crate::format::IndexEntry;
+use crate::manifest::expand;
 use crate::stream::{Evicted, StreamInner};
 use crate::{Batch, ReadError, TimeQuery};
 
@@ -37,15 +39,17 @@ impl StreamInner {
         let image = self.shared.metadata.image();
         let start = self.start();
         let mut from = start;
-        for range in image.ranges(self.data, start) {
-            from = range.end;
-            if range.max_timestamp_ms < timestamp_ms {
+        let wanted = |newest: i64| newest >= timestamp_ms;
+        for extent in image.extents(self.data, start) {
+            from = extent.end();
+            if !wanted(max_timestamp_ms(&extent)) {
                 continue;
             }
-            let wanted = |newest: i64| newest >= timestamp_ms;
-            let place = self.place(&image, range)?;
-            if let Some(batch) = self.first_in(&place, start, wanted).await? {
-                return Ok(Ok(Some(batch)));
+            let is_candidate = |range: &CommittedRange| range.end > start && wanted(range.max_timestamp_ms);
+            for (_, place) in expand(&self.shared, &image, extent, is_candidate).await? {
+                if let Some(batch) = self.first_in(&place, start, wanted).await? {
+                    return Ok(Ok(Some(batch)));
+                }
             }
         }
         Ok(self
@@ -55,37 +59,36 @@ impl StreamInner {
     async fn find_largest(&self) -> Result<Result<Option<Batch>, Evicted>, ReadError> {
         let image = self.shared.metadata.image();
         let start = self.start();
-        let ranges: Vec<CommittedRange> = image.ranges(self.data, start).collect();
-        let from = ranges.last().map_or(start, |range| range.end);
+        let mut extents: Vec<Extent> = image.extents(self.data, start).collect();
+        let from = extents.last().map_or(start, Extent::end);
         let in_cache =
             self.search_cache(from, |batches| first_largest(batches, |b| b.max_timestamp_ms).cloned());
         let mut best = match in_cache {
             Ok(found) => found,
             Err(evicted) => return Ok(Err(evicted)),
         };
-        // Newest first, as later ranges mostly have later timestamps. Of equal timestamps the earlier batch counts.
-        for range in ranges.into_iter().rev() {
-            if best.as_ref().is_some_and(|best| range.max_timestamp_ms < best.max_timestamp_ms) {
-                continue;
+        // The most promising extent comes first, so the others usually need not be read. Of equal timestamps the earlier batch counts.
+        let beats = |best: &Option<Batch>, timestamp_ms: i64, first: u64| {
+            best.as_ref().is_none_or(|best| {
+                (timestamp_ms, Reverse(first)) > (best.max_timestamp_ms, Reverse(best.first))
+            })
+        };
+        extents.sort_by_key(|extent| Reverse(max_timestamp_ms(extent)));
+        for extent in extents {
+            if !beats(&best, max_timestamp_ms(&extent), extent.first()) {
+                break;
             }
-            let place = self.place(&image, range)?;
-            if let Some(found) = self.largest_in(&place, start).await?
-                && best.as_ref().is_none_or(|best| found.max_timestamp_ms >= best.max_timestamp_ms)
-            {
-                best = Some(found);
+            let mut ranges = expand(&self.shared, &image, extent, |range| range.end > start).await?;
+            ranges.sort_by_key(|(range, _)| Reverse(range.max_timestamp_ms));
+            for (range, place) in ranges {
+                if !beats(&best, range.max_timestamp_ms, range.first) {
+                    break;
+                }
+                let found = self.largest_in(&place, start).await?;
+                best = found.filter(|found| beats(&best, found.max_timestamp_ms, found.first)).or(best);
             }
         }
         Ok(Ok(best))
-    }
-
-    pub(super) fn place(
-        &self,
-        image: &aquifer_image::Image,
-        range: CommittedRange,
-    ) -> Result<RangeLocation, ReadError> {
-        let hole =
-            ReadError::Hole { stream: self.data, offset: range.first, start: self.start(), end: range.end };
-        RangeLocation::of(image, range).ok_or(hole)
     }
 
     /// The first batch of a range that ends after `start` and whose largest timestamp is `wanted`.
@@ -119,22 +122,32 @@ impl StreamInner {
         let mut best: Option<Batch> = None;
         let mut entries: Vec<(usize, &IndexEntry)> =
             blocks.map(|number| (number, &index.entries[number])).filter(|(_, e)| e.end > start).collect();
-        entries.sort_by_key(|(number, entry)| (std::cmp::Reverse(entry.max_timestamp_ms), *number));
+        entries.sort_by_key(|(number, entry)| (Reverse(entry.max_timestamp_ms), *number));
         for (number, entry) in entries {
-            if best.as_ref().is_some_and(|best| entry.max_timestamp_ms < best.max_timestamp_ms) {
+            let is_beaten = |best: &Batch| {
+                (entry.max_timestamp_ms, Reverse(entry.first)) < (best.max_timestamp_ms, Reverse(best.first))
+            };
+            if best.as_ref().is_some_and(is_beaten) {
                 break;
             }
             let block = self.block_of(place, &index, number).await?;
             let live = block.batches.iter().filter(|batch| batch.end > start);
             let newest = first_largest(live, |batch| batch.max_timestamp_ms);
             if let Some(newest) = newest {
-                let key = |batch: &Batch| (batch.max_timestamp_ms, std::cmp::Reverse(batch.first));
+                let key = |batch: &Batch| (batch.max_timestamp_ms, Reverse(batch.first));
                 if best.as_ref().is_none_or(|best| key(newest) > key(best)) {
                     best = Some(newest.clone());
                 }
             }
         }
         Ok(best)
+    }
+}
+
+fn max_timestamp_ms(extent: &Extent) -> i64 {
+    match extent {
+        Extent::Listed(range) => range.max_timestamp_ms,
+        Extent::Sealed(manifest) => manifest.summary.max_timestamp_ms,
     }
 }
 

@@ -24,7 +24,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 impl ColdReader {
     /// Reads a range of the object at `place`.
-    pub(super) async fn get(&self, place: &RangeLocation, range: Range<u64>) -> Result<Bytes, ReadError> {
+    pub(crate) async fn get(&self, place: &RangeLocation, range: Range<u64>) -> Result<Bytes, ReadError> {
         let bytes = match &self.spool {
             Some(spool) => self.get_with(spool, place, range).await?,
             None => self.get_stored(place, range).await?,

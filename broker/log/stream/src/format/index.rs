@@ -177,6 +177,11 @@ impl Footer {
 }
 
 impl ObjectIndex {
+    /// An index of some blocks of an object whose origin is not known.
+    pub(crate) fn partial(entries: Vec<IndexEntry>) -> Self {
+        Self { origin: Origin::default(), entries }
+    }
+
     pub(super) fn encode(&self) -> Bytes {
         let section = 8 + self.entries.len() * ENTRY_BYTES;
         let mut out =

@@ -39,13 +39,15 @@ pub const BLOCK_TARGET_BYTES: usize = 512 * 1024;
 /// The version that this release writes, and the only one that it reads.
 pub const FORMAT_VERSION: u16 = 1;
 
-/// Whether a stream holds a partition's records or its checkpoints.
+/// What a block contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StreamKind {
     /// Records: stream offset = Kafka offset.
     Data,
     /// Checkpoints: one batch each, only the newest counts.
     Meta,
+    /// A manifest of a data stream: one batch that covers the offsets of the ranges that it lists.
+    Manifest,
 }
 
 impl StreamKind {
@@ -53,6 +55,7 @@ impl StreamKind {
         match self {
             StreamKind::Data => 0,
             StreamKind::Meta => 1,
+            StreamKind::Manifest => 2,
         }
     }
 
@@ -60,6 +63,7 @@ impl StreamKind {
         match code {
             0 => Some(StreamKind::Data),
             1 => Some(StreamKind::Meta),
+            2 => Some(StreamKind::Manifest),
             _ => None,
         }
     }

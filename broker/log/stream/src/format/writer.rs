@@ -18,7 +18,7 @@ const COPY_BELOW_BYTES: usize = 8 * 1024;
 const COPIED_PART_BYTES: usize = 256 * 1024;
 
 /// Who writes an object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Origin {
     /// The object's number.
     pub object: u64,
@@ -60,6 +60,8 @@ pub struct Finished {
     pub object_bytes: u64,
     /// What it holds, one range a stream, in the order written.
     pub ranges: Vec<WrittenRange>,
+    /// The entries of its index.
+    pub blocks: Vec<IndexEntry>,
     /// See [`ObjectWriter::with_excerpt`]. Empty if no block belongs into it.
     pub excerpt: Excerpt,
 }
@@ -163,7 +165,13 @@ impl ObjectWriter {
         let is_excerpted = !self.excerpt.is_empty();
         self.lay_out(encoded.into(), is_excerpted);
         self.lay_out(footer.encode().into(), is_excerpted);
-        Finished { parts: self.parts.take(), object_bytes, ranges: self.ranges, excerpt: self.excerpt }
+        Finished {
+            parts: self.parts.take(),
+            object_bytes,
+            ranges: self.ranges,
+            blocks: index.entries,
+            excerpt: self.excerpt,
+        }
     }
 
     fn lay_out(&mut self, part: SummedBytes, is_excerpted: bool) {

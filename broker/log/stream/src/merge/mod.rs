@@ -1,14 +1,23 @@
-//! Merges adjacent small ranges of streams into larger ones.
+//! Keeps the number of ranges and objects small, by merging them and by sealing the result.
 //!
 //! ```text
-//!   image ── adjacent small ranges ──> read from their objects ──> one object ──> MergeRanges ──> old objects are deleted
+//!   uploads: many streams, tiny ranges ── merge ──> large objects, one range for each stream ── seal ──> manifests
+//!                                           ^
+//!   sparse objects ── vacuum ───────────────┘
 //! ```
 //!
-//! Each upload adds a range to every stream that was written. Without merges the metadata would grow with the number of uploads, and a
-//! consumer that catches up would read many small ranges. Sparse objects, of which little is still referenced, are replaced in the same
-//! way. This is background work, which yields to uploads and is retried when it fails.
+//! Each upload adds a range to every stream that was written. A *pass* reads dozens of uploads side by side, and writes their records to a
+//! few large objects. One task per broker does all of this, one pass at a time. Each step is committed with a compare-and-set command, so a
+//! step that fails, or that conflicts with another broker's, only wastes work.
 
+mod candidates;
+mod pass;
 mod plan;
+mod policy;
+mod queue;
+mod run;
+mod source;
+mod vacuum;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -16,248 +25,277 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_image::retention::time_ms;
-use aquifer_image::{CommittedRange, Image, Level, MergeRanges, MergedRange, objects_read};
-use aquifer_types::{ObjectId, StreamId};
+use aquifer_image::{Image, Level, ObjectState, Stream};
+use aquifer_spool::Quota;
+use aquifer_types::{ObjectId, StreamId, TopicId};
 use tokio::time::{Instant, sleep};
-use tracing::{debug, warn};
+use tracing::warn;
 
-use self::plan::Rule;
-use crate::cold::{RangeLocation, read_whole};
-use crate::format::{StreamKind, WrittenRange};
-use crate::outage::put_checked;
+use self::candidates::{Reason, Survey};
+use self::pass::{Destination, PassError};
+use self::plan::{Plan, Planner};
+pub use self::policy::MergePolicy;
+pub(crate) use self::queue::MergeQueue;
+pub(crate) use self::run::{Run, next_run, run_length};
+use self::vacuum::Vacuum;
+use crate::ReadError;
+use crate::manifest::seal::Sealing;
 use crate::shared::{Shared, object_of};
-use crate::sweep::is_mostly_unused;
-use crate::upload::{Draft, STREAMS_PER_OBJECT, prepare_object};
-use crate::{Batch, ReadError, fence};
 
-/// Number of a stream's newest ranges that are considered. A stream with more ranges is merged whatever its timestamps are.
-const LOOKED_AT: usize = 1_000;
-/// A merged object has this fraction of an upload's size, as it is in memory while it is written.
-const OBJECTS_PER_UPLOAD: u64 = 4;
-/// About how many objects are read for a merged one. If one of them is deleted meanwhile, the merge has to start again.
-const SOURCES_PER_OBJECT: usize = 1_000;
-/// An object is sparse if less than this share of it is referenced, in percent. Of an object with one small record for each partition the
-/// format itself takes up to two thirds, so that a full one is above this.
-const SPARSE_BELOW_PERCENT: u64 = 25;
-/// The longest time for which merges wait for uploads. They need memory, processors and the store too.
+/// The longest time for which merges of small objects and the vacuum wait for late uploads. Merges of small ranges never wait, because
+/// the metadata would grow meanwhile.
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
+/// The number of searches for small objects within `store.merge.age.ms`.
+const SEARCHES_PER_AGE: u32 = 8;
+/// A round lets other tasks run after it has looked at this many streams.
+const STREAMS_PER_YIELD: usize = 32;
 
-/// Merges until the streams stop.
+/// Merges and seals until the streams stop.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
     let stop = shared.stop.clone();
-    let config = shared.config.clone();
     let merging = async {
-        let (next, unreadable, busy_since) = (StreamId(0), BTreeSet::new(), None);
-        let mut merger = Merger { shared, next, unreadable, busy_since };
-        let mut thin_at = Instant::now() + config.leftover_interval;
+        let mut merger = Merger::new(shared);
         loop {
-            sleep(config.sweep_interval).await;
-            let mut kinds = vec![Kind::Small];
-            if Instant::now() >= thin_at {
-                thin_at = Instant::now() + config.leftover_interval;
-                kinds.push(Kind::Sparse);
-            }
-            for kind in kinds {
-                if let Err(reason) = merger.round(kind).await {
-                    warn!(reason, "could not merge small ranges into larger objects; retrying later");
-                }
-            }
+            sleep(merger.shared.config.merge_interval).await;
+            while merger.round().await {}
         }
     };
     stop.run_until_cancelled(merging).await;
     Ok(())
 }
 
-/// What a round merges.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    /// Adjacent small ranges.
-    Small,
-    /// Ranges in sparse objects.
-    Sparse,
-}
-
-/// Adjacent ranges of one stream.
-pub(crate) type Run = Vec<CommittedRange>;
-
-/// The live ranges of a stream from the one with the offset `from` on that may become one, and begin before `to`.
-pub(crate) fn next_run(shared: &Shared, image: &Image, stream: StreamId, from: u64, to: u64) -> Run {
-    let object_bytes = shared.config.upload_bytes / OBJECTS_PER_UPLOAD;
-    let rule = Rule { from: 1, object_bytes, now_ms: shared.clock.wall_ms() };
-    let ranges = image.ranges(stream, from).take_while(|range| range.first < to).take(LOOKED_AT);
-    let ranges: Vec<_> = ranges.map(|range| timed(image, range)).collect();
-    rule.parts(&ranges).next().unwrap_or_default().to_vec()
-}
-
-/// The range with the time that retention takes it to have.
-fn timed(image: &Image, range: CommittedRange) -> CommittedRange {
-    CommittedRange { max_timestamp_ms: time_ms(image, &range), ..range }
-}
-
 struct Merger {
     shared: Arc<Shared>,
-    /// The stream with which the next round begins, so that one that fails does not stop those behind it.
-    next: StreamId,
-    /// Objects that could not be read. Their ranges are not merged.
+    /// The data streams that have changed recently, each with the time of its last change. No other streams are looked at.
+    active: BTreeMap<StreamId, Instant>,
+    /// Whether there may be small ranges to merge, or ranges to seal.
+    has_changes: bool,
+    next_object_search: Instant,
+    vacuum: Vacuum,
+    /// Objects that are damaged or missing. Their ranges are not merged.
     unreadable: BTreeSet<ObjectId>,
-    /// Since when merges have waited for uploads.
+    /// Since when uploads have been late.
     busy_since: Option<Instant>,
 }
 
 impl Merger {
-    /// Merges ranges of all streams of this broker.
-    async fn round(&mut self, kind: Kind) -> Result<(), String> {
-        if self.shared.outage.is_on() {
-            return Ok(());
+    fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared,
+            active: BTreeMap::new(),
+            has_changes: false,
+            next_object_search: Instant::now(),
+            vacuum: Vacuum::default(),
+            unreadable: BTreeSet::new(),
+            busy_since: None,
         }
-        fence::ensure_ours(&self.shared).await?;
-        let mut streams: Vec<_> = self.shared.streams.lock().keys().copied().collect();
-        // In the order of streams in objects, so that reads of an object are adjacent.
-        streams.sort_unstable();
-        let before = streams.partition_point(|stream| *stream < self.next);
-        streams.rotate_left(before);
-        let mut left = streams.into_iter();
-        while !self.must_wait() {
-            // A new image each time, as objects of an old one may have been deleted.
-            let image = self.shared.metadata.image();
-            let runs = self.next_object(&image, &mut left, kind).await;
-            self.next = left.as_slice().first().copied().unwrap_or(StreamId(0));
-            if runs.is_empty() {
-                self.busy_since = None;
-                break;
-            }
-            let began = Instant::now();
-            self.merge(&image, &runs).await?;
-            // Merges use at most half of the time.
-            sleep(began.elapsed()).await;
-        }
-        Ok(())
     }
 
-    /// Whether uploads are behind, for less than [`LONGEST_WAIT`].
-    fn must_wait(&mut self) -> bool {
-        if !self.shared.is_store_busy() {
-            self.busy_since = None;
-            return false;
-        }
-        self.busy_since.get_or_insert_with(Instant::now).elapsed() < LONGEST_WAIT
+    /// Runs at most one pass and writes at most one object of manifests. Returns whether another round should follow immediately.
+    async fn round(&mut self) -> bool {
+        self.refresh();
+        let result = match self.shared.outage.is_on() {
+            true => self.merge_in_spool().await,
+            false => self.merge_and_seal().await,
+        };
+        let has_worked = result.inspect_err(|reason| {
+            self.shared.gauges.merge_failures.fetch_add(1, Ordering::Relaxed);
+            warn!(reason, "could not merge small ranges into larger objects; retrying later");
+        });
+        self.has_changes = has_worked != Ok(false);
+        has_worked == Ok(true)
     }
 
-    /// Collects the ranges of the next merged object, from the streams that are `left`.
-    async fn next_object(
-        &self,
-        image: &Image,
-        left: &mut std::vec::IntoIter<StreamId>,
-        kind: Kind,
-    ) -> Vec<Run> {
-        let config = &self.shared.config;
-        let (from, object_bytes) = (config.merge_from, config.upload_bytes / OBJECTS_PER_UPLOAD);
-        let (mut runs, mut bytes, mut sources) = (Vec::new(), 0, BTreeSet::new());
-        for (at, id) in left.enumerate() {
-            if at % 64 == 63 {
-                tokio::task::yield_now().await;
+    fn refresh(&mut self) {
+        let (image, now) = (self.shared.metadata.image(), Instant::now());
+        let changed = self.shared.merging.take();
+        self.has_changes |= !changed.is_empty();
+        self.active.extend(changed.into_iter().map(|stream| (stream, now)));
+        self.unreadable.retain(|object| matches!(image.object(*object), Some(ObjectState::Committed { .. })));
+        self.busy_since = self.shared.is_store_busy().then(|| self.busy_since.unwrap_or(now));
+    }
+
+    async fn merge_and_seal(&mut self) -> Result<bool, String> {
+        let merged = self.merge().await;
+        // Sealing does not depend on the success of merges.
+        let is_idle = merged == Ok(Merged::NothingLeft);
+        let has_sealed = (self.has_changes || is_idle) && self.seal(is_idle).await?;
+        if is_idle && !has_sealed {
+            let quiet = 2 * self.shared.config.merge_age;
+            self.active.retain(|_, changed| changed.elapsed() < quiet);
+        }
+        Ok(merged? == Merged::Pass || has_sealed)
+    }
+
+    /// Runs the most urgent pass.
+    async fn merge(&mut self) -> Result<Merged, String> {
+        let urgent = match self.has_changes {
+            true => self.plan(&self.led(), Reason::SmallRanges).await,
+            false => None,
+        };
+        self.shared.merging.set_behind(urgent.is_some());
+        if let Some(plan) = urgent {
+            return self.execute(&plan, Destination::Store).await;
+        }
+        if self.busy_since.is_some_and(|since| since.elapsed() < LONGEST_WAIT) {
+            return Ok(Merged::NothingDue);
+        }
+        if Instant::now() >= self.next_object_search {
+            if let Some(plan) = self.plan(&self.led(), Reason::SmallObjects).await {
+                return self.execute(&plan, Destination::Store).await;
             }
-            let Some(stream) = image.stream(id) else { continue };
-            if kind == Kind::Small && stream.ranges < from as u64 {
-                continue;
+            self.next_object_search = Instant::now() + self.shared.config.merge_age / SEARCHES_PER_AGE;
+            return Ok(if self.vacuum().await? { Merged::Pass } else { Merged::NothingLeft });
+        }
+        Ok(if self.vacuum().await? { Merged::Pass } else { Merged::NothingDue })
+    }
+
+    /// Rewrites some sparse objects. Returns whether any were due.
+    async fn vacuum(&mut self) -> Result<bool, String> {
+        let selection = self.vacuum.select(&self.shared, &mut self.unreadable).await;
+        let selection = selection.map_err(|error| error.to_string())?;
+        let streams: Vec<_> = selection.streams.into_iter().collect();
+        self.vacuum.postpone(&self.shared, &selection.objects);
+        if let Some(plan) = self.plan(&streams, Reason::Sparse(&selection.objects)).await {
+            self.execute(&plan, Destination::Store).await?;
+            self.vacuum.resume(&selection.objects);
+        }
+        Ok(!selection.objects.is_empty())
+    }
+
+    async fn merge_in_spool(&mut self) -> Result<bool, String> {
+        let status =
+            self.shared.spool.as_ref().filter(|spool| spool.is_on()).map(aquifer_spool::Spool::status);
+        let Some(status) = status else { return Ok(false) };
+        let plan = self.plan(&self.led(), Reason::SpooledRanges).await;
+        self.shared.merging.set_behind(plan.is_some());
+        let Some(plan) = plan else { return Ok(false) };
+        // The records are in the spool twice until the pass ends. The last free space is left to producers.
+        let bytes: u64 = plan.outputs.iter().map(|output| output.bytes).sum();
+        if !status.is_bound_by_ranges && status.room_bytes < 4 * bytes {
+            return Ok(false);
+        }
+        let quota = if status.is_out_of_ranges { Quota::Reserve } else { Quota::Ordinary };
+        self.execute(&plan, Destination::Spool(quota)).await.map(|_| true)
+    }
+
+    /// The active streams that this broker leads, with their checkpoint streams.
+    fn led(&self) -> Vec<StreamId> {
+        let image = self.shared.metadata.image();
+        let streams = self.active.keys().filter_map(|id| image.stream(*id));
+        let partitions = streams.filter_map(|stream| image.partition(stream.topic, stream.partition));
+        let led = partitions.filter(|partition| partition.leader == Some(self.shared.node));
+        led.flat_map(|partition| [partition.data, partition.meta]).collect()
+    }
+
+    async fn plan(&self, streams: &[StreamId], reason: Reason<'_>) -> Option<Plan> {
+        let image = self.shared.metadata.image();
+        let (survey, mut policies) = (self.survey(&image), Policies::default());
+        let mut candidates = Vec::new();
+        for streams in streams.chunks(STREAMS_PER_YIELD) {
+            for stream in streams.iter().filter_map(|id| image.stream(*id)) {
+                candidates.push(survey.candidates(
+                    stream,
+                    &policies.of(&self.shared, &image, stream),
+                    reason,
+                ));
             }
-            let crowded = stream.ranges > LOOKED_AT as u64;
-            let now_ms = if crowded { i64::MAX } else { self.shared.clock.wall_ms() };
-            let rule = Rule { from, object_bytes, now_ms };
-            let most = if kind == Kind::Small { LOOKED_AT } else { usize::MAX };
-            // The newest range shares its object with the partition's checkpoint, which would keep that object anyway.
-            let newest = usize::from(kind == Kind::Small);
-            let mut ranges: Vec<_> =
-                image.ranges(id, 0).rev().skip(newest).take(most).map(|range| timed(image, range)).collect();
-            ranges.reverse();
-            // Ranges before and after an unreadable one are not adjacent.
-            let mut parts = ranges.split(|range| self.unreadable.contains(&range.object));
-            let run = parts.find_map(|part| match kind {
-                Kind::Small => rule.small(part),
-                Kind::Sparse => {
-                    rule.sparse(part, |range| is_mostly_unused(image, range.object, SPARSE_BELOW_PERCENT))
+            tokio::task::yield_now().await;
+        }
+        Planner { streams: &candidates, config: survey.config, reason, now_ms: survey.now_ms }.plan()
+    }
+
+    async fn execute(&mut self, plan: &Plan, destination: Destination) -> Result<Merged, String> {
+        let result = Box::pin(pass::run(&self.shared, plan, destination)).await;
+        match result {
+            Ok(()) => Ok(Merged::Pass),
+            Err(PassError::Read(error)) => {
+                let lost = lost_object(&error);
+                self.unreadable.extend(lost);
+                let image = self.shared.metadata.image();
+                // A source whose ranges were trimmed or replaced meanwhile is no failure.
+                match lost.is_some_and(|object| {
+                    !matches!(image.object(object), Some(ObjectState::Committed { .. }))
+                }) {
+                    true => Ok(Merged::Pass),
+                    false => Err(error.to_string()),
                 }
-            });
-            let Some(run) = run else { continue };
-            bytes += run.iter().map(|range| range.bytes).sum::<u64>();
-            sources.extend(run.iter().map(|range| range.object));
-            runs.push(run.to_vec());
-            if bytes >= object_bytes
-                || runs.len() >= STREAMS_PER_OBJECT
-                || sources.len() >= SOURCES_PER_OBJECT
-            {
-                break;
+            }
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Writes one object of manifests. Returns whether there was anything to seal.
+    async fn seal(&mut self, merging_is_idle: bool) -> Result<bool, String> {
+        let mut sealing = Sealing::default();
+        {
+            let image = self.shared.metadata.image();
+            if image.level() < Level::SCALE {
+                return Ok(false);
+            }
+            let (survey, mut policies) = (self.survey(&image), Policies::default());
+            for (at, stream) in self.active.keys().filter_map(|id| image.stream(*id)).enumerate() {
+                if let Some(extents) =
+                    survey.sealable(stream, &policies.of(&self.shared, &image, stream), merging_is_idle)
+                {
+                    sealing.add(&image, stream.id, extents);
+                }
+                if sealing.is_full() {
+                    break;
+                }
+                if (at + 1).is_multiple_of(STREAMS_PER_YIELD) {
+                    tokio::task::yield_now().await;
+                }
             }
         }
-        runs
+        if sealing.is_empty() {
+            return Ok(false);
+        }
+        let unreadable = Box::pin(sealing.run(&self.shared)).await?;
+        self.unreadable.extend(unreadable);
+        if merging_is_idle {
+            // More old ranges may be left to seal.
+            self.next_object_search = Instant::now();
+        }
+        Ok(true)
     }
 
-    /// Writes one object with all of these ranges, and commits it in their place.
-    async fn merge(&mut self, image: &Image, runs: &[Run]) -> Result<(), String> {
-        let shared = &self.shared;
-        let batches = match read(shared, image, runs).await {
-            Ok(batches) => batches,
-            Err(error) => {
-                self.unreadable.extend(lost_object(&error));
-                return Err(error.to_string());
-            }
-        };
-        let object = prepare_object(shared).await.map_err(|error| error.to_string())?;
-        let draft = Draft::new(shared, object, batches);
-        let written = put_checked(shared, &draft).await.map_err(|error| error.to_string())?;
-        // Where nothing is compacted, an older release may have to read the command.
-        let is_named = image.level() >= Level::TRANSACTIONS;
-        let read = |run: &Run| (run[0].stream, objects_read(run.iter().map(|range| range.object)));
-        let read: BTreeMap<_, _> = runs.iter().filter(|_| is_named).map(read).collect();
-        let range = |range: &WrittenRange| {
-            let &WrittenRange { stream, first, end, .. } = range;
-            let stream = StreamId(stream);
-            MergedRange { stream, first, end, read: read.get(&stream).copied().unwrap_or(0), kept: None }
-        };
-        let merge = MergeRanges {
-            node: shared.node,
-            broker_epoch: shared.broker_epoch,
-            object,
-            size_bytes: written.object_bytes,
-            now_ms: shared.clock.wall_ms(),
-            ranges: written.ranges.iter().map(range).collect(),
-        };
-        // If the outcome is unknown, the next round finds it in the image. An object that was not committed is deleted later.
-        shared.metadata.propose(merge).await.map_err(|error| error.to_string())?;
-        let merged = runs.iter().map(|run| run.len() as u64).sum();
-        shared.gauges.ranges_merged.fetch_add(merged, Ordering::Relaxed);
-        debug!(%object, ranges = merged, streams = runs.len(), bytes = written.object_bytes, "merged small ranges into one object");
-        Ok(())
+    fn survey<'a>(&'a self, image: &'a Image) -> Survey<'a> {
+        Survey {
+            image,
+            config: &self.shared.config,
+            now_ms: self.shared.clock.wall_ms(),
+            unreadable: &self.unreadable,
+        }
     }
 }
 
-/// Reads the batches of all ranges, in the order of the object format.
-async fn read(
-    shared: &Arc<Shared>,
-    image: &Image,
-    runs: &[Run],
-) -> Result<Vec<(StreamKind, u64, Batch)>, ReadError> {
-    let mut places = BTreeMap::<ObjectId, Vec<RangeLocation>>::new();
-    for range in runs.iter().flatten() {
-        let place = RangeLocation::of(image, *range).expect("an image has the objects of its ranges");
-        places.entry(range.object).or_default().push(place);
-    }
-    let mut batches = Vec::new();
-    for places in places.into_values() {
-        batches.extend(read_whole(shared, &places).await?);
-    }
-    batches.sort_unstable_by_key(|(stream, batch)| (*stream, batch.first));
-    Ok(batches.into_iter().map(|(stream, batch)| (StreamKind::Data, stream.get(), batch)).collect())
+/// The result of a search for a pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Merged {
+    /// A pass has run.
+    Pass,
+    /// No pass is due, but small objects have not been searched for.
+    NothingDue,
+    /// No pass is due for any reason.
+    NothingLeft,
 }
 
-/// The object that an error names as damaged or missing.
+/// The policies of the topics that one round looks at.
+#[derive(Default)]
+struct Policies(BTreeMap<TopicId, MergePolicy>);
+
+impl Policies {
+    fn of(&mut self, shared: &Shared, image: &Image, stream: &Stream) -> MergePolicy {
+        *self.0.entry(stream.topic).or_insert_with(|| shared.merging.policy(image, stream.topic))
+    }
+}
+
+/// The object that an error reports as damaged or missing.
 fn lost_object(error: &ReadError) -> Option<ObjectId> {
-    let key = match error {
-        ReadError::Damaged(damaged) => &damaged.key,
-        ReadError::Missing { key, .. } => key,
-        _ => return None,
-    };
-    warn!(%error, "could not read an object; its ranges will not be merged");
-    object_of(key)
+    match error {
+        ReadError::Damaged(damaged) => object_of(&damaged.key),
+        ReadError::Missing { key, .. } => object_of(key),
+        _ => None,
+    }
 }

@@ -1,175 +1,260 @@
-//! Decides which ranges of a stream are merged. Pure.
+//! Decides which ranges one pass merges, and into which objects. Pure.
+//!
+//! The sources of a pass are of similar size: none has more than a quarter of their bytes. Each merge therefore moves a record into an
+//! object that is several times larger, until the object is large enough to stay. Under load, the first merge achieves that.
 
-use aquifer_image::CommittedRange;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of size classes. The upper bound of the largest is half of an object, 4 MiB by default.
-const BOUNDS: u32 = 6;
-/// Each bound is 16 times the one below it: this is the binary logarithm.
-const BOUND_STEP: u32 = 4;
+use aquifer_image::{CommittedRange, StreamKind};
+use aquifer_types::ObjectId;
 
-/// Maximum number of ranges that are merged into one, as each may have to be read from an object of its own.
-const MOST: usize = 250;
+use super::candidates::{Candidate, Candidates, Group, Reason};
+use super::policy::Class;
+use crate::StreamsConfig;
+use crate::upload::STREAMS_PER_OBJECT;
 
-/// The rule for merges.
+/// The sources of a pass have at least this many times the bytes of the largest one.
+const GROWTH: usize = 4;
+/// The number of classes of records that get objects of their own in one pass. Each open object takes memory.
+const MOST_CLASSES: usize = 6;
+
+/// What one pass does.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Plan {
+    /// In the order of the object format, which is the order in which each source has them.
+    pub(super) runs: Vec<PlannedRun>,
+    pub(super) outputs: Vec<Output>,
+    /// The rate at which the sources were written, in bytes per second.
+    pub(super) source_rate: f64,
+    /// Whether further sources are due that did not fit into this pass.
+    pub(super) is_behind: bool,
+}
+
+/// Adjacent ranges of one stream that become one range.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct PlannedRun {
+    pub(super) kind: StreamKind,
+    pub(super) ranges: Vec<CommittedRange>,
+    /// Its position in [`Plan::outputs`].
+    pub(super) output: usize,
+}
+
+/// An object to write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Output {
+    pub(super) is_state: bool,
+    pub(super) bytes: u64,
+    pub(super) runs: usize,
+}
+
+/// A stream's part of a pass.
+type Run<'a> = (StreamKind, &'a [Candidate]);
+
+/// The inputs of a plan.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rule {
-    /// Minimum number of adjacent ranges.
-    pub(super) from: usize,
-    /// The size of a merged range, about. Ranges below half of it count as small.
-    pub(super) object_bytes: u64,
-    /// The present time. Retention deletes a range by its newest record, so that ranges must not span too much time.
+pub(super) struct Planner<'a> {
+    pub(super) streams: &'a [Candidates],
+    pub(super) config: &'a StreamsConfig,
+    pub(super) reason: Reason<'a>,
     pub(super) now_ms: i64,
 }
 
-impl Rule {
-    /// Adjacent small ranges to merge. They are of the lowest size class that has enough of them, and the merged range is of a higher one.
-    /// So a record is rewritten at most once for each size class.
-    pub(super) fn small<'a>(&self, ranges: &'a [CommittedRange]) -> Option<&'a [CommittedRange]> {
-        let mut bounds = (0..BOUNDS).rev().map(|step| (self.object_bytes / 2) >> (step * BOUND_STEP));
-        bounds.find_map(|bound| {
-            let counts = |range: &&CommittedRange| range.bytes >= bound >> BOUND_STEP;
-            let are_enough = |part: &&[CommittedRange]| {
-                let counted = part.iter().filter(counts).count();
-                counted >= self.from || part.len() == MOST || bytes(part) >= self.object_bytes
-            };
-            runs(ranges, |range| range.bytes < bound).flat_map(|run| self.parts(run)).find(are_enough)
+impl<'a> Planner<'a> {
+    /// The next pass, if one is due.
+    pub(super) fn plan(&self) -> Option<Plan> {
+        match self.reason {
+            Reason::SmallRanges | Reason::SmallObjects => self.plan_by_group(),
+            Reason::SpooledRanges => self.plan_by_stream(),
+            Reason::Sparse(objects) => {
+                let runs = self.runs(objects);
+                (!runs.is_empty()).then(|| self.lay_out(runs, false))
+            }
+        }
+    }
+
+    /// Tries the groups in the order of their number of ranges. Ranges of other groups in the same sources are merged too, so that the
+    /// sources are read once and can be deleted.
+    fn plan_by_group(&self) -> Option<Plan> {
+        let mut groups = BTreeMap::<Group, (usize, BTreeMap<ObjectId, u64>)>::new();
+        for candidate in self.streams.iter().flat_map(|stream| &stream.ranges) {
+            let (ranges, sources) = groups.entry(candidate.group).or_default();
+            *ranges += 1;
+            *sources.entry(candidate.range.object).or_default() += candidate.range.bytes;
+        }
+        let mut groups: Vec<_> = groups.into_iter().collect();
+        groups.sort_by_key(|(_, (ranges, _))| Reverse(*ranges));
+        groups.into_iter().find_map(|(group, (_, sources))| {
+            let sources = similar(sources, GROWTH.min(self.config.merge_from));
+            let (runs, is_behind) = self.capped_runs(&sources)?;
+            let own: Vec<_> = runs.iter().copied().filter(|(_, run)| run[0].group == group).collect();
+            self.is_due(&own).then(|| self.lay_out(runs, is_behind))
         })
     }
 
-    /// Adjacent ranges in `sparse` objects to merge; a single one is enough.
-    pub(super) fn sparse<'a>(
-        &self,
-        ranges: &'a [CommittedRange],
-        sparse: impl Fn(&CommittedRange) -> bool + Copy,
-    ) -> Option<&'a [CommittedRange]> {
-        runs(ranges, sparse).flat_map(|run| self.parts(run)).next()
+    /// Spooled objects stay small, so successive passes spread a stream's ranges over objects that are far apart. This plan follows the
+    /// stream that has the most ranges.
+    fn plan_by_stream(&self) -> Option<Plan> {
+        let longest = self.streams.iter().max_by_key(|stream| stream.ranges.len())?;
+        let sizes = longest.ranges.iter().map(|candidate| (candidate.range.object, candidate.range.bytes));
+        let sources = similar(sizes.collect(), (self.config.merge_from / 2).max(2));
+        let (runs, is_behind) = self.capped_runs(&sources)?;
+        (halves_ranges(&runs) && self.is_due(&runs)).then(|| self.lay_out(runs, is_behind))
     }
 
-    /// Splits adjacent ranges into parts that may be merged.
-    pub(super) fn parts<'a>(
-        &self,
-        run: &'a [CommittedRange],
-    ) -> impl Iterator<Item = &'a [CommittedRange]> + use<'a> {
-        let (rule, mut left) = (*self, run);
-        std::iter::from_fn(move || {
-            let part;
-            (part, left) = left.split_at(rule.fitting(left));
-            (!part.is_empty()).then_some(part)
-        })
+    fn min_sources(&self) -> usize {
+        match self.reason {
+            Reason::SmallObjects => GROWTH.min(self.config.merge_from),
+            _ => self.config.merge_from,
+        }
     }
 
-    /// How many of the first ranges may be merged: until they reach the size of an object, or span more than half of their age. So no
-    /// record is kept for more than 1.5 times its retention.
-    fn fitting(&self, ranges: &[CommittedRange]) -> usize {
-        let (mut oldest, mut newest, mut bytes) = (i64::MAX, i64::MIN, 0);
-        let fits = |range: &&CommittedRange| {
-            (oldest, newest) = (oldest.min(range.max_timestamp_ms), newest.max(range.max_timestamp_ms));
-            let fits =
-                bytes < self.object_bytes && newest.abs_diff(oldest) <= newest.abs_diff(self.now_ms) / 2;
-            bytes += range.bytes;
-            fits
+    /// The runs within the oldest sources that one pass can read, and whether other sources remain.
+    fn capped_runs(&self, sources: &BTreeSet<ObjectId>) -> Option<(Vec<Run<'a>>, bool)> {
+        if sources.len() < self.min_sources() {
+            return None;
+        }
+        // Sources that no run uses must not take the places of those that one does.
+        let runs = self.runs(sources);
+        let (used, most) = (sources_of(&runs), self.config.max_merge_sources());
+        match used.len() > most {
+            true => Some((self.runs(&used.into_iter().take(most).collect()), true)),
+            false => Some((runs, false)),
+        }
+    }
+
+    /// For each stream, its longest run of adjacent ranges within the sources. An object can hold only one range of a stream.
+    fn runs(&self, sources: &BTreeSet<ObjectId>) -> Vec<Run<'a>> {
+        let longest = |stream: &'a Candidates| {
+            let is_read = |candidate: &Candidate| sources.contains(&candidate.range.object);
+            let adjacent = stream.ranges.chunk_by(|before, next| {
+                before.range.end == next.range.first
+                    && before.group == next.group
+                    && is_read(before) == is_read(next)
+            });
+            let runs = adjacent.filter(|run| is_read(&run[0])).map(|run| within(run, stream.range_bytes));
+            runs.min_by_key(|run| Reverse(run.len())).map(|run| (stream.kind, run))
         };
-        ranges.iter().take(MOST).take_while(fits).count()
-    }
-}
-
-fn bytes(ranges: &[CommittedRange]) -> u64 {
-    ranges.iter().map(|range| range.bytes).sum()
-}
-
-/// The runs of adjacent ranges that are all `wanted`.
-fn runs(
-    ranges: &[CommittedRange],
-    wanted: impl Fn(&CommittedRange) -> bool + Copy,
-) -> impl Iterator<Item = &[CommittedRange]> {
-    ranges.chunk_by(move |a, b| wanted(a) == wanted(b)).filter(move |run| wanted(&run[0]))
-}
-
-#[cfg(test)]
-mod tests {
-    use aquifer_types::{ObjectId, StreamId};
-
-    use super::*;
-
-    const RULE: Rule = Rule { from: 16, object_bytes: 8 << 20, now_ms: i64::MAX };
-    const HOUR_MS: i64 = 3_600_000;
-
-    fn range(at: usize, bytes: u64, max_timestamp_ms: i64) -> CommittedRange {
-        let first = at as u64;
-        let (stream, object) = (StreamId(1), ObjectId(first));
-        CommittedRange { stream, first, end: first + 1, object, records: 1, bytes, max_timestamp_ms }
+        self.streams.iter().filter_map(longest).collect()
     }
 
-    fn ranges(sizes: &[u64]) -> Vec<CommittedRange> {
-        sizes.iter().enumerate().map(|(at, bytes)| range(at, *bytes, 0)).collect()
+    /// Whether there are enough runs, and merging them halves the number of ranges or of objects. Merging therefore always ends.
+    fn is_due(&self, runs: &[Run<'_>]) -> bool {
+        let Some((_, first)) = runs.first() else { return false };
+        let sources = sources_of(runs).len();
+        let bytes: u64 = runs.iter().map(|(_, run)| bytes(run)).sum();
+        let outputs =
+            bytes.div_ceil(self.object_bytes(first[0].group.0)) as usize + runs.len() / STREAMS_PER_OBJECT;
+        let old_ms = self.now_ms.saturating_sub(self.config.merge_age.as_millis() as i64);
+        sources >= self.min_sources()
+            && (halves_ranges(runs) || sources >= 2 * outputs)
+            && (self.reason != Reason::SmallObjects
+                || candidates(runs).any(|source| source.committed_ms <= old_ms))
     }
 
-    /// The sizes of ranges after this many uploads of `bytes` each, and how many bytes were rewritten.
-    fn after(uploads: usize, bytes: u64) -> (Vec<u64>, u64) {
-        let (mut sizes, mut rewritten) = (Vec::new(), 0);
-        for _ in 0..uploads {
-            sizes.push(bytes);
-            let present = ranges(&sizes);
-            let Some(run) = RULE.small(&present) else { continue };
-            let merged = super::bytes(run);
-            let at = run[0].first as usize;
-            sizes.splice(at..at + run.len(), [merged]);
-            rewritten += merged;
-        }
-        (sizes, rewritten)
-    }
-
-    #[test]
-    fn ranges_do_not_grow_with_the_number_of_uploads() {
-        for bytes in [100, 4_000, 60_000, 100_000, 900_000, 2_000_000, 4_000_000] {
-            let (uploads, written) = (20_000, 20_000 * bytes);
-            let (sizes, rewritten) = after(uploads, bytes);
-            assert_eq!(sizes.iter().sum::<u64>(), written, "nothing is left out");
-            let most = u64::from(BOUNDS) * RULE.from as u64 + written / (RULE.object_bytes / 2);
-            assert!(sizes.len() as u64 <= most, "{bytes}: {} ranges", sizes.len());
-            assert!(rewritten <= 6 * written, "{bytes}: written {} times", rewritten / written);
+    fn object_bytes(&self, class: Class) -> u64 {
+        match class == Class::State || self.reason == Reason::SpooledRanges {
+            true => self.config.upload_bytes,
+            false => self.config.merged_object_bytes,
         }
     }
 
-    #[test]
-    fn records_are_not_kept_much_longer_than_retention_asks() {
-        // Each with the time of its oldest record; little is written, so that a range could hold months.
-        let mut kept = Vec::<(CommittedRange, i64)>::new();
-        let (retention_ms, mut most) = (24 * HOUR_MS, 0);
-        for upload in 0..20_000_i64 {
-            let now_ms = upload * HOUR_MS / 60;
-            kept.push((range(0, 1_000, now_ms), now_ms));
-            kept.retain(|(range, _)| range.max_timestamp_ms >= now_ms - retention_ms);
-            kept.iter_mut().enumerate().for_each(|(at, (range, _))| range.first = at as u64);
-            let age = now_ms - kept[0].1;
-            assert!(age <= retention_ms * 3 / 2, "kept for {} h", age / HOUR_MS);
-            most = most.max(kept.len());
-            let present: Vec<_> = kept.iter().map(|(range, _)| *range).collect();
-            let Some(run) = (Rule { now_ms, ..RULE }).small(&present) else { continue };
-            let (at, last) = (run[0].first as usize, run[run.len() - 1]);
-            let merged = (CommittedRange { bytes: bytes(run), ..last }, kept[at].1);
-            kept.splice(at..at + run.len(), [merged]);
+    /// Distributes runs over objects of about equal size within each class.
+    fn lay_out(&self, mut runs: Vec<Run<'_>>, is_behind: bool) -> Plan {
+        runs.sort_by_key(|(kind, run)| (*kind == StreamKind::Meta, run[0].range.stream));
+        let shared = shared_classes(&runs);
+        let class_of = |run: &[Candidate]| shared[&run[0].group.0];
+        let mut totals = BTreeMap::<Class, u64>::new();
+        for (_, run) in &runs {
+            *totals.entry(class_of(run)).or_default() += bytes(run);
         }
-        assert!(most < 150, "{most} ranges of 1 440 uploads");
+        let (mut outputs, mut open) = (Vec::<Output>::new(), BTreeMap::<Class, usize>::new());
+        let place = |&(kind, run): &Run<'_>| {
+            let class = class_of(run);
+            let (total, object_bytes) = (totals[&class], self.object_bytes(class));
+            let target = total.div_ceil(((total + object_bytes / 2) / object_bytes).max(1));
+            let has_room = |at: &usize| outputs[*at].bytes < target && outputs[*at].runs < STREAMS_PER_OBJECT;
+            let output = open.get(&class).copied().filter(has_room).unwrap_or(outputs.len());
+            if output == outputs.len() {
+                outputs.push(Output { is_state: class == Class::State, bytes: 0, runs: 0 });
+                open.insert(class, output);
+            }
+            outputs[output].bytes += bytes(run);
+            outputs[output].runs += 1;
+            PlannedRun { kind, ranges: run.iter().map(|candidate| candidate.range).collect(), output }
+        };
+        let planned = runs.iter().map(place).collect();
+        Plan { runs: planned, outputs, source_rate: source_rate(&runs), is_behind }
     }
+}
 
-    #[test]
-    fn large_ranges_are_not_merged() {
-        let (sizes, rewritten) = after(1_000, 4 << 20);
-        assert_eq!((sizes.len(), rewritten), (1_000, 0));
-        // Large ones between small ones keep these apart.
-        let mixed: Vec<_> = (0..100).map(|at| if at % 10 == 0 { 20 << 20 } else { 1_000 }).collect();
-        assert_eq!(RULE.small(&ranges(&mixed)), None);
+/// The largest set of the smallest sources that has at least `growth` times the bytes of its largest member.
+fn similar(sources: BTreeMap<ObjectId, u64>, growth: usize) -> BTreeSet<ObjectId> {
+    let mut sources: Vec<_> = sources.into_iter().collect();
+    sources.sort_by_key(|(_, bytes)| *bytes);
+    let (mut total, mut count) = (0, 0);
+    for (at, (_, bytes)) in sources.iter().enumerate() {
+        total += bytes;
+        if total >= bytes * growth as u64 {
+            count = at + 1;
+        }
     }
+    sources[..count].iter().map(|(object, _)| *object).collect()
+}
 
-    #[test]
-    fn one_range_in_a_thin_object_is_enough() {
-        let present = ranges(&[5, 6, 7, 8]);
-        let sparse =
-            |numbers: &'static [u64]| move |range: &CommittedRange| numbers.contains(&range.object.0);
-        assert_eq!(RULE.sparse(&present, sparse(&[2])), Some(&present[2..3]));
-        assert_eq!(RULE.sparse(&present, sparse(&[1, 2])), Some(&present[1..3]));
-        assert_eq!(RULE.sparse(&present, sparse(&[])), None);
-        assert_eq!(RULE.sparse(&[], sparse(&[])), None);
+/// The first ranges of a run, up to the one that reaches `limit` bytes.
+fn within(run: &[Candidate], limit: u64) -> &[Candidate] {
+    let mut total = 0;
+    let reaches = |candidate: &Candidate| {
+        total += candidate.range.bytes;
+        total >= limit
+    };
+    run.iter().position(reaches).map_or(run, |last| &run[..=last])
+}
+
+/// For each class, the class whose objects it uses. The smallest classes of records share objects if there are too many.
+fn shared_classes(runs: &[Run<'_>]) -> BTreeMap<Class, Class> {
+    let mut totals = BTreeMap::<Class, u64>::new();
+    for (_, run) in runs.iter().filter(|(_, run)| run[0].group.0 != Class::State) {
+        *totals.entry(run[0].group.0).or_default() += bytes(run);
     }
+    let mut classes: Vec<_> = totals.keys().copied().collect();
+    classes.sort_by_key(|class| Reverse(totals[class]));
+    let shared = classes.iter().enumerate().map(|(at, class)| (*class, classes[at.min(MOST_CLASSES - 1)]));
+    shared.chain([(Class::State, Class::State)]).collect()
+}
+
+/// The bytes per second at which the middle half of the data was committed. A few much older sources do not affect this rate.
+fn source_rate(runs: &[Run<'_>]) -> f64 {
+    let mut by_time = BTreeMap::<i64, u64>::new();
+    for candidate in candidates(runs) {
+        *by_time.entry(candidate.committed_ms).or_default() += candidate.range.bytes;
+    }
+    let total: u64 = by_time.values().sum();
+    let time_at = |share: u64| {
+        let mut sum = 0;
+        let reached = by_time.iter().find(|(_, bytes)| {
+            sum += **bytes;
+            sum >= share
+        });
+        reached.map_or(0, |(time_ms, _)| *time_ms)
+    };
+    let span_ms = time_at(total * 3 / 4).abs_diff(time_at(total / 4)).max(1);
+    total as f64 / 2.0 * 1_000.0 / span_ms as f64
+}
+
+fn halves_ranges(runs: &[Run<'_>]) -> bool {
+    candidates(runs).count() >= 2 * runs.len()
+}
+
+fn candidates<'a>(runs: &'a [Run<'_>]) -> impl Iterator<Item = &'a Candidate> {
+    runs.iter().flat_map(|(_, run)| *run)
+}
+
+fn sources_of(runs: &[Run<'_>]) -> BTreeSet<ObjectId> {
+    candidates(runs).map(|candidate| candidate.range.object).collect()
+}
+
+fn bytes(run: &[Candidate]) -> u64 {
+    run.iter().map(|candidate| candidate.range.bytes).sum()
 }

@@ -5,7 +5,7 @@ use crate::{Batch, Rewrite, Stream};
 
 /// Reads everything, and writes batches of these bytes in its place. Not committed yet.
 async fn rewritten(stream: &Stream, payload: &'static [u8]) -> Rewrite {
-    let mut scan = stream.scan(0, u64::MAX).expect("there are ranges");
+    let mut scan = stream.scan(0, u64::MAX).await.expect("readable").expect("there are ranges");
     let mut new = scan.rewrite().await.expect("begun");
     while let Some(batches) = scan.next().await.expect("readable") {
         for batch in batches {
@@ -59,6 +59,6 @@ async fn a_rewrite_takes_the_place_of_what_was_read_and_of_nothing_else() {
     let read = owner.read_from(0, 100).await.expect("readable");
     assert!(read.iter().all(|batch| *batch.payload == b"first"[..]) && read.len() == 3);
     assert_eq!(sums(&node), (1, 6, 15, 4));
-    assert!(owner.stream.scan(6, u64::MAX).is_none());
+    assert!(owner.stream.scan(6, u64::MAX).await.expect("readable").is_none());
     world.stop(node).await;
 }

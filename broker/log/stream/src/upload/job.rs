@@ -270,6 +270,7 @@ async fn commit(
             size_bytes: written.object_bytes,
             now_ms: shared.clock.wall_ms(),
             ranges: ranges.clone(),
+            index_bytes: written.index_bytes(&shared.metadata.image()),
         };
         match shared.metadata.propose(command).await {
             Ok(Outcome::ObjectCommitted { gone }) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aquifer_checksum::SummedBytes;
-use aquifer_image::StreamRange;
+use aquifer_image::{Image, Level, StreamRange};
 use aquifer_objects::{Store, StoreError};
 use aquifer_runtime::Backoff;
 use aquifer_spool::{ParkError, Quota, Spool};
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use crate::format::{Finished, ObjectWriter, Origin, StreamKind, WrittenRange};
+use crate::format::{Finished, IndexEntry, ObjectWriter, Origin, StreamKind, WrittenRange};
 use crate::shared::{Shared, object_key};
 use crate::{Batch, Durability, excerpts};
 
@@ -36,6 +36,15 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct WrittenObject {
     pub(crate) object_bytes: u64,
     pub(crate) ranges: Vec<WrittenRange>,
+    pub(crate) blocks: Vec<IndexEntry>,
+}
+
+impl WrittenObject {
+    /// The size of the index and the footer, for the commit. It is 0 while the cluster's level does not allow this field.
+    pub(crate) fn index_bytes(&self, image: &Image) -> u32 {
+        let bytes = self.object_bytes - self.blocks.last().map_or(0, |last| last.position + last.size);
+        u32::try_from(bytes).ok().filter(|_| image.level() >= Level::SCALE).unwrap_or(0)
+    }
 }
 
 /// Why an object is not in the store.
@@ -91,12 +100,24 @@ impl<'a> Target<'a> {
             true => Sink::Single { store: self.store.clone(), key, parts: Vec::new() },
             false => Sink::Streamed(Box::new(self.store.upload(&key, bytes).await?)),
         };
-        Ok(NewObject {
-            writer: self.writer(replayed),
-            sink,
-            object: self.object(),
-            spool: self.spool.cloned(),
-        })
+        Ok(self.with_sink(sink, replayed))
+    }
+
+    /// As [`begin`](Self::begin), for an object of any size that must not delay uploads.
+    pub(crate) async fn begin_in_background(
+        &self,
+        bytes: u64,
+        replayed: &[u64],
+    ) -> Result<NewObject, StoreError> {
+        if bytes <= SINGLE_PUT_SMALL_BATCHES_BYTES {
+            return self.begin(bytes, SINGLE_PUT_SMALL_BATCHES_BYTES, replayed).await;
+        }
+        let upload = self.store.background_upload(&object_key(self.object()), bytes).await?;
+        Ok(self.with_sink(Sink::Streamed(Box::new(upload)), replayed))
+    }
+
+    fn with_sink(&self, sink: Sink, replayed: &[u64]) -> NewObject {
+        NewObject { writer: self.writer(replayed), sink, object: self.object(), spool: self.spool.cloned() }
     }
 
     fn writer(&self, replayed: &[u64]) -> ObjectWriter {
@@ -145,11 +166,11 @@ impl<'a> Draft<'a> {
             writer.add(*kind, *stream, batch.clone());
             parts.extend(next_portion(&mut writer).await.into_iter().flatten());
         }
-        let Finished { parts: last, object_bytes, ranges, excerpt } = writer.finish();
+        let Finished { parts: last, object_bytes, ranges, blocks, excerpt } = writer.finish();
         spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect(), self.quota).await?;
         // The copies go when the store has the object, the excerpt stays.
         spool.keep(object, excerpt).await;
-        Ok(WrittenObject { object_bytes, ranges })
+        Ok(WrittenObject { object_bytes, ranges, blocks })
     }
 
     /// Spools the object, and retries until that succeeds.
@@ -202,10 +223,20 @@ impl NewObject {
         }
     }
 
+    /// Sends the parts that are in flight while the caller waits for more batches. It resolves only if that fails, and is cancel safe.
+    pub(crate) async fn send_in_background(&mut self) -> StoreError {
+        if let Sink::Streamed(upload) = &mut self.sink
+            && let Err(error) = upload.drain().await
+        {
+            return error;
+        }
+        std::future::pending().await
+    }
+
     /// Ends the object, which is in the store then. Its excerpt is handed out meanwhile.
     pub(crate) async fn finish(self) -> Result<WrittenObject, StoreError> {
         let Self { writer, mut sink, object, spool } = self;
-        let Finished { parts, object_bytes, ranges, excerpt } = writer.finish();
+        let Finished { parts, object_bytes, ranges, blocks, excerpt } = writer.finish();
         let stored = async {
             sink.write(parts).await?;
             sink.finish().await
@@ -216,7 +247,7 @@ impl NewObject {
             }
         };
         futures::future::join(stored, kept).await.0?;
-        Ok(WrittenObject { object_bytes, ranges })
+        Ok(WrittenObject { object_bytes, ranges, blocks })
     }
 }
 

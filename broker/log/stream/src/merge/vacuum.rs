@@ -1,0 +1,158 @@
+//! Selects sparse objects, whose few live ranges are copied so that the objects can be deleted.
+//!
+//! An object may have ranges of partitions that many brokers lead by now. One broker is responsible for all of them, so the object is read
+//! once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{Image, ObjectState};
+use aquifer_types::{ObjectId, StreamId};
+use futures::{StreamExt as _, stream};
+use tokio::time::Instant;
+
+use super::lost_object;
+use crate::ReadError;
+use crate::cold::RangeLocation;
+use crate::manifest::{self, UnsealError};
+use crate::shared::{Shared, is_responsible};
+
+/// The number of sparse objects that a broker tracks at a time.
+const TRACKED_OBJECTS: usize = 10_000;
+/// One broker is responsible for this many consecutive object ids, as a binary logarithm, so that it can merge adjacent ranges.
+const IDS_PER_BROKER: u32 = 16;
+/// An object is nearly empty if at most one in this many of its bytes is live.
+const NEARLY_EMPTY: u64 = 20;
+const INDEX_READS_IN_FLIGHT: usize = 8;
+
+/// The sparse objects that this broker is responsible for.
+#[derive(Debug, Default)]
+pub(super) struct Vacuum {
+    /// When each of them is to be rewritten.
+    due_at: BTreeMap<ObjectId, Instant>,
+    /// Those that are not rewritten early, because an attempt found nothing to copy.
+    postponed: BTreeSet<ObjectId>,
+}
+
+/// Objects to rewrite together, and the streams that have listed ranges in them.
+#[derive(Debug, Default)]
+pub(super) struct Selection {
+    pub(super) objects: BTreeSet<ObjectId>,
+    pub(super) streams: BTreeSet<StreamId>,
+}
+
+impl Vacuum {
+    /// Selects the next objects, and unseals their live ranges. Objects that cannot be read are added to `unreadable`.
+    pub(super) async fn select(
+        &mut self,
+        shared: &Arc<Shared>,
+        unreadable: &mut BTreeSet<ObjectId>,
+    ) -> Result<Selection, UnsealError> {
+        let due = self.due(shared, &shared.metadata.image(), unreadable);
+        let objects = match due.first() {
+            Some(&first) if has_sealed_ranges(&shared.metadata.image(), first) => {
+                // If this fails, the other objects must still get their turn.
+                self.postpone(shared, &BTreeSet::from([first]));
+                related(shared, first, &due).await?
+            }
+            _ => {
+                let image = shared.metadata.image();
+                let listed = due.into_iter().filter(|object| !has_sealed_ranges(&image, *object));
+                listed.take(shared.config.max_merge_sources()).collect()
+            }
+        };
+        let (mut streams, mut manifests) = (BTreeSet::new(), BTreeMap::new());
+        let reads = stream::iter(objects.clone()).map(|object| ranges_in(shared, object));
+        for read in reads.buffered(INDEX_READS_IN_FLIGHT).collect::<Vec<_>>().await {
+            let ranges = read.inspect_err(|error| unreadable.extend(lost_object(error)))?;
+            let image = shared.metadata.image();
+            for (stream, first) in ranges {
+                streams.insert(stream);
+                manifests.extend(
+                    image.manifest_at(stream, first).map(|found| ((stream, found.summary.first), found)),
+                );
+            }
+        }
+        let manifests: Vec<_> = manifests.into_values().collect();
+        manifest::unseal_where(shared, &manifests, |range| objects.contains(&range.object)).await?;
+        Ok(Selection { objects, streams })
+    }
+
+    /// Leaves objects alone for a while.
+    pub(super) fn postpone(&mut self, shared: &Shared, objects: &BTreeSet<ObjectId>) {
+        self.due_at.extend(objects.iter().map(|object| (*object, Instant::now() + delay(shared))));
+        self.postponed.extend(objects);
+    }
+
+    /// Makes the ranges that a pass has left in these objects due immediately.
+    pub(super) fn resume(&mut self, objects: &BTreeSet<ObjectId>) {
+        self.due_at.extend(objects.iter().map(|object| (*object, Instant::now())));
+    }
+
+    fn due(&mut self, shared: &Shared, image: &Image, unreadable: &BTreeSet<ObjectId>) -> BTreeSet<ObjectId> {
+        let now = Instant::now();
+        let mut last_answer = None;
+        let is_ours = |object: &ObjectId| {
+            let share = object.get() >> IDS_PER_BROKER;
+            let known = last_answer.filter(|(known, _)| *known == share);
+            last_answer = known.or_else(|| Some((share, is_responsible(image, shared.node, share))));
+            last_answer == Some((share, true))
+                && image.parked(*object).is_none()
+                && !unreadable.contains(object)
+        };
+        let due_at = |object| {
+            let known = self.due_at.get(&object).copied().unwrap_or(now + delay(shared));
+            match is_nearly_empty(image, object) && !self.postponed.contains(&object) {
+                true => (object, known.min(now + shared.config.merge_interval)),
+                false => (object, known),
+            }
+        };
+        self.due_at = image.sparse_objects().filter(is_ours).take(TRACKED_OBJECTS).map(due_at).collect();
+        self.postponed.retain(|object| self.due_at.contains_key(object));
+        self.due_at.iter().filter(|(_, at)| **at <= now).map(|(object, _)| *object).collect()
+    }
+}
+
+/// How long an object stays sparse before it is rewritten. Most sparse objects are about to expire completely.
+fn delay(shared: &Shared) -> Duration {
+    shared.config.leftover_interval / 2
+}
+
+/// Whether a rewrite costs so little that it need not wait.
+fn is_nearly_empty(image: &Image, object: ObjectId) -> bool {
+    matches!(image.object(object), Some(ObjectState::Committed { commit, live_bytes, sealed, .. })
+        if sealed.ranges == 0 && live_bytes * NEARLY_EMPTY <= commit.size_bytes)
+}
+
+fn has_sealed_ranges(image: &Image, object: ObjectId) -> bool {
+    matches!(image.object(object), Some(ObjectState::Committed { sealed, .. }) if sealed.ranges > 0)
+}
+
+/// The stream and first offset of each range that was written to an object. There are none if the object has been deleted.
+async fn ranges_in(shared: &Shared, object: ObjectId) -> Result<Vec<(StreamId, u64)>, ReadError> {
+    let Some(place) = RangeLocation::of_object(&shared.metadata.image(), object) else {
+        return Ok(Vec::new());
+    };
+    let index = shared.cold.read_checked_index(&place).await?;
+    let streams = index.entries.chunk_by(|before, next| before.stream == next.stream);
+    Ok(streams.map(|blocks| (StreamId(blocks[0].stream), blocks[0].first)).collect())
+}
+
+/// An object, and the due objects that continue one of its streams. These share most of their manifests, which are then read once.
+async fn related(
+    shared: &Arc<Shared>,
+    object: ObjectId,
+    due: &BTreeSet<ObjectId>,
+) -> Result<BTreeSet<ObjectId>, ReadError> {
+    let ranges = ranges_in(shared, object).await?;
+    let (image, most) = (shared.metadata.image(), shared.config.max_merge_sources());
+    let mut related = BTreeSet::from([object]);
+    if let Some(&(stream, first)) =
+        ranges.iter().find(|(stream, first)| image.manifest_at(*stream, *first).is_some())
+    {
+        let following = manifest::locate(shared, &image, stream, first, most).await?;
+        related.extend(following.iter().map(|(range, _)| range.object).filter(|object| due.contains(object)));
+    }
+    Ok(related)
+}
