@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use aquifer_controller::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search};
-use aquifer_image::{Command, ObjectState};
+use aquifer_image::{Command, Image, ObjectState};
 use aquifer_objects::{StoreError, VERSIONING_ADVICE};
 use aquifer_types::ObjectId;
 use futures::StreamExt;
