@@ -27,6 +27,7 @@ tests:
       - {series: 'aquifer_quorum_leader{job="aquifer", instance="n1"}', values: 1x120}
       - {series: 'aquifer_quorum_leader{job="aquifer", instance="n2"}', values: 0x120}
       - {series: 'aquifer_metadata_free_bytes{job="aquifer", instance="n1"}', values: 5e9x120}
+      - {series: 'aquifer_metadata_snapshot_bytes{job="aquifer", instance="n1"}', values: 2.7e8x120}
       - {series: 'aquifer_certificate_end_timestamp_seconds{job="aquifer", instance="n1", listener="SSL"}', values: 9e9x120}
       - {series: 'aquifer_store_ticket_end_timestamp_seconds{job="aquifer", instance="n1"}', values: 9e9x120}
       - {series: 'aquifer_group_lag_records{job="aquifer", instance="n1", group="steady", topic="t"}', values: 50000x120}
@@ -97,6 +98,7 @@ tests:
       - {series: 'aquifer_transactions_hanging{job="aquifer", instance="n1"}', values: 1x120}
       - {series: 'aquifer_quorum_leader{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_metadata_free_bytes{job="aquifer", instance="n1"}', values: 5e8x120}
+      - {series: 'aquifer_metadata_snapshot_bytes{job="aquifer", instance="n1"}', values: 6e8x120}
       - {series: 'aquifer_certificate_end_timestamp_seconds{job="aquifer", instance="n1", listener="SSL"}', values: 86400x120}
       - {series: 'aquifer_store_ticket_end_timestamp_seconds{job="aquifer", instance="n1"}', values: 5000x120}
       - {series: 'aquifer_group_lag_records{job="aquifer", instance="n1", group="slow", topic="t"}', values: 9000+500x120}
@@ -127,6 +129,7 @@ tests:
           - {labels: '{alertname="AquiferHangingTransaction"}', value: 1}
           - {labels: '{alertname="AquiferQuorumWithoutLeader"}', value: 1}
           - {labels: '{alertname="AquiferMetadataDiskFull"}', value: 1}
+          - {labels: '{alertname="AquiferMetadataLarge"}', value: 1}
           - {labels: '{alertname="AquiferCertificateEnds"}', value: 1}
           - {labels: '{alertname="AquiferTicketEnds"}', value: 1}
           - {labels: '{alertname="AquiferGroupFallsBehind"}', value: 1}

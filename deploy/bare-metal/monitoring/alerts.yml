@@ -144,12 +144,20 @@ groups:
           action: "Start enough controllers for a majority, or repair the network between them."
 
       - alert: AquiferMetadataDiskFull
-        expr: aquifer_metadata_free_bytes < 1e9
+        expr: aquifer_metadata_free_bytes < 1e9 or aquifer_metadata_free_bytes < 3 * aquifer_metadata_snapshot_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The disk of metadata.dir on {{ $labels.instance }} has only {{ $value | humanize1024 }}B free."
           action: "Free space on that disk. Below 16 MiB the controller stops accepting metadata changes."
+
+      - alert: AquiferMetadataLarge
+        expr: aquifer_metadata_snapshot_bytes > 512 * 1024 * 1024
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The metadata snapshot on {{ $labels.instance }} has grown to {{ $value | humanize1024 }}B."
+          action: "Check that merging keeps up, and that every node has memory for six times the snapshot's size."
 
       - alert: AquiferCertificateEnds
         expr: aquifer_certificate_end_timestamp_seconds - time() < 14 * 86400

@@ -21,6 +21,9 @@ const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs
 /// How often it is told what is proposed over and over.
 const TELL_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The lag below which a starting broker counts as current.
+const CURRENT_WITHIN: Duration = Duration::from_secs(2);
+
 /// Settings of a [`MetadataClient`].
 #[derive(Clone, Copy, Debug)]
 pub struct ClientConfig {
@@ -175,6 +178,17 @@ impl MetadataClient {
         };
         let late = |_| Err(format!("no response from the metadata quorum within {limit:?}"));
         timeout(limit, caught_up).await.unwrap_or_else(late).map_err(Behind)
+    }
+
+    /// Waits, without a time limit, until the image lags behind the quorum by no more than a moment.
+    ///
+    /// A broker calls this before it registers. Its session starts with the registration, but its heartbeats start only after it has
+    /// applied that entry, so a long backlog of entries would get the broker fenced.
+    pub async fn wait_until_current(&self) {
+        let mut backoff = JitteredBackoff::new(RETRY);
+        while self.catch_up(CURRENT_WITHIN).await.is_err() {
+            sleep(backoff.next(&self.random)).await;
+        }
     }
 
     /// The quorum's members and how far they are, as its leader knows them.

@@ -8,6 +8,9 @@ use tokio::sync::watch;
 
 use crate::source::Source;
 
+/// A chunk with more entries may take so long to apply that other tasks must not wait for it.
+const INLINE_ENTRIES: usize = 8;
+
 /// The one owner of a broker's image.
 pub(crate) struct Follower {
     source: Source,
@@ -29,7 +32,12 @@ impl Follower {
                 () = stopping.cancelled() => return Ok(()),
                 chunk = self.source.pull(self.image.applied()) => chunk?,
             };
-            self.apply(chunk);
+            match &chunk {
+                FeedChunk::Entries { entries, .. } if entries.len() > INLINE_ENTRIES => {
+                    aquifer_runtime::in_place(|| self.apply(chunk));
+                }
+                _ => self.apply(chunk),
+            }
             // One publication per chunk: readers see every entry's effect, not every entry.
             self.images.send_replace(Arc::new(self.image.clone()));
         }

@@ -1,7 +1,7 @@
 //! A broker's access to the metadata: the current image, change notifications and proposals.
 //!
 //! [`MetadataClient::start`] replicates the metadata log from a [`Source`], which is either the quorum member in this process or
-//! the remote controllers. One task applies the entries and publishes each image atomically. [`MetadataClient::propose`] returns
+//! the remote controllers. One task applies the entries, or shares the member's image, and publishes each image atomically. [`MetadataClient::propose`] returns
 //! after the local image contains the proposed change, so that a broker reads its own writes. [`MetadataClient::catch_up`]
 //! returns after the image contains all committed changes. Out of scope: quorum leadership, the addresses of the members, and the
 //! meaning of commands.

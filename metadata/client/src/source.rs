@@ -32,7 +32,11 @@ impl From<RemoteQuorum> for Source {
 impl Source {
     pub(crate) fn pull(&self, after: LogIndex) -> BoxFuture<'_, Result<FeedChunk, FeedEnded>> {
         match self {
-            Self::Member(quorum) => Box::pin(quorum.pull(after)),
+            // Applying the entries a second time would gradually build a second copy of the member's image.
+            Self::Member(quorum) => Box::pin(async move {
+                let image = Box::new(quorum.image_after(after).await?);
+                Ok(FeedChunk::Snapshot { index: image.applied(), image })
+            }),
             Self::Remote(quorum) => Box::pin(quorum.pull(after)),
         }
     }

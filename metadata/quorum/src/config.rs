@@ -14,19 +14,23 @@ use crate::log::MemoryStorage;
 pub const MAX_COMMAND_BYTES: usize = aquifer_image::MAX_COMMAND_BYTES;
 /// Proposals that may wait on one member; more are refused with [`crate::ProposeError::Busy`].
 pub const MAX_PENDING_PROPOSALS: usize = 16_384;
-/// Commands kept in memory for the feed. A reader that is further behind gets the image.
+/// Commands kept in memory for the feed. A broker that is further behind is served from the log or the snapshot.
 pub const FEED_ENTRIES: usize = 8_192;
-/// Encoded bytes of the commands kept in memory for the feed.
+/// The default of [`QuorumConfig::feed_bytes`].
 pub const FEED_BYTES: usize = 32 << 20;
 /// Commands in one answer of the feed.
 pub const FEED_CHUNK: usize = 1_024;
-/// A snapshot is also written after so many encoded bytes of commands, so that large ones do not make a large log.
+/// Encoded bytes of the commands in one answer of the feed. The last command may exceed the limit.
+pub(crate) const FEED_CHUNK_BYTES: usize = 4 << 20;
+/// Bytes of log after which a snapshot is written, unless half of the last snapshot's size is more.
 pub const SNAPSHOT_BYTES: usize = 64 << 20;
 /// Free bytes under which proposals are refused, so that elections, snapshots and a restart still have room.
 pub const DISK_RESERVE_BYTES: u64 = 16 << 20;
+/// Entries that a new member may still lack when it becomes a voter. Commits may have to wait for these entries.
+pub(crate) const NEW_VOTER_LAG: u64 = 500;
 /// Entries sent to another member at once.
 pub(crate) const MAX_APPEND_ENTRIES: u64 = 64;
-/// How long the start of a single voter may take before it is an error.
+/// How long the start of a single voter may make no progress before it is an error.
 pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
 
 /// Where a member keeps its log and snapshots.
@@ -59,10 +63,14 @@ pub struct QuorumConfig {
     pub cluster_id: Option<ClusterId>,
     /// For an empty storage.
     pub formation: Formation,
-    /// A snapshot is written every so many entries, or after [`SNAPSHOT_BYTES`].
+    /// A snapshot is written every so many entries, or after [`SNAPSHOT_BYTES`]. Both intervals grow with large snapshots.
     pub snapshot_every: u64,
     /// Entries kept behind the latest snapshot, so that a voter that was briefly away needs no snapshot.
     pub log_keep: u64,
+    /// Bytes of a snapshot in one message to another node.
+    pub snapshot_part_bytes: usize,
+    /// Encoded bytes of the commands kept in memory for the feed.
+    pub feed_bytes: usize,
     /// Bound of one proposal, from hand-over to applied.
     pub propose_limit: Duration,
     /// How often a leader is heard. Elections begin after 13 to 16 of these without a word: 8 are the leader's lease, then 5 to 8
@@ -96,6 +104,8 @@ impl QuorumConfig {
             formation,
             snapshot_every: 10_000,
             log_keep: 2_000,
+            snapshot_part_bytes: 4 << 20,
+            feed_bytes: FEED_BYTES,
             propose_limit: Duration::from_secs(10),
             heartbeat: Duration::from_millis(150),
             features: newest_levels(),

@@ -1,7 +1,6 @@
 //! Following a leader: its entries and its heartbeats.
 
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use tokio::sync::oneshot;
@@ -18,7 +17,7 @@ impl Quorum {
     ) -> Result<AppendEntriesResponse<TypeConfig>, CallError> {
         if !sent.entries.is_empty() {
             // Who sends entries sends no snapshot: its room is not needed any more.
-            self.inner().snapshot_bytes.store(0, Ordering::Relaxed);
+            self.abandon_snapshot();
             // Without room for them this member is as good as away; dying of a full disk is worse.
             if let Err(full) = self.check_space() {
                 self.tell_full(&full);

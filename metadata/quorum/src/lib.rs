@@ -1,7 +1,7 @@
 //! The metadata quorum: a replicated log of commands, built on openraft and sled.
 //!
 //! [`Quorum::start`] opens `metadata.dir` and runs one member. [`Quorum::propose`] appends a command to the log and returns the
-//! result of applying it. [`Quorum::pull`] serves the feed that brokers replicate. A quorum has 1, 3 or 5 voters; brokers are
+//! result of applying it. [`Quorum::image_after`] and [`Quorum::pull`] follow the log. A quorum has 1, 3 or 5 voters; brokers are
 //! observers, not members.
 //!
 //! ```text
@@ -10,7 +10,7 @@
 //!                │                                       v
 //!                └── snapshot file <── Machine: Image::apply ──> verdict to the proposer
 //!                                          │
-//!                                          └──> feed ──> pull (entries, or the image for who is far behind)
+//!                                          └──> feed ──> brokers (older entries come from the log, after the snapshot file)
 //! ```
 //!
 //! Members in different processes communicate through the internal port: [`PeerNetwork`] sends requests and [`serve`] handles
@@ -26,7 +26,9 @@ mod config;
 mod describe;
 mod directory;
 mod error;
+mod feed;
 mod follow;
+mod import;
 mod lead;
 mod level;
 mod log;
@@ -37,11 +39,13 @@ mod port;
 mod quorum;
 mod raft;
 mod read_index;
+mod retention;
 mod room;
 mod router;
 mod silence;
 mod snapshot;
 mod start;
+mod transfer;
 mod transport;
 
 pub use config::{
@@ -51,8 +55,9 @@ pub use config::{
 pub use describe::{Described, DescribedMember};
 pub use directory::{has_begun, is_in_use};
 pub use error::{Effect, FeedEnded, MembershipError, ProposeError, ReadIndexError, StartError};
+pub use feed::FeedChunk;
+pub use import::create_from_image;
 pub use log::MemoryStorage;
-pub use machine::FeedChunk;
 pub use network::{CallError, Joining, Network, NotJoined, Peer, Request, Response};
 pub use observers::Observer;
 pub use port::{
@@ -61,3 +66,4 @@ pub use port::{
 pub use quorum::{Committed, Quorum, QuorumStatus, Role};
 pub use raft::{Proposal, Reply, TypeConfig};
 pub use router::Router;
+pub use transfer::SnapshotPart;

@@ -19,6 +19,7 @@ use crate::describe::Described;
 use crate::error::{ProposeError, ReadIndexError};
 use crate::observers::Observer;
 use crate::raft::{Proposal, SnapshotMeta, TypeConfig, Vote};
+use crate::transfer::SnapshotPart;
 
 /// A member as the membership knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +77,18 @@ pub enum Request {
     Supported,
     /// "Which brokers that are no members follow the log through you?"
     Observers,
+    /// One part of a large image, for a member whose release supports [`aquifer_image::features::Level::SCALE`].
+    SnapshotPart {
+        /// The leader's vote.
+        vote: Vote,
+        /// What the image covers.
+        meta: SnapshotMeta,
+        /// The image, and the position of `data` in it.
+        part: SnapshotPart,
+        /// The bytes of the part, which travel beside the rest.
+        #[serde(skip)]
+        data: Bytes,
+    },
 }
 
 /// The answer to a [`Request`] of the same name.
@@ -101,6 +114,8 @@ pub enum Response {
     Supported(Supported),
     /// Those that ask this member.
     Observers(Vec<Observer>),
+    /// The offset at which the member expects the next part. The last part is answered with [`Response::Snapshot`].
+    SnapshotPart(u64),
 }
 
 /// Why a member that asked for a vote has none.

@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,23 +14,22 @@ use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::{BasicNode, ChangeMembers, Raft, ServerState};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::config::{MAX_COMMAND_BYTES, MAX_PENDING_PROPOSALS};
 use crate::directory::{Directory, free_bytes};
 use crate::error::{FeedEnded, MembershipError, ProposeError};
-use crate::log::{LogBackend as _, Watched};
-use crate::machine::{FeedChunk, Machine};
+use crate::log::{LogBackend as _, LogView, Watched};
+use crate::machine::Machine;
 use crate::network::{CallError, Network, NotJoined, Peer, Request, Response};
 use crate::observers::Observers;
 use crate::raft::{Proposal, Reply, TypeConfig};
+use crate::retention::Holds;
+use crate::transfer::Assembly;
 use crate::transport::{directory_of, node_id, peer, raft_id};
 
 /// How long the tasks of a member may take to end after raft has.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
-
-/// How long a leader waits for the answer that there is no room for its snapshot, before it sends that again.
-const REFUSED_SNAPSHOT_PAUSE: Duration = Duration::from_secs(5);
 
 /// What an entry of the log did: where it stands, and the image's verdict on it.
 pub type Committed = (LogIndex, Result<Outcome, Rejection>);
@@ -53,6 +52,11 @@ pub(crate) struct Inner {
     pub(crate) machine: Machine,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) backend: Watched,
+    pub(crate) log: LogView,
+    pub(crate) holds: Holds,
+    pub(crate) snapshot_part_bytes: usize,
+    /// The parts of a snapshot that the leader has sent so far. Locked until the complete snapshot is installed.
+    pub(crate) incoming: tokio::sync::Mutex<Assembly>,
     /// Absent for storage in memory.
     pub(crate) directory: Option<Directory>,
     pub(crate) pending: Semaphore,
@@ -119,6 +123,12 @@ pub struct QuorumStatus {
     pub applied: LogIndex,
     /// The last entry that the current snapshot covers.
     pub snapshot: Option<LogIndex>,
+    /// The size of the encoded image in the current snapshot, or 0 without a snapshot.
+    pub snapshot_bytes: u64,
+    /// The size of the entries in the log.
+    pub log_bytes: u64,
+    /// The size of all entries that were in the log at the start or were appended since.
+    pub appended_bytes: u64,
     /// The last entry that was purged from the log.
     pub purged: Option<LogIndex>,
     /// Why the member stopped by itself, if it did.
@@ -182,25 +192,6 @@ impl Quorum {
         })
     }
 
-    /// What follows entry `after` in the log, as soon as there is something. Start with [`LogIndex`] 0.
-    ///
-    /// # Errors
-    /// When the member has stopped.
-    pub async fn pull(&self, after: LogIndex) -> Result<FeedChunk, FeedEnded> {
-        let mut applied = self.inner.machine.applied();
-        loop {
-            applied.mark_unchanged();
-            if let Some(chunk) = self.inner.machine.feed(after) {
-                return Ok(chunk);
-            }
-            tokio::select! {
-                () = self.inner.stopped.cancelled() => return Err(self.ended()),
-                // The sender lives in the machine that we hold.
-                _ = applied.changed() => {}
-            }
-        }
-    }
-
     /// Answers another member. The network's receiving side calls it.
     ///
     /// # Errors
@@ -211,19 +202,9 @@ impl Quorum {
             Request::Append(sent) => self.follow(sent).await.map(Response::Append),
             Request::Vote(rpc) => raft.vote(rpc).await.map(Response::Vote).map_err(refused),
             Request::PreVote(rpc) => raft.pre_vote(rpc).await.map(Response::Vote).map_err(refused),
-            Request::Snapshot { vote, meta, image } => {
-                // As with entries; and not at once, because the leader would send all of it again.
-                self.inner.snapshot_bytes.store(image.len() as u64, Ordering::Relaxed);
-                if let Err(full) = self.check_space() {
-                    self.tell_full(&full);
-                    sleep(REFUSED_SNAPSHOT_PAUSE).await;
-                    return Err(CallError::NotDelivered(full.to_string()));
-                }
-                let snapshot = crate::raft::Snapshot { meta, snapshot: image };
-                let answer = raft.install_full_snapshot(vote, snapshot).await.map_err(refused)?;
-                self.inner.snapshot_bytes.store(0, Ordering::Relaxed);
-                self.heard();
-                Ok(Response::Snapshot(answer))
+            Request::Snapshot { vote, meta, image } => self.receive_snapshot(vote, meta, image).await,
+            Request::SnapshotPart { vote, meta, part, data } => {
+                self.receive_part(vote, meta, part, data).await
             }
             Request::TransferLeader(request) => {
                 // It could lead and take nothing.
@@ -249,6 +230,9 @@ impl Quorum {
 
     /// What this member knows of itself and the quorum.
     pub fn status(&self) -> QuorumStatus {
+        let snapshot_bytes = self.inner.machine.snapshots().current().map_or(0, |stored| stored.image.bytes);
+        let (log_bytes, appended_bytes) =
+            self.inner.log.with_sizes(|sizes| (sizes.end() - sizes.start(), sizes.appended()));
         let receiver = self.inner.raft.metrics();
         let metrics = receiver.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -262,6 +246,9 @@ impl Quorum {
             last_log: LogIndex(metrics.last_log_index.unwrap_or(0)),
             applied: LogIndex(metrics.last_applied.map_or(0, |last| last.index)),
             snapshot: metrics.snapshot.map(|last| LogIndex(last.index)),
+            snapshot_bytes,
+            log_bytes,
+            appended_bytes,
             purged: metrics.purged.map(|last| LogIndex(last.index)),
             failure: failure_of(&metrics.running_state),
             free_bytes: self.inner.directory.as_ref().and_then(|dir| free_bytes(dir.path()).ok()),
@@ -273,12 +260,9 @@ impl Quorum {
     /// # Errors
     /// When the member has stopped before.
     pub async fn ready(&self) -> Result<(), FeedEnded> {
-        let mut after = LogIndex(0);
-        while self.image().cluster_id().is_none() {
-            after = match self.pull(after).await? {
-                FeedChunk::Snapshot { index, .. } => index,
-                FeedChunk::Entries { through, .. } => through,
-            };
+        let mut image = self.image();
+        while image.cluster_id().is_none() {
+            image = self.image_after(image.applied()).await?;
         }
         Ok(())
     }

@@ -7,6 +7,8 @@ use aquifer_image::{Command, DecodeError, Outcome, Rejection, decode_command, en
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use crate::snapshot::EncodedImage;
+
 openraft::declare_raft_types!(
     /// Our instance of openraft. Raft's own node ids are `u64`; ours are [`aquifer_types::NodeId`].
     pub TypeConfig:
@@ -19,7 +21,7 @@ pub(crate) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
-pub(crate) type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Bytes>;
+pub(crate) type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, EncodedImage>;
 
 /// One command on its way through the log, with its encoding.
 ///

@@ -3,13 +3,17 @@
 //! ```text
 //!   "AQFSNAP\n" | format u32 | meta length u32 | meta (MessagePack) | image | crc32c u32 of all before
 //! ```
+//!
+//! An encoded image is in memory only while it is written or decoded. Transfers read it in parts from the open file.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aquifer_image::{Image, decode_snapshot, encode_snapshot};
+use aquifer_types::LogIndex;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -25,13 +29,110 @@ const PREFIX: &str = "snapshot-";
 const SUFFIX: &str = ".aqfsnap";
 /// The name under which a snapshot is written before it is renamed; what a crash leaves is removed when the directory is opened.
 pub(crate) const UNFINISHED: &str = "snapshot.unfinished";
+/// A snapshot is synced in steps of this size, so that a sync of the log never waits behind a whole snapshot.
+const SYNC_BYTES: usize = 8 << 20;
 
 /// Where the one current snapshot is kept, as opaque bytes. Both methods block.
 pub(crate) trait SnapshotPlace: Send + Sync + 'static {
-    /// Durably replaces the snapshot: after a crash at any moment there is the old one or the new one, whole.
-    fn store(&self, index: u64, bytes: &[u8]) -> io::Result<()>;
-    /// The current one, with a name for messages.
-    fn load(&self) -> io::Result<Option<(String, Vec<u8>)>>;
+    /// Durably replaces the snapshot by the concatenation of `pieces`. A crash leaves the old or the new snapshot, complete.
+    fn store(&self, index: u64, pieces: &[&[u8]]) -> io::Result<Contents>;
+    /// The current snapshot, with a name for messages.
+    fn load(&self) -> io::Result<Option<(String, Contents)>>;
+}
+
+/// Immutable bytes that remain readable after a newer snapshot has replaced them.
+#[derive(Clone, Debug)]
+pub(crate) enum Contents {
+    Memory(Bytes),
+    File(Arc<File>),
+}
+
+impl Contents {
+    fn size(&self) -> io::Result<u64> {
+        match self {
+            Self::Memory(bytes) => Ok(bytes.len() as u64),
+            Self::File(file) => Ok(file.metadata()?.len()),
+        }
+    }
+
+    /// Reads a range that lies within the contents. Blocks.
+    fn read(&self, offset: u64, length: u64) -> io::Result<Bytes> {
+        let length = usize::try_from(length).map_err(io::Error::other)?;
+        match self {
+            Self::Memory(bytes) => {
+                let start = usize::try_from(offset).map_err(io::Error::other)?;
+                Ok(bytes.slice(start..start + length))
+            }
+            Self::File(file) => {
+                let mut bytes = vec![0; length];
+                file.read_exact_at(&mut bytes, offset)?;
+                Ok(bytes.into())
+            }
+        }
+    }
+}
+
+/// The encoded image of a snapshot. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct EncodedImage {
+    contents: Contents,
+    /// The position of the image in `contents`.
+    start: u64,
+    pub(crate) bytes: u64,
+    pub(crate) crc: u32,
+}
+
+impl EncodedImage {
+    pub(crate) fn in_memory(image: Bytes, crc: u32) -> Self {
+        Self { start: 0, bytes: image.len() as u64, crc, contents: Contents::Memory(image) }
+    }
+
+    /// Reads at most `limit` bytes from `offset` on. The receiver of the parts verifies the checksum.
+    pub(crate) async fn read_part(&self, offset: u64, limit: usize) -> io::Result<Bytes> {
+        let offset = offset.min(self.bytes);
+        let (image, length) = (self.clone(), (self.bytes - offset).min(limit as u64));
+        blocking(move || image.contents.read(image.start + offset, length)).await
+    }
+
+    /// Reads the whole image and verifies its checksum.
+    pub(crate) async fn read_all(&self) -> io::Result<Bytes> {
+        let image = self.clone();
+        blocking(move || {
+            let bytes = image.contents.read(image.start, image.bytes)?;
+            match crc32c::crc32c(&bytes) == image.crc {
+                true => Ok(bytes),
+                false => {
+                    Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot has a checksum mismatch"))
+                }
+            }
+        })
+        .await
+    }
+}
+
+/// A snapshot that this member has stored.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredSnapshot {
+    pub(crate) meta: SnapshotMeta,
+    pub(crate) image: EncodedImage,
+}
+
+impl StoredSnapshot {
+    /// The last entry that the snapshot covers.
+    pub(crate) fn index(&self) -> LogIndex {
+        last_index(&self.meta)
+    }
+}
+
+impl From<StoredSnapshot> for Snapshot {
+    fn from(stored: StoredSnapshot) -> Self {
+        Self { meta: stored.meta, snapshot: stored.image }
+    }
+}
+
+/// The last entry that a snapshot covers.
+pub(crate) fn last_index(meta: &SnapshotMeta) -> LogIndex {
+    LogIndex(meta.last_log_id.map_or(0, |last| last.index))
 }
 
 /// The files of `metadata.dir`.
@@ -61,14 +162,21 @@ impl SnapshotFiles {
 }
 
 impl SnapshotPlace for SnapshotFiles {
-    fn store(&self, index: u64, bytes: &[u8]) -> io::Result<()> {
+    fn store(&self, index: u64, pieces: &[&[u8]]) -> io::Result<Contents> {
         let unfinished = self.dir.join(UNFINISHED);
-        let write = || {
-            let mut file = File::create(&unfinished)?;
-            file.write_all(bytes)?;
-            file.sync_all()
+        let write = || -> io::Result<File> {
+            let mut file =
+                File::options().read(true).write(true).create(true).truncate(true).open(&unfinished)?;
+            for step in pieces.iter().flat_map(|piece| piece.chunks(SYNC_BYTES)) {
+                file.write_all(step)?;
+                if step.len() == SYNC_BYTES {
+                    file.sync_data()?;
+                }
+            }
+            file.sync_all()?;
+            Ok(file)
         };
-        write().inspect_err(|_| {
+        let file = write().inspect_err(|_| {
             // On a full disk it would be in the way of the next start.
             let _ = fs::remove_file(&unfinished);
         })?;
@@ -79,12 +187,12 @@ impl SnapshotPlace for SnapshotFiles {
                 fs::remove_file(path)?;
             }
         }
-        Ok(())
+        Ok(Contents::File(Arc::new(file)))
     }
 
-    fn load(&self) -> io::Result<Option<(String, Vec<u8>)>> {
+    fn load(&self) -> io::Result<Option<(String, Contents)>> {
         let Some((_, path)) = self.list()?.pop() else { return Ok(None) };
-        Ok(Some((path.display().to_string(), fs::read(path)?)))
+        Ok(Some((path.display().to_string(), Contents::File(Arc::new(File::open(path)?)))))
     }
 }
 
@@ -92,14 +200,10 @@ impl SnapshotPlace for SnapshotFiles {
 #[derive(Clone)]
 pub(crate) struct Snapshots {
     place: Arc<dyn SnapshotPlace>,
-    current: Arc<Mutex<Current>>,
-}
-
-/// Locked while a snapshot is read or replaced.
-struct Current {
-    meta: Option<SnapshotMeta>,
-    /// The member has stopped: what raft still had under way is not written.
-    closed: bool,
+    /// Never locked during I/O, because Raft reads it on the task that applies entries.
+    current: Arc<Mutex<Option<StoredSnapshot>>>,
+    /// Whether the member has stopped, so that no further snapshot may be written. Locked while a snapshot is written.
+    closed: Arc<Mutex<bool>>,
 }
 
 impl Snapshots {
@@ -109,78 +213,83 @@ impl Snapshots {
         dir: &Path,
     ) -> Result<(Self, Option<(SnapshotMeta, Image)>), StartError> {
         let io = |source| StartError::Io { action: "read the snapshot in", path: dir.to_owned(), source };
-        let opened = match place.load().map_err(io)? {
-            None => None,
-            Some((name, bytes)) => {
-                let path = PathBuf::from(name);
-                let (meta, image) = decode(&path, &bytes.into())?;
-                let image = decode_snapshot(&image)
-                    .map_err(|error| StartError::Damaged { path, reason: error.to_string() })?;
-                Some((meta, image))
-            }
-        };
-        let meta = opened.as_ref().map(|(meta, _)| meta.clone());
-        Ok((Self { place, current: Arc::new(Mutex::new(Current { meta, closed: false })) }, opened))
+        let (mut current, mut opened) = (None, None);
+        if let Some((name, contents)) = place.load().map_err(io)? {
+            let path = PathBuf::from(name);
+            let file = contents.size().and_then(|size| contents.read(0, size)).map_err(io)?;
+            let (meta, encoded) = decode(&path, &file)?;
+            let image = decode_snapshot(&encoded)
+                .map_err(|error| StartError::Damaged { path, reason: error.to_string() })?;
+            let start = (file.len() - TRAILER - encoded.len()) as u64;
+            let stored =
+                EncodedImage { contents, start, bytes: encoded.len() as u64, crc: crc32c::crc32c(&encoded) };
+            current = Some(StoredSnapshot { meta: meta.clone(), image: stored });
+            opened = Some((meta, image));
+        }
+        Ok((Self { place, current: Arc::new(Mutex::new(current)), closed: Arc::default() }, opened))
     }
 
     /// Encodes and stores `image`.
     pub(crate) async fn build(&self, meta: SnapshotMeta, image: Image) -> io::Result<Snapshot> {
         let snapshots = self.clone();
         blocking(move || {
-            let encoded = Bytes::from(encode_snapshot(&image));
-            snapshots.store(&meta, &encoded)?;
-            Ok(Snapshot { meta, snapshot: encoded })
+            let encoded = encode_snapshot(&image);
+            // The clone keeps alive every part of the image that later entries replace.
+            drop(image);
+            let stored = snapshots.store(&meta, encoded.into())?;
+            Ok(Snapshot { meta, snapshot: stored })
         })
         .await
     }
 
     /// Checks and stores an image that came from the leader.
-    pub(crate) async fn install(&self, meta: SnapshotMeta, encoded: Bytes) -> io::Result<Image> {
-        let snapshots = self.clone();
+    pub(crate) async fn install(&self, meta: SnapshotMeta, received: EncodedImage) -> io::Result<Image> {
+        let (snapshots, encoded) = (self.clone(), received.read_all().await?);
+        drop(received);
         blocking(move || {
             let image = decode_snapshot(&encoded)
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-            snapshots.store(&meta, &encoded)?;
+            snapshots.store(&meta, encoded)?;
             Ok(image)
         })
         .await
     }
 
-    /// Reads the current snapshot.
-    pub(crate) async fn current(&self) -> io::Result<Option<Snapshot>> {
-        let snapshots = self.clone();
-        blocking(move || {
-            // The lock keeps a new one from replacing the file while it is read.
-            let current = snapshots.current.lock();
-            if current.meta.is_none() {
-                return Ok(None);
-            }
-            let Some((name, bytes)) = snapshots.place.load()? else { return Ok(None) };
-            let (meta, image) = decode(Path::new(&name), &bytes.into())
-                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-            Ok(Some(Snapshot { meta, snapshot: image }))
-        })
-        .await
+    /// The current snapshot.
+    pub(crate) fn current(&self) -> Option<StoredSnapshot> {
+        self.current.lock().clone()
     }
 
-    fn store(&self, meta: &SnapshotMeta, image: &[u8]) -> io::Result<()> {
-        let mut current = self.current.lock();
-        // One from the leader may have overtaken the one that was being built here.
-        if current.meta.as_ref().is_some_and(|current| current.last_log_id > meta.last_log_id) {
-            return Ok(());
+    /// Makes `image` the current snapshot, unless a newer snapshot is stored. Blocks.
+    pub(crate) fn store(&self, meta: &SnapshotMeta, image: Bytes) -> io::Result<EncodedImage> {
+        let crc = crc32c::crc32c(&image);
+        let closed = self.closed.lock();
+        // A snapshot from the leader may have overtaken the one that was being built here.
+        if self.current().is_some_and(|current| current.meta.last_log_id > meta.last_log_id) {
+            return Ok(EncodedImage::in_memory(image, crc));
         }
-        if current.closed {
+        if *closed {
             return Err(io::Error::other("the quorum member has stopped"));
         }
-        let index = meta.last_log_id.map_or(0, |last| last.index);
-        self.place.store(index, &encode(meta, image))?;
-        current.meta = Some(meta.clone());
-        Ok(())
+        let header = header(meta);
+        let trailer = crc32c::crc32c_append(crc32c::crc32c(&header), &image).to_be_bytes();
+        let contents = self.place.store(last_index(meta).get(), &[&header[..], &image[..], &trailer[..]])?;
+        let image = EncodedImage { contents, start: header.len() as u64, bytes: image.len() as u64, crc };
+        let replaced =
+            self.current.lock().replace(StoredSnapshot { meta: meta.clone(), image: image.clone() });
+        // Closing the old file frees its blocks, which must not happen under the lock.
+        drop(replaced);
+        Ok(image)
+    }
+
+    /// Whether a snapshot is being written.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.closed.is_locked()
     }
 
     /// Waits for a snapshot that is being written, and writes none any more. Blocks.
     pub(crate) fn close(&self) {
-        self.current.lock().closed = true;
+        *self.closed.lock() = true;
     }
 }
 
@@ -188,17 +297,15 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
     aquifer_runtime::blocking(work).await.unwrap_or_else(|panic| Err(io::Error::other(panic)))
 }
 
-fn encode(meta: &SnapshotMeta, image: &[u8]) -> Vec<u8> {
+/// The bytes before the image.
+fn header(meta: &SnapshotMeta) -> Vec<u8> {
     let meta = rmp_serde::to_vec_named(meta).expect("a snapshot's meta of numbers and texts always encodes");
     let meta_length = u32::try_from(meta.len()).expect("a membership of at most a few voters is small");
-    let mut bytes = Vec::with_capacity(HEADER + meta.len() + image.len() + TRAILER);
+    let mut bytes = Vec::with_capacity(HEADER + meta.len());
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&FORMAT.to_be_bytes());
     bytes.extend_from_slice(&meta_length.to_be_bytes());
     bytes.extend_from_slice(&meta);
-    bytes.extend_from_slice(image);
-    let crc = crc32c::crc32c(&bytes);
-    bytes.extend_from_slice(&crc.to_be_bytes());
     bytes
 }
 

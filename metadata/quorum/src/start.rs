@@ -3,6 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,16 +19,18 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::config::{
-    Formation, MAX_APPEND_ENTRIES, MAX_PENDING_PROPOSALS, QuorumConfig, START_LIMIT, Storage,
+    Formation, MAX_APPEND_ENTRIES, MAX_PENDING_PROPOSALS, NEW_VOTER_LAG, QuorumConfig, START_LIMIT, Storage,
 };
 use crate::directory::{Directory, Identity, io_error};
-use crate::error::StartError;
+use crate::error::{FeedEnded, StartError};
 use crate::log::{EntryError, LogBackend, RaftLog, SledLog, Watched};
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::observers::Observers;
 use crate::quorum::{Inner, Quorum, failure_of};
+use crate::retention::{Holds, RetentionPolicy};
 use crate::snapshot::{SnapshotFiles, SnapshotPlace, Snapshots};
+use crate::transfer::SnapshotSender;
 use crate::transport::{Transports, raft_id};
 
 /// Where there are other voters, a member ends whose disk keeps a write for so long. It would follow no more, and be taken for well.
@@ -93,10 +96,16 @@ impl Quorum {
         // Its failure reaches raft through the callbacks, and from there the node.
         group.spawn("metadata-log-sync", OnEnd::Continue, opened.sync);
         let member = raft_id(config.node, opened.identity.directory);
+        let (log, holds) = (opened.log.view(), Holds::default());
+        let snapshot_part_bytes = config.snapshot_part_bytes.max(1);
         let raft = Raft::new(
             member,
             Arc::new(settings),
-            Transports::new(network.clone(), opened.log.term()),
+            Transports::new(
+                network.clone(),
+                opened.log.term(),
+                SnapshotSender::new(holds.clone(), snapshot_part_bytes),
+            ),
             opened.log,
             opened.machine.clone(),
         )
@@ -115,6 +124,10 @@ impl Quorum {
             machine: opened.machine,
             network,
             backend: opened.backend,
+            log,
+            holds,
+            snapshot_part_bytes,
+            incoming: Default::default(),
             directory: opened.directory,
             pending: Semaphore::new(MAX_PENDING_PROPOSALS),
             propose_limit: config.propose_limit,
@@ -131,6 +144,8 @@ impl Quorum {
             OnEnd::StopGroup,
             watch_member(quorum.clone(), tasks.stopping().clone()),
         );
+        let retention = quorum.clone().enforce_retention(RetentionPolicy::new(&config));
+        group.spawn("metadata-retention", OnEnd::Continue, retention);
         tasks.spawn(
             "metadata-bootstrap",
             OnEnd::StopGroup,
@@ -210,13 +225,18 @@ impl Quorum {
                 () = complete => Ok(()),
             }
         };
-        match timeout(START_LIMIT, recovered).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(ended)) => Err(failed(ended.reason)),
-            Err(_) => Err(StartError::NotReady {
-                waited: START_LIMIT,
-                reason: format!("status {:?}", self.status()),
-            }),
+        let mut recovered = pin!(recovered);
+        loop {
+            let before = self.inner().machine.last_applied();
+            match timeout(START_LIMIT, &mut recovered).await {
+                Ok(result) => return result.map_err(|ended: FeedEnded| failed(ended.reason)),
+                // A long log is still being applied.
+                Err(_) if self.inner().machine.last_applied() > before => {}
+                Err(_) => {
+                    let reason = format!("status {:?}", self.status());
+                    return Err(StartError::NotReady { waited: START_LIMIT, reason });
+                }
+            }
         }
     }
 }
@@ -267,12 +287,12 @@ fn open(config: &QuorumConfig, drawn: ClusterId, drawn_directory: u32) -> Result
                 }
                 _ => io_error("open the log in", &log_path)(error),
             })?;
-            open_log(Some(directory), path, identity, Arc::new(backend), snapshots)
+            open_log(Some(directory), path, identity, Arc::new(backend), snapshots, config.feed_bytes)
         }
         Storage::Memory(memory) => {
             let opening = Arc::new(memory.open());
             let identity = Identity::new(config.node, config.cluster_id, memory.directory(drawn_directory));
-            open_log(None, path, identity, opening.clone(), opening)
+            open_log(None, path, identity, opening.clone(), opening, config.feed_bytes)
         }
     }
 }
@@ -283,6 +303,7 @@ fn open_log(
     identity: Identity,
     backend: Arc<dyn LogBackend>,
     snapshots: Arc<dyn SnapshotPlace>,
+    feed_bytes: usize,
 ) -> Result<Opened, StartError> {
     let log_path = directory.as_ref().map_or_else(|| path.clone(), Directory::log_path);
     let (snapshots, image) = Snapshots::open(snapshots, &path)?;
@@ -301,7 +322,7 @@ fn open_log(
         },
         EntryError::Damaged(reason) => StartError::Damaged { path: log_path, reason },
     })?;
-    let machine = Machine::new(snapshots, image);
+    let machine = Machine::new(snapshots, image, feed_bytes);
     Ok(Opened { directory, path, backend, log, sync: Box::pin(sync), machine, identity })
 }
 
@@ -342,8 +363,6 @@ async fn bootstrap(quorum: Quorum, mine: Bootstrap) -> Result<(), String> {
 async fn watch_member(quorum: Quorum, stopping: CancellationToken) -> Result<(), String> {
     let inner = quorum.inner();
     let mut metrics = inner.raft.metrics();
-    // What the last snapshot covers that was due for its size.
-    let mut covered = None;
     let (mut looks, mut silent) = (interval(LOOK_INTERVAL), 0);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let failure = loop {
@@ -363,14 +382,6 @@ async fn watch_member(quorum: Quorum, stopping: CancellationToken) -> Result<(),
                 }
                 break format!("a disk write has not completed for {SILENT_DISK:?}; check the disk of metadata.dir");
             },
-            () = inner.machine.snapshot_due() => {
-                quorum.begin_snapshot().await;
-                // Large commands: as many entries as usual would take too much of the disk.
-                let applied = quorum.status().applied.get();
-                if let Some(covered) = covered.replace(applied) {
-                    let _ = inner.raft.trigger().purge_log(covered).await;
-                }
-            }
             changed = metrics.changed() => if changed.is_err() { break "Raft has stopped".to_owned() },
         }
     };
@@ -397,11 +408,10 @@ fn raft_config(config: &QuorumConfig) -> Result<Config, StartError> {
         heartbeat_interval: heartbeat,
         election_timeout_min: heartbeat.saturating_mul(5),
         election_timeout_max: heartbeat.saturating_mul(8),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every),
-        max_in_snapshot_log_to_keep: config.log_keep,
-        // Purging removes key by key; in steps it is shorter than a sync.
-        purge_batch_size: 256,
-        replication_lag_threshold: config.snapshot_every.saturating_add(config.log_keep),
+        // `RetentionPolicy` decides on snapshots and purges, because Raft's policy counts only entries.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        replication_lag_threshold: config.snapshot_every.saturating_add(config.log_keep).min(NEW_VOTER_LAG),
         enable_pre_vote: Some(true),
         // Entries go to the others while the leader's own sync is under way. A process that was killed may have lost some that
         // they have; leading on in its term it would give their ids to other entries, and nobody could tell the difference.

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_types::NodeId;
-use bytes::Bytes;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
@@ -19,12 +18,12 @@ use tracing::{info, warn};
 use crate::network::{CallError, Network, Peer, Request, Response};
 use crate::raft::{Entry, Snapshot, TypeConfig, Vote};
 use crate::silence::Silences;
+use crate::snapshot::{EncodedImage, StoredSnapshot};
+use crate::transfer::SnapshotSender;
 
 /// How long another member's disk may take for entries. Given up sooner, they would be sent again with newer ones, which that disk has to
 /// write first, and so on. A member that is gone is noticed by its connection.
 const SYNC_LIMIT: Duration = Duration::from_secs(5);
-/// How long a snapshot may travel and be installed.
-const SNAPSHOT_LIMIT: Duration = Duration::from_secs(60);
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -34,11 +33,12 @@ pub(crate) struct Transports {
     /// This member's.
     term: Arc<AtomicU64>,
     silences: Silences,
+    snapshots: SnapshotSender,
 }
 
 impl Transports {
-    pub(crate) fn new(network: Arc<dyn Network>, term: Arc<AtomicU64>) -> Self {
-        Self { network, term, silences: Silences::default() }
+    pub(crate) fn new(network: Arc<dyn Network>, term: Arc<AtomicU64>, snapshots: SnapshotSender) -> Self {
+        Self { network, term, snapshots, silences: Silences::default() }
     }
 }
 
@@ -47,6 +47,7 @@ pub(crate) struct Transport {
     network: Arc<dyn Network>,
     term: Arc<AtomicU64>,
     silences: Silences,
+    snapshots: SnapshotSender,
     id: u64,
     peer: Peer,
 }
@@ -61,6 +62,7 @@ impl RaftNetworkFactory<TypeConfig> for Transports {
             network: self.network.clone(),
             term: self.term.clone(),
             silences: self.silences.clone(),
+            snapshots: self.snapshots.clone(),
             id: target,
             peer: peer(target, node),
         }
@@ -90,12 +92,7 @@ pub(crate) fn node_id(id: u64) -> NodeId {
 
 impl Transport {
     async fn call(&self, request: Request, limit: Duration) -> RpcResult<Response> {
-        match self.network.call(&self.peer, request, limit).await {
-            Ok(response) => Ok(response),
-            // Raft waits a little before it tries again.
-            Err(CallError::NotDelivered(reason)) => Err(Unreachable::from_string(reason).into()),
-            Err(CallError::NoAnswer(reason)) => Err(NetworkError::from_string(reason).into()),
-        }
+        self.network.call(&self.peer, request, limit).await.map_err(rpc_error)
     }
 
     /// What a leader says all the time, and raft logs each time that it fails: the log has one line for all of them.
@@ -118,6 +115,14 @@ impl Transport {
     }
 }
 
+fn rpc_error(error: CallError) -> RPCError<TypeConfig> {
+    match error {
+        // Raft waits a little before it tries again.
+        CallError::NotDelivered(reason) => Unreachable::from_string(reason).into(),
+        CallError::NoAnswer(reason) => NetworkError::from_string(reason).into(),
+    }
+}
+
 /// The network layer pairs requests and answers; another kind is a bug there, told as a lost answer.
 fn mismatch(asked: &str) -> RPCError<TypeConfig> {
     NetworkError::from_string(format!("unexpected response type for {asked}")).into()
@@ -132,7 +137,7 @@ fn encoded_bytes(entry: &Entry) -> usize {
 }
 
 impl RaftNetworkV2<TypeConfig> for Transport {
-    type SnapshotData = Bytes;
+    type SnapshotData = EncodedImage;
 
     async fn append_entries(
         &mut self,
@@ -184,13 +189,13 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let request = Request::Snapshot { vote, meta: snapshot.meta, image: snapshot.snapshot };
+        let snapshot = StoredSnapshot { meta: snapshot.meta, image: snapshot.snapshot };
         tokio::select! {
+            biased;
             closed = cancel => Err(closed.into()),
-            response = self.call(request, SNAPSHOT_LIMIT) => match response? {
-                Response::Snapshot(response) => Ok(response),
-                _ => Err(mismatch("a snapshot").into()),
-            },
+            sent = self.snapshots.send(&*self.network, &self.peer, vote, &snapshot) => {
+                sent.map_err(|error| rpc_error(error).into())
+            }
         }
     }
 
@@ -216,8 +221,9 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_sent_for_a_lead_that_has_ended() {
         let term = Arc::new(AtomicU64::new(3));
+        let snapshots = SnapshotSender::new(Default::default(), 1);
         let mut transports =
-            Transports::new(Router::new(Random::seeded(1)).endpoint(NodeId(1)), term.clone());
+            Transports::new(Router::new(Random::seeded(1)).endpoint(NodeId(1)), term.clone(), snapshots);
         let mut transport = transports.new_client(2, &BasicNode::default()).await;
         let heartbeat = AppendEntriesRequest {
             vote: Vote::new_committed(3, 1),

@@ -357,7 +357,10 @@ impl<H: Host> Start<'_, H> {
         let registered = async {
             Result::Ok(match &self.deps.port {
                 None => metadata.propose(registration).await?,
-                Some(_) => metadata.propose_until_known(registration, WHAT).await?,
+                Some(_) => {
+                    metadata.wait_until_current().await;
+                    metadata.propose_until_known(registration, WHAT).await?
+                }
             })
         };
         match self.waiting_for_quorum(WHAT, registered).await? {

@@ -56,8 +56,14 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
     bytes
 }
 
-/// Decodes the entry kept under `index`.
-pub(super) fn decode(index: u64, bytes: Vec<u8>) -> Result<Entry, EntryError> {
+/// Checks the entry kept under `index`, and returns its command without decoding it. Raft's own entries have no command.
+pub(super) fn encoded_command(index: u64, bytes: Vec<u8>) -> Result<Option<Bytes>, EntryError> {
+    let (_, kind, body) = split(index, bytes)?;
+    Ok((kind == COMMAND).then_some(body))
+}
+
+/// Checks the header and the checksum, and returns the entry's id, kind and body.
+fn split(index: u64, bytes: Vec<u8>) -> Result<(LogId, u8, Bytes), EntryError> {
     let damaged = |what: &str| EntryError::Damaged(format!("entry {index} {what}"));
     match bytes.first() {
         Some(&found) if found > FORMAT => return Err(EntryError::LaterFormat { found }),
@@ -77,7 +83,13 @@ pub(super) fn decode(index: u64, bytes: Vec<u8>) -> Result<Entry, EntryError> {
         <TypeConfig as openraft::RaftTypeConfig>::LeaderId::new(number(6), number(14)).to_committed();
     let log_id = LogId::new(leader, index);
     let kind = bytes[1];
-    let body = Bytes::from(bytes).slice(HEADER..);
+    Ok((log_id, kind, Bytes::from(bytes).slice(HEADER..)))
+}
+
+/// Decodes the entry kept under `index`.
+pub(super) fn decode(index: u64, bytes: Vec<u8>) -> Result<Entry, EntryError> {
+    let damaged = |what: &str| EntryError::Damaged(format!("entry {index} {what}"));
+    let (log_id, kind, body) = split(index, bytes)?;
     let payload = match kind {
         BLANK => EntryPayload::Blank,
         COMMAND => EntryPayload::Normal(

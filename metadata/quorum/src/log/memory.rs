@@ -8,7 +8,7 @@ use aquifer_runtime::Random;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::backend::{LogBackend, StateKey, WriteBatch};
-use crate::snapshot::SnapshotPlace;
+use crate::snapshot::{Contents, SnapshotPlace};
 
 /// Writes that a disk which lies has only in its cache.
 const LIE_WRITES: usize = 6;
@@ -32,7 +32,7 @@ struct Disk {
     now: Content,
     /// Writes since the last sync, to undo them: (key, value before).
     undo: Vec<Undo>,
-    snapshot: Option<(u64, Vec<u8>)>,
+    snapshot: Option<(u64, Contents)>,
     /// As in `identity.json`: drawn when it was blank.
     directory: Option<u32>,
     /// The longest that a sync takes, and what each one's time is drawn from.
@@ -231,12 +231,13 @@ impl LogBackend for Opening {
 }
 
 impl SnapshotPlace for Opening {
-    fn store(&self, index: u64, bytes: &[u8]) -> io::Result<()> {
-        self.writable()?.snapshot = Some((index, bytes.to_vec()));
-        Ok(())
+    fn store(&self, index: u64, pieces: &[&[u8]]) -> io::Result<Contents> {
+        let contents = Contents::Memory(pieces.concat().into());
+        self.writable()?.snapshot = Some((index, contents.clone()));
+        Ok(contents)
     }
 
-    fn load(&self) -> io::Result<Option<(String, Vec<u8>)>> {
+    fn load(&self) -> io::Result<Option<(String, Contents)>> {
         let disk = self.opened()?;
         Ok(disk
             .snapshot

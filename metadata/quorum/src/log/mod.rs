@@ -10,16 +10,20 @@
 mod backend;
 mod entry;
 mod memory;
+mod sizes;
 mod sled;
 mod store;
 mod sync;
+mod view;
 mod watched;
 
 pub(crate) use backend::LogBackend;
 pub(crate) use entry::{EntryError, FORMAT};
 pub use memory::MemoryStorage;
+pub(crate) use sizes::EntrySizes;
 pub(crate) use sled::SledLog;
 pub(crate) use store::RaftLog;
+pub(crate) use view::LogView;
 pub(crate) use watched::Watched;
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::{Stream, TryStreamExt as _, stream};
 use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, RaftLogReader};
@@ -16,7 +17,9 @@ use tokio::sync::oneshot;
 
 use super::backend::{LogBackend, StateKey, WriteBatch};
 use super::entry::{self, EntryError};
+use super::sizes::EntrySizes;
 use super::sync::{self, SyncQueue, Waiter};
+use super::view::LogView;
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
 
 /// Entries kept decoded: what is applied and replicated is nearly always among them.
@@ -25,6 +28,10 @@ const CACHE_ENTRIES: usize = 4_096;
 const MESSAGE_BYTES: usize = 1 << 20;
 /// Encoded bytes of the entries kept decoded.
 const CACHE_BYTES: usize = 16 << 20;
+/// Entries that are read at a time when a long range is checked or applied.
+const READ_ENTRIES: u64 = 64;
+/// The newest entries, which are decoded when the log is opened. Only the checksums of older entries are verified.
+const DECODED_ON_OPEN: u64 = 256;
 
 /// openraft's log storage over a [`LogBackend`]. Clones share one log.
 #[derive(Clone)]
@@ -36,6 +43,8 @@ struct Shared {
     backend: Arc<dyn LogBackend>,
     sync: SyncQueue,
     state: Mutex<State>,
+    /// Has its own lock, so that its readers never wait for the disk.
+    sizes: Arc<Mutex<EntrySizes>>,
     /// Of the vote. Read without waiting for the disk.
     term: Arc<AtomicU64>,
 }
@@ -54,7 +63,7 @@ struct State {
 }
 
 impl RaftLog {
-    /// Reads and checks the whole log (a few thousand entries: it is purged behind each snapshot). The returned
+    /// Reads and checks the whole log. The returned
     /// future syncs the log and must be run until it ends, which it does when the last clone is dropped. Blocks.
     pub(crate) fn open(
         backend: Arc<dyn LogBackend>,
@@ -70,6 +79,7 @@ impl RaftLog {
             cache: VecDeque::new(),
             cache_bytes: 0,
         };
+        let mut sizes = EntrySizes::default();
         if let Some((first, last)) = backend.bounds().map_err(damaged)? {
             let expected = purged.map_or(0, |purged| purged.index + 1);
             if first != expected {
@@ -77,9 +87,9 @@ impl RaftLog {
                     "the log begins at entry {first} instead of {expected}"
                 )));
             }
-            const STEP: u64 = 1_024;
-            for start in (first..=last).step_by(STEP as usize) {
-                let end = (start + STEP).min(last + 1);
+            state.first = Some(first);
+            for start in (first..=last).step_by(READ_ENTRIES as usize) {
+                let end = (start + READ_ENTRIES).min(last + 1);
                 let entries = backend.entries(start..end).map_err(damaged)?;
                 if entries.len() as u64 != end - start {
                     return Err(EntryError::Damaged(format!(
@@ -88,14 +98,33 @@ impl RaftLog {
                 }
                 for (index, bytes) in entries {
                     let size = bytes.len();
-                    state.push(entry::decode(index, bytes)?, size);
+                    sizes.push(index, size);
+                    if last - index < DECODED_ON_OPEN {
+                        state.push(entry::decode(index, bytes)?, size);
+                    } else {
+                        entry::encoded_command(index, bytes)?;
+                    }
                 }
             }
         }
         let (sync, waiting) = sync::queue();
         let run = sync::run(backend.clone(), waiting);
         let term = Arc::new(AtomicU64::new(state.vote.map_or(0, |vote| vote.leader_id.term)));
-        Ok((Self { shared: Arc::new(Shared { backend, sync, state: Mutex::new(state), term }) }, run))
+        let (state, sizes) = (Mutex::new(state), Arc::new(Mutex::new(sizes)));
+        Ok((Self { shared: Arc::new(Shared { backend, sync, state, sizes, term }) }, run))
+    }
+
+    /// Makes an empty store a log that is committed and purged through `last`. Blocks.
+    pub(crate) fn create_after(backend: &dyn LogBackend, vote: &Vote, last: &LogId) -> io::Result<()> {
+        backend.write(state_write(StateKey::Vote, vote))?;
+        backend.write(state_write(StateKey::Committed, last))?;
+        backend.write(state_write(StateKey::Purged, last))?;
+        backend.sync()
+    }
+
+    /// Read access for users other than Raft.
+    pub(crate) fn view(&self) -> LogView {
+        LogView::new(self.shared.backend.clone(), self.shared.sizes.clone())
     }
 
     /// The last entry present, or the last one purged.
@@ -123,16 +152,7 @@ impl RaftLog {
 
     fn read(&self, range: impl RangeBounds<u64>) -> io::Result<Vec<Entry>> {
         let state = self.state();
-        let start = match range.start_bound() {
-            Bound::Included(&start) => start,
-            Bound::Excluded(&start) => start + 1,
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(&end) => end + 1,
-            Bound::Excluded(&end) => end,
-            Bound::Unbounded => u64::MAX,
-        };
+        let (start, end) = bounds(&range);
         let start = start.max(state.first.unwrap_or(u64::MAX));
         let end = end.min(state.last.map_or(0, |last| last.index + 1));
         if start >= end {
@@ -142,7 +162,7 @@ impl RaftLog {
             return Ok(cached);
         }
         // Under the lock, so that no truncation or purge comes between; only a voter far behind gets here.
-        let entries = self.shared.backend.entries(start..end)?;
+        let entries = aquifer_runtime::in_place(|| self.shared.backend.entries(start..end))?;
         if entries.len() as u64 != end - start {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
@@ -187,6 +207,23 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         range: RB,
     ) -> io::Result<Vec<Entry>> {
         self.read(range)
+    }
+
+    /// Reads in steps, because a member that catches up may have to apply more entries than fit in memory.
+    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
+    where
+        RB: RangeBounds<u64> + Clone + Debug + Send,
+    {
+        let (log, (start, end)) = (self.clone(), bounds(&range));
+        let (start, end) = {
+            let state = log.state();
+            (start.max(state.first.unwrap_or(u64::MAX)), end.min(state.last.map_or(0, |last| last.index + 1)))
+        };
+        let steps = (start..end).step_by(READ_ENTRIES as usize).map(move |start| {
+            let entries = log.read(start..end.min(start + READ_ENTRIES))?;
+            io::Result::Ok(stream::iter(entries.into_iter().map(io::Result::Ok)))
+        });
+        stream::iter(steps).try_flatten()
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
@@ -269,6 +306,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             self.shared.backend.write(batch)?;
             for (entry, size) in sized {
+                self.shared.sizes.lock().push(entry.log_id.index, size);
                 state.push(entry, size);
             }
         }
@@ -283,6 +321,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             return Ok(());
         }
         self.shared.backend.write(WriteBatch { remove: start..end, ..WriteBatch::default() })?;
+        self.shared.sizes.lock().truncate(start);
         while state.cache.back().is_some_and(|(entry, _)| entry.log_id.index >= start) {
             if let Some((_, size)) = state.cache.pop_back() {
                 state.cache_bytes -= size;
@@ -304,6 +343,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let mut batch = state_write(StateKey::Purged, &upto);
         batch.remove = start..upto.index + 1;
         self.shared.backend.write(batch)?;
+        self.shared.sizes.lock().purge(upto.index);
         while state.cache.front().is_some_and(|(entry, _)| entry.log_id.index <= upto.index) {
             state.drop_first();
         }
@@ -316,6 +356,21 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         }
         Ok(())
     }
+}
+
+/// The first index of `range`, and the index after its last.
+fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let start = match range.start_bound() {
+        Bound::Included(&start) => start,
+        Bound::Excluded(&start) => start + 1,
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(&end) => end + 1,
+        Bound::Excluded(&end) => end,
+        Bound::Unbounded => u64::MAX,
+    };
+    (start, end)
 }
 
 fn state_write(key: StateKey, value: &impl Serialize) -> WriteBatch {

@@ -38,7 +38,7 @@ impl StoreBuilder<TypeConfig, RaftLog, Machine, ()> for InMemory {
 
 fn store(backend: Arc<dyn LogBackend>, place: Arc<dyn SnapshotPlace>) -> (RaftLog, Machine) {
     let (snapshots, image) = Snapshots::open(place, "test".as_ref()).unwrap();
-    (open(backend), Machine::new(snapshots, image))
+    (open(backend), Machine::new(snapshots, image, crate::FEED_BYTES))
 }
 
 fn open(backend: Arc<dyn LogBackend>) -> RaftLog {

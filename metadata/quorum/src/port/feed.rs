@@ -1,156 +1,178 @@
 //! The feed for brokers that are no members.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Image, Rejection, Supported, encode_snapshot};
+use aquifer_image::{Rejection, Supported};
 use aquifer_peer::{Caller, Declined, Listener};
 use aquifer_types::{LogIndex, NodeId};
 use bytes::Bytes;
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use tokio::time::sleep;
 
 use super::network::upgrade;
-use super::{FEED, decode, encode};
-use crate::machine::FeedChunk;
+use super::{FEED, MAX_WHOLE_IMAGE_BYTES, decode, encode};
+use crate::feed::Batch;
 use crate::quorum::{Quorum, WeakQuorum};
 use crate::raft::Proposal;
+use crate::snapshot::StoredSnapshot;
+use crate::transfer::SnapshotPart;
 
 /// How long a question waits here for something to happen.
 pub(super) const HOLD: Duration = Duration::from_secs(5);
-/// Encoded commands in one answer; one command may be larger.
-const CHUNK_BYTES: usize = 4 << 20;
 
+/// Earlier releases ignore the fields that they do not know, in requests and in replies.
 #[derive(Serialize, Deserialize)]
 pub(super) struct FeedRequest {
     pub(super) after: LogIndex,
     /// What the reader's release supports.
     #[serde(default)]
     pub(super) supported: Supported,
+    /// Whether the reader understands [`FeedReply::SnapshotPart`].
+    #[serde(default)]
+    pub(super) accepts_parts: bool,
+    /// The next part of the snapshot that the reader is downloading.
+    #[serde(default)]
+    pub(super) resume: Option<SnapshotPart>,
 }
 
+/// `applied` is the controller's own position, which earlier releases do not report.
 #[derive(Serialize, Deserialize)]
-pub(super) enum FeedReply {
+pub(super) enum FeedReply<C = Proposal> {
     /// Nothing happened: ask again.
     Nothing,
     /// The encoded image behind this head covers everything up to `index`.
     Snapshot { index: LogIndex },
     /// The commands after the reader's position.
-    Entries { entries: Vec<(LogIndex, Proposal)>, through: LogIndex },
+    Entries {
+        entries: Vec<(LogIndex, C)>,
+        through: LogIndex,
+        #[serde(default)]
+        applied: Option<LogIndex>,
+    },
     /// The reader's release could not follow the cluster.
     Refused(Rejection),
+    /// A part of an encoded image follows this head.
+    SnapshotPart { part: SnapshotPart, applied: LogIndex },
 }
 
-/// The latest image that was encoded for somebody. A broker that comes a little later gets the same one and the entries
-/// after it, so that hundreds of them at once cost one encoding and its memory once.
-type Encoded = Arc<Mutex<Option<(LogIndex, Bytes)>>>;
+/// A command as it is stored in the log. It is serialized like a [`Proposal`].
+struct EncodedCommand(Bytes);
+
+impl Serialize for EncodedCommand {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+fn reply(head: &FeedReply<EncodedCommand>, body: &Bytes) -> Bytes {
+    encode(head, body)
+}
 
 pub(super) fn serve(quorum: &Quorum, listener: &Listener) {
-    let (quorum, encoded) = (quorum.downgrade(), Encoded::default());
-    listener.serve(&FEED, move |caller: Caller, request: Bytes| {
-        answer(quorum.clone(), encoded.clone(), caller.node, request)
-    });
+    let quorum = quorum.downgrade();
+    listener.serve(&FEED, move |caller: Caller, request: Bytes| answer(quorum.clone(), caller.node, request));
 }
 
-async fn answer(
-    quorum: WeakQuorum,
-    encoded: Encoded,
-    reader: NodeId,
-    request: Bytes,
-) -> Result<Bytes, Declined> {
+async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<Bytes, Declined> {
     let quorum = upgrade(&quorum)?;
-    let (FeedRequest { after, supported }, _) = decode(request).map_err(Declined)?;
+    let (FeedRequest { after, supported, accepts_parts, resume }, _) = decode(request).map_err(Declined)?;
     quorum.inner().observers.asks(reader, after);
-    let chunk = match tokio::time::timeout(HOLD, quorum.pull(after)).await {
+    let applied = match tokio::time::timeout(HOLD, quorum.image_after(after)).await {
         // Somebody else may know more.
         Err(_) if quorum.silence() >= HOLD => {
             return Err(Declined("this controller has no contact with a quorum leader".to_owned()));
         }
         // It hears of its leader and takes nothing from it.
         Err(_) if let Err(full) = quorum.check_space() => return Err(Declined(full.to_string())),
-        Err(_) => return Ok(encode(&FeedReply::Nothing, &Bytes::new())),
+        Err(_) => return Ok(reply(&FeedReply::Nothing, &Bytes::new())),
         Ok(Err(ended)) => return Err(Declined(ended.to_string())),
-        Ok(Ok(chunk)) => chunk,
+        Ok(Ok(image)) => image.applied(),
     };
     // It would misread what it gets.
     if let Err(too_old) = quorum.image().check_release(reader, &supported) {
         if supported != Supported::default() {
-            return Ok(encode(&FeedReply::Refused(too_old), &Bytes::new()));
+            return Ok(reply(&FeedReply::Refused(too_old), &Bytes::new()));
         }
         // A release from before features knows no such answer: it logs why it was declined, and asks again at once.
         sleep(HOLD).await;
         return Err(Declined(too_old.to_string()));
     }
-    match chunk {
-        FeedChunk::Snapshot { index, image } => {
-            let start = quorum.inner().machine.feed_start();
-            let image = aquifer_runtime::blocking(move || snapshot(&encoded, start, index, &image));
-            let (index, image) = image.await.map_err(|panic| Declined(panic.to_string()))?;
-            Ok(encode(&FeedReply::Snapshot { index }, &image))
-        }
-        FeedChunk::Entries { entries, through } => {
-            let (mut chosen, mut bytes) = (Vec::new(), 0);
-            let count = entries.len();
-            for (index, command) in entries {
-                let proposal = Proposal::new(command);
-                bytes += proposal.encoded().len();
-                chosen.push((index, proposal));
-                if bytes >= CHUNK_BYTES {
-                    break;
-                }
-            }
-            let through = match chosen.last() {
-                Some((last, _)) if chosen.len() < count => *last,
-                _ => through,
-            };
-            Ok(encode(&FeedReply::Entries { entries: chosen, through }, &Bytes::new()))
+    let snapshot = quorum.inner().machine.snapshots().current().filter(|stored| stored.index() > after);
+    // A reader that has an image continues from the log if possible, because loading a second image doubles its memory.
+    let may_read_log = after > LogIndex(0) || snapshot.is_none();
+    if let Some(Batch { entries, through }) = commands(&quorum, reader, after, may_read_log).await {
+        let entries = entries.into_iter().map(|(index, command)| (index, EncodedCommand(command))).collect();
+        return Ok(reply(&FeedReply::Entries { entries, through, applied: Some(applied) }, &Bytes::new()));
+    }
+    let Some(snapshot) = snapshot else {
+        return Err(Declined(format!("this controller could not read the metadata log after entry {after}")));
+    };
+    match accepts_parts {
+        true => snapshot_part(&quorum, reader, snapshot, resume, applied).await,
+        false => whole_snapshot(&quorum, reader, snapshot).await,
+    }
+}
+
+/// The next commands after entry `after`, from memory or else from the log. `None` if the reader needs a snapshot.
+async fn commands(quorum: &Quorum, reader: NodeId, after: LogIndex, may_read_log: bool) -> Option<Batch> {
+    let inner = quorum.inner();
+    if let Some(batch) = inner.machine.recent(after) {
+        inner.holds.release(reader);
+        return Some(batch);
+    }
+    let applied = inner.machine.applied_from_log(after).filter(|_| may_read_log)?;
+    match inner.log.commands(after, applied).await {
+        Ok(batch) => batch.inspect(|batch| inner.holds.hold_log(reader, batch.through)),
+        Err(error) => {
+            tracing::warn!(broker = %reader, %error, "could not read the metadata log for a broker");
+            None
         }
     }
 }
 
-/// The image that was encoded last, if the feed still goes on from there; else this one. Blocks.
-fn snapshot(encoded: &Encoded, feed_start: LogIndex, index: LogIndex, image: &Image) -> (LogIndex, Bytes) {
-    // Held while encoding: who comes meanwhile waits for the same bytes instead of making them again.
-    let mut encoded = encoded.lock();
-    if let Some((known, bytes)) = encoded.as_ref().filter(|(known, _)| *known >= feed_start) {
-        return (*known, bytes.clone());
+/// The part that the reader requested or, if that snapshot is no longer available, the first part of `current`.
+async fn snapshot_part(
+    quorum: &Quorum,
+    reader: NodeId,
+    current: StoredSnapshot,
+    resume: Option<SnapshotPart>,
+    applied: LogIndex,
+) -> Result<Bytes, Declined> {
+    let inner = quorum.inner();
+    let held = inner.holds.snapshot_of(reader).filter(|held| {
+        // A snapshot is useless without the entries that follow it.
+        inner.machine.applied_from_log(held.index()).is_some() && inner.log.continues_after(held.index())
+    });
+    let requested = |snapshot: &StoredSnapshot| resume.filter(|part| part.is_of(snapshot));
+    let snapshot = held.filter(|held| requested(held).is_some()).unwrap_or(current);
+    let part = requested(&snapshot).unwrap_or_else(|| SnapshotPart::of(&snapshot, 0));
+    inner.holds.hold_snapshot(reader, &snapshot);
+    let data = snapshot.image.read_part(part.offset, inner.snapshot_part_bytes).await.map_err(unreadable)?;
+    Ok(reply(&FeedReply::SnapshotPart { part, applied }, &data))
+}
+
+/// The snapshot in one message, for a broker of an earlier release.
+async fn whole_snapshot(
+    quorum: &Quorum,
+    reader: NodeId,
+    snapshot: StoredSnapshot,
+) -> Result<Bytes, Declined> {
+    let bytes = snapshot.image.bytes;
+    if bytes > MAX_WHOLE_IMAGE_BYTES {
+        // The reader retries immediately.
+        sleep(HOLD).await;
+        return Err(Declined(format!(
+            "the metadata snapshot has {bytes} bytes, but the release of node {reader} accepts at most {MAX_WHOLE_IMAGE_BYTES}; upgrade that node"
+        )));
     }
-    let bytes = Bytes::from(encode_snapshot(image));
-    *encoded = Some((index, bytes.clone()));
-    (index, bytes)
+    quorum.inner().holds.hold_snapshot(reader, &snapshot);
+    let image = snapshot.image.read_all().await.map_err(unreadable)?;
+    Ok(aquifer_runtime::in_place(|| reply(&FeedReply::Snapshot { index: snapshot.index() }, &image)))
+}
+
+fn unreadable(error: std::io::Error) -> Declined {
+    Declined(format!("this controller could not read its metadata snapshot: {error}"))
 }
 
 #[cfg(test)]
-mod tests {
-    use aquifer_image::features::AQUIFER_VERSION;
-    use aquifer_runtime::{Random, TaskGroup};
-
-    use super::*;
-    use crate::{Formation, MemoryStorage, QuorumConfig, Router, Storage};
-
-    #[tokio::test(start_paused = true)]
-    async fn a_reader_whose_release_could_not_follow_is_told_so() {
-        let (node, random) = (NodeId(1), Random::seeded(1));
-        let formation = Formation::Bootstrap([(node, String::new())].into());
-        let config = QuorumConfig::new(node, Storage::Memory(MemoryStorage::new()), formation);
-        let network = Router::new(random.clone()).endpoint(node);
-        let quorum = Quorum::start(config, network, &random, &TaskGroup::new()).await.expect("starts");
-        let ask = async |supported| {
-            let request = encode(&FeedRequest { after: LogIndex(0), supported }, &Bytes::new());
-            answer(quorum.downgrade(), Encoded::default(), NodeId(2), request).await
-        };
-        let reply = |answer: Result<Bytes, Declined>| decode(answer.expect("answered")).expect("decodes").0;
-
-        assert!(matches!(reply(ask(Supported::here()).await), FeedReply::Entries { .. }));
-        let FeedReply::Refused(reason) = reply(ask(Supported::from([(AQUIFER_VERSION, 1..=1)])).await) else {
-            panic!("it is too old")
-        };
-        let expected = "its release supports aquifer.version 1 to 1";
-        assert!(reason.to_string().contains(expected), "{reason}");
-        // A release from before features reads the reason of what is declined.
-        let declined = ask(Supported::default()).await.expect_err("it is too old");
-        assert!(declined.0.contains(expected), "{declined:?}");
-        quorum.shutdown().await;
-    }
-}
+mod tests;

@@ -3,12 +3,13 @@
 //! ```text
 //!   RAFT       Request ⇄ Response         between members; what is large goes over RAFT_BULK
 //!   FORMATION  () ⇄ Standing              anybody: is there a cluster, and who is in it
-//!   FEED       after ⇄ entries or image   brokers that are no members follow the log
+//!   FEED       after ⇄ entries or a part  brokers that are no members follow the log
 //!   PROPOSE    command ⇄ verdict          and change it
 //!   READ_INDEX () ⇄ last committed entry  and learn whether they have all of it
 //!   DESCRIBE   () ⇄ the members           and how far each of them is
 //! ```
 
+mod download;
 mod feed;
 mod formation;
 mod join;
@@ -19,7 +20,7 @@ mod succession;
 mod wire;
 
 use aquifer_peer::{Channel, Class, MAX_PAYLOAD_BYTES};
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{Buf as _, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -33,6 +34,9 @@ pub use succession::succeed_dead_leaders;
 
 /// Requests up to this size share the connection of heartbeats.
 const SMALL_BYTES: usize = 256 << 10;
+
+/// The largest image that fits in one message, which is the only form that earlier releases accept.
+pub(crate) const MAX_WHOLE_IMAGE_BYTES: u64 = (MAX_PAYLOAD_BYTES - (64 << 10)) as u64;
 
 const RAFT: Channel = Channel {
     id: 1,
@@ -97,12 +101,13 @@ pub const CHANNELS: [Channel; 7] = [RAFT, RAFT_BULK, FORMATION, FEED, PROPOSE, R
 
 /// `head` in MessagePack, and `body` behind it as it is.
 fn encode(head: &impl Serialize, body: &Bytes) -> Bytes {
-    let head = rmp_serde::to_vec_named(head).expect("messages of numbers, texts and bytes always encode");
-    let mut bytes = BytesMut::with_capacity(4 + head.len() + body.len());
-    bytes.put_u32(u32::try_from(head.len()).expect("a head is far smaller than a payload may be"));
-    bytes.put_slice(&head);
-    bytes.put_slice(body);
-    bytes.freeze()
+    let mut bytes = vec![0; 4];
+    rmp_serde::encode::write_named(&mut bytes, head)
+        .expect("messages of numbers, texts and bytes always encode");
+    let length = u32::try_from(bytes.len() - 4).expect("a head is far smaller than a payload may be");
+    bytes[..4].copy_from_slice(&length.to_be_bytes());
+    bytes.extend_from_slice(body);
+    bytes.into()
 }
 
 fn decode<T: DeserializeOwned>(mut bytes: Bytes) -> Result<(T, Bytes), String> {

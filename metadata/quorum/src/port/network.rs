@@ -57,7 +57,9 @@ impl Network for PeerNetwork {
                     | Request::Observers
             );
             let image = match &mut request {
-                Request::Snapshot { image, .. } => std::mem::take(image),
+                Request::Snapshot { image, .. } | Request::SnapshotPart { data: image, .. } => {
+                    std::mem::take(image)
+                }
                 _ => Bytes::new(),
             };
             let directory = (!anybody).then_some(peer.directory);
@@ -106,7 +108,7 @@ async fn answer(quorum: WeakQuorum, request: Bytes) -> Result<Bytes, Declined> {
             "node {node} now has metadata directory id {found:08x}, not {wanted:08x}"
         )));
     }
-    if let Request::Snapshot { image, .. } = &mut request {
+    if let Request::Snapshot { image, .. } | Request::SnapshotPart { data: image, .. } = &mut request {
         *image = body;
     }
     let answer = match quorum.handle(request).await {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Command, Image, Supported, decode_snapshot};
+use aquifer_image::{Command, Supported};
 use aquifer_peer::{CallError, Channel, Declined, Peers};
 use aquifer_types::{LogIndex, NodeId};
 use bytes::Bytes;
@@ -13,13 +13,14 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use super::feed::{FeedReply, FeedRequest, HOLD};
+use super::download::{Download, Step};
+use super::feed::{FeedRequest, HOLD};
 use super::formation::FormationStatus;
 use super::network::upgrade;
 use super::{DESCRIBE, FEED, FORMATION, PROPOSE, READ_INDEX, decode, encode};
 use crate::describe::Described;
 use crate::error::{FeedEnded, ProposeError, ReadIndexError};
-use crate::machine::FeedChunk;
+use crate::feed::FeedChunk;
 use crate::quorum::{Committed, WeakQuorum};
 use crate::raft::Proposal;
 
@@ -29,7 +30,7 @@ const DISCOVER_LIMIT: Duration = Duration::from_secs(2);
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// How often a controller is asked for the others: some may have joined since, and they are needed when this one is lost.
 const ASK_FOR_OTHERS: Duration = Duration::from_secs(5);
-/// What an image may take to arrive, beyond the time that a question is held.
+/// How long one answer of the feed may take to arrive, beyond the time that a question is held.
 const FEED_LIMIT: Duration = Duration::from_secs(60);
 /// How long a controller may take to ask the leader.
 const LEADER_LIMIT: Duration = Duration::from_millis(900);
@@ -66,12 +67,15 @@ impl RemoteQuorum {
         Self { inner: Arc::new(Inner { peers, servers, propose_limit, controllers }) }
     }
 
-    /// As [`crate::Quorum::pull`]. Waits while no controller answers.
+    /// As [`crate::Quorum::pull`]. Waits while no controller answers. An image is returned only after the entries that follow the
+    /// controller's snapshot have been applied to it.
     ///
     /// # Errors
     /// The cluster is at a level that this release does not support.
     pub async fn pull(&self, after: LogIndex) -> Result<FeedChunk, FeedEnded> {
-        let request = encode(&FeedRequest { after, supported: Supported::here() }, &Bytes::new());
+        let mut download = Download::default();
+        // Whether the last request succeeded and continued a download.
+        let mut advancing = false;
         loop {
             let Some(node) = self.controller().await else {
                 sleep(ASK_AGAIN).await;
@@ -84,21 +88,28 @@ impl RemoteQuorum {
                 self.give_up(node, "the controller did not return the list of controllers").await;
                 continue;
             }
-            let answer = self.inner.peers.call(node, &FEED, request.clone(), HOLD + FEED_LIMIT).await;
-            let answer = answer.map_err(|error| error.to_string());
-            match answer.and_then(decode) {
-                Ok((FeedReply::Nothing, _)) => {}
-                Ok((FeedReply::Entries { entries, through }, _)) => {
-                    let entries =
-                        entries.into_iter().map(|(index, proposal)| (index, proposal.command().clone()));
-                    return Ok(FeedChunk::Entries { entries: entries.collect(), through });
-                }
-                Ok((FeedReply::Snapshot { index }, body)) => match self.decode_image(body).await {
-                    Ok(image) => return Ok(FeedChunk::Snapshot { index, image: Box::new(image) }),
-                    Err(reason) => self.give_up(node, &reason).await,
-                },
-                Ok((FeedReply::Refused(reason), _)) => {
+            let request = FeedRequest {
+                after: download.position().unwrap_or(after),
+                supported: Supported::here(),
+                accepts_parts: true,
+                resume: download.next_part(),
+            };
+            let answer =
+                self.inner.peers.call(node, &FEED, encode(&request, &Bytes::new()), HOLD + FEED_LIMIT).await;
+            let step = match answer {
+                Ok(answer) => download.accept(answer).await,
+                Err(error) => Err(error.to_string()),
+            };
+            match step {
+                Ok(Step::Continue) => advancing = download.next_part().is_some(),
+                Ok(Step::Done(chunk)) => return Ok(chunk),
+                Ok(Step::Refused(reason)) => {
                     return Err(FeedEnded { node: self.inner.peers.node(), reason: reason.to_string() });
+                }
+                // Another controller has another snapshot, so switching would discard the parts received so far.
+                Err(_) if advancing && download.next_part().is_some() => {
+                    advancing = false;
+                    sleep(ASK_AGAIN).await;
                 }
                 Err(reason) => self.give_up(node, &reason).await,
             }
@@ -183,11 +194,6 @@ impl RemoteQuorum {
             .into_iter()
             .chain(controllers.known.iter().copied().filter(|node| Some(*node) != current))
             .collect()
-    }
-
-    async fn decode_image(&self, encoded: Bytes) -> Result<Image, String> {
-        let decoded = aquifer_runtime::blocking(move || decode_snapshot(&encoded)).await;
-        decoded.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())
     }
 
     /// The controller to ask: the one that answered last, or else the first that can be found.

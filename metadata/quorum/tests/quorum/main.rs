@@ -11,4 +11,5 @@ mod simulated;
 mod single;
 mod stored;
 mod support;
+mod transfer;
 mod voters;

@@ -56,6 +56,12 @@ catalog! {
         QUORUM_VOTERS: Gauge "aquifer_quorum_voters" "Number of voters in the metadata quorum.";
         QUORUM_APPLIED: Gauge "aquifer_quorum_applied_index"
             "Index of the last metadata log entry that this controller has applied.";
+        METADATA_SNAPSHOT: Gauge "aquifer_metadata_snapshot_bytes"
+            "Size of this controller's latest metadata snapshot, or 0 before the first snapshot. The memory use and the start \
+             time of every node grow with it.";
+        METADATA_LOG: Gauge "aquifer_metadata_log_bytes" "Size of the entries that this controller keeps in its metadata log.";
+        METADATA_APPENDED: Counter "aquifer_metadata_log_appended_bytes_total"
+            "Bytes appended to this controller's metadata log, including the entries that the log contained at startup.";
         METADATA_FREE: Gauge "aquifer_metadata_free_bytes"
             "Free space on the file system of `metadata.dir`. Absent if it cannot be determined.";
     }

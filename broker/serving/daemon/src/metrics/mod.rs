@@ -206,6 +206,9 @@ fn write_quorum(out: &mut Encoder<'_>, quorum: &Quorum) -> Result {
     out.single(catalog::QUORUM_SILENCE, quorum.silence().as_secs())?;
     out.single(catalog::QUORUM_VOTERS, status.voters.len())?;
     out.single(catalog::QUORUM_APPLIED, status.applied.get())?;
+    out.single(catalog::METADATA_SNAPSHOT, status.snapshot_bytes)?;
+    out.single(catalog::METADATA_LOG, status.log_bytes)?;
+    out.single(catalog::METADATA_APPENDED, status.appended_bytes)?;
     status.free_bytes.map_or(Ok(()), |free| out.single(catalog::METADATA_FREE, free))
 }
 

@@ -1,0 +1,67 @@
+//! Read access to the log for the feed and for retention.
+
+use std::io;
+use std::sync::Arc;
+
+use aquifer_types::LogIndex;
+use parking_lot::Mutex;
+
+use super::backend::LogBackend;
+use super::entry;
+use super::sizes::EntrySizes;
+use crate::config::{FEED_CHUNK, FEED_CHUNK_BYTES};
+use crate::feed::Batch;
+
+/// Reads the log without delaying Raft. Unlike a `RaftLog`, a view does not keep the sync task running.
+#[derive(Clone)]
+pub(crate) struct LogView {
+    backend: Arc<dyn LogBackend>,
+    sizes: Arc<Mutex<EntrySizes>>,
+}
+
+impl LogView {
+    pub(super) fn new(backend: Arc<dyn LogBackend>, sizes: Arc<Mutex<EntrySizes>>) -> Self {
+        Self { backend, sizes }
+    }
+
+    pub(crate) fn with_sizes<T>(&self, read: impl FnOnce(&EntrySizes) -> T) -> T {
+        read(&self.sizes.lock())
+    }
+
+    /// Whether the log has entries, and none after entry `after` was purged.
+    pub(crate) fn continues_after(&self, after: LogIndex) -> bool {
+        self.sizes.lock().first().is_some_and(|first| first <= after.get() + 1)
+    }
+
+    /// The next commands after entry `after`, or `None` if they were purged. All entries through `applied` must be committed.
+    pub(crate) async fn commands(&self, after: LogIndex, applied: LogIndex) -> io::Result<Option<Batch>> {
+        if after >= applied || !self.continues_after(after) {
+            return Ok(None);
+        }
+        let first = after.get() + 1;
+        let fitting =
+            self.with_sizes(|sizes| sizes.last_within(sizes.end_of(after.get()) + FEED_CHUNK_BYTES as u64));
+        let last = fitting.unwrap_or(first).clamp(first, applied.get().min(after.get() + FEED_CHUNK as u64));
+        let view = self.clone();
+        match aquifer_runtime::blocking(move || view.read(first, last)).await.map_err(io::Error::other)? {
+            Ok(batch) => Ok(Some(batch)),
+            // A purge ran concurrently.
+            Err(_) if !self.continues_after(after) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Blocks.
+    fn read(&self, first: u64, last: u64) -> io::Result<Batch> {
+        let stored = self.backend.entries(first..last + 1)?;
+        if stored.len() as u64 != last + 1 - first {
+            return Err(io::Error::other(format!("entries are missing between {first} and {last}")));
+        }
+        let mut entries = Vec::with_capacity(stored.len());
+        for (index, bytes) in stored {
+            let command = entry::encoded_command(index, bytes).map_err(io::Error::other)?;
+            entries.extend(command.map(|command| (LogIndex(index), command)));
+        }
+        Ok(Batch { entries, through: LogIndex(last) })
+    }
+}
