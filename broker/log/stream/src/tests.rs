@@ -14,6 +14,7 @@ mod replay;
 mod rewriting;
 mod sweeping;
 mod takeover;
+mod tiers;
 mod world;
 mod wrong_stores;
 

@@ -8,6 +8,7 @@ mod generations;
 mod histories;
 mod leaving;
 mod limits;
+mod manifests;
 mod merges;
 mod moves;
 mod objects;

@@ -142,7 +142,8 @@ mod tests {
     use crate::Batch;
 
     /// What version 1 writes for [`sample`]. Every later release must read it.
-    const GOLDEN: &str = "GOLDENHEX";
+    const GOLDEN: &str = "0193970a46cd138807cd038440929404d1ec7703cd01f49406d1ec7703cd01f4\
+        970ff6d1fc1807cd03840090970f1ecd07d007cd03840091940fd1e88f03cd01f4";
 
     fn sample() -> Vec<SealedRange> {
         let range = |first, end, object, max_timestamp_ms| CommittedRange {

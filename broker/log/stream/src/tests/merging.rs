@@ -26,7 +26,8 @@ fn ranges(node: &Node, owner: &Owner) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn small_ranges_become_few_and_every_record_stays() {
-    let world = World::new(70).await;
+    let mut world = World::new(70).await;
+    world.config.merge_from = 16;
     let node = world.start().await;
     let topic = node.create_topic("a", 3).await;
     let owners = [node.open(topic, 0).await, node.open(topic, 1).await, node.open(topic, 2).await];
@@ -67,9 +68,9 @@ async fn a_rare_record_does_not_keep_a_large_object() {
     rare.write(1, 500).await;
     busy.write(10, 200_000).await;
     node.streams.flush().await.expect("flushed");
+    let before = world.objects().await;
     busy.stream.trim(10).await.expect("trimmed to the end");
     settle(&world).await;
-    let before = world.objects().await;
     tokio::time::sleep(Duration::from_secs(200)).await;
     settle(&world).await;
     let after = world.objects().await;
@@ -86,7 +87,8 @@ async fn a_rare_record_does_not_keep_a_large_object() {
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_object_stays_as_it_is_and_holds_up_no_other() {
-    let world = World::new(72).await;
+    let mut world = World::new(72).await;
+    world.config.merge_from = 16;
     let node = world.start().await;
     let topic = node.create_topic("a", 2).await;
     let owners = [node.open(topic, 0).await, node.open(topic, 1).await];
