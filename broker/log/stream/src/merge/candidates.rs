@@ -8,6 +8,7 @@ use aquifer_image::{
 };
 use aquifer_types::ObjectId;
 
+use super::Merged;
 use super::policy::{Class, MergePolicy, Period};
 use crate::StreamsConfig;
 use crate::manifest::seal::{self, SealLimits};
@@ -17,6 +18,9 @@ const LOOK_AHEAD: usize = 6;
 
 /// The number of a stream's oldest extents among which ranges are sealed. Sealing brings later ones within reach.
 const EXTENTS_LOOKED_AT: usize = 16 * MAX_RANGES_PER_MANIFEST;
+
+/// The same between two passes, so that a long backlog of unmerged ranges does not slow the passes down.
+const EXTENTS_BETWEEN_PASSES: usize = 256;
 
 /// The reason for a merge, which determines the objects that it reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,10 +88,8 @@ impl Survey<'_> {
             };
             time_ms = time_ms.max(image.timed(range).max_timestamp_ms);
             let expires_soon = policy.retention.ms.is_some_and(|ms| time_ms.saturating_add(ms) < soon_ms);
-            let Some(commit) = self.source(&range, range_bytes, reason).filter(|_| is_state || !expires_soon)
-            else {
-                continue;
-            };
+            let source = self.source(&range, range_bytes, is_state, reason);
+            let Some(commit) = source.filter(|_| is_state || !expires_soon) else { continue };
             let class = if is_state || is_replayed(stream, &range) { Class::State } else { policy.class() };
             let period = match stream.kind {
                 StreamKind::Data => policy.period(time_ms, range.end <= stream.compacted, now_ms),
@@ -107,15 +109,29 @@ impl Survey<'_> {
     }
 
     /// The commit of a range's object, if the range is to be merged for this reason.
-    fn source(&self, range: &CommittedRange, range_bytes: u64, reason: Reason<'_>) -> Option<Commit> {
+    fn source(
+        &self,
+        range: &CommittedRange,
+        range_bytes: u64,
+        is_state: bool,
+        reason: Reason<'_>,
+    ) -> Option<Commit> {
         let &ObjectState::Committed { commit, live_ranges, .. } = self.image.object(range.object)? else {
             return None;
         };
-        let has_small_ranges = commit.size_bytes / live_ranges < self.config.upload_bytes / 8;
+        // A large range among many small ones is merged with them, so that their object is read only once.
+        let upload_bytes = self.config.upload_bytes;
+        let is_small = range.bytes < upload_bytes / 64 || commit.size_bytes / live_ranges < upload_bytes / 8;
+        // State is never sealed, so its ranges are merged out of large objects too.
+        let is_settled = if is_state {
+            range.bytes >= range_bytes / 2
+        } else {
+            self.is_settled(range, &commit, range_bytes)
+        };
         let is_wanted = match reason {
             Reason::Sparse(objects) => objects.contains(&range.object),
-            _ if self.is_settled(range, &commit, range_bytes) => false,
-            Reason::SmallRanges | Reason::SpooledRanges => has_small_ranges,
+            _ if is_settled => false,
+            Reason::SmallRanges | Reason::SpooledRanges => is_small,
             Reason::SmallObjects => true,
         };
         let is_readable = || {
@@ -139,12 +155,12 @@ impl Survey<'_> {
 
     /// The extents of a stream that should become one manifest now.
     ///
-    /// Ranges in small objects are sealed only if `merging_is_idle` and their period has ended, because no merge will take them then.
+    /// Ranges in small objects are sealed only if no merge is due and their period has ended, because no merge will take them then.
     pub(super) fn sealable(
         &self,
         stream: &Stream,
         policy: &MergePolicy,
-        merging_is_idle: bool,
+        merging: Merged,
     ) -> Option<Vec<Extent>> {
         let Self { image, config, now_ms, unreadable } = *self;
         if self.is_state(stream) {
@@ -158,8 +174,8 @@ impl Survey<'_> {
                 let Some(state @ ObjectState::Committed { commit, .. }) = image.object(range.object) else {
                     return false;
                 };
-                let is_final =
-                    self.is_settled(range, commit, range_bytes) || (merging_is_idle && commit.at_ms < old_ms);
+                let is_final = self.is_settled(range, commit, range_bytes)
+                    || (merging == Merged::NothingLeft && commit.at_ms < old_ms);
                 is_final
                     && !state.is_sparse()
                     && !is_replayed(stream, range)
@@ -167,7 +183,8 @@ impl Survey<'_> {
             }
         };
         let limits = SealLimits { min_ranges: config.seal_from, max_ranges: config.manifest_ranges };
-        let extents: Vec<_> = image.extents(stream.id, stream.start).take(EXTENTS_LOOKED_AT).collect();
+        let looked_at = if merging == Merged::Pass { EXTENTS_BETWEEN_PASSES } else { EXTENTS_LOOKED_AT };
+        let extents: Vec<_> = image.extents(stream.id, stream.start).take(looked_at).collect();
         // A manifest does not span the compacted offset, so that its summary tells whether it is dirty.
         let (compacted, dirty) =
             extents.split_at(extents.partition_point(|extent| extent.end() <= stream.compacted));

@@ -70,6 +70,8 @@ struct Merger {
     active: BTreeMap<StreamId, Instant>,
     /// Whether there may be small ranges to merge, or ranges to seal.
     has_changes: bool,
+    /// Whether the cluster's feature level allows manifests.
+    may_seal: bool,
     next_object_search: Instant,
     vacuum: Vacuum,
     /// Objects that are damaged or missing. Their ranges are not merged.
@@ -84,6 +86,7 @@ impl Merger {
             shared,
             active: BTreeMap::new(),
             has_changes: false,
+            may_seal: false,
             next_object_search: Instant::now(),
             vacuum: Vacuum::default(),
             unreadable: BTreeSet::new(),
@@ -108,7 +111,12 @@ impl Merger {
 
     fn refresh(&mut self) {
         let (image, now) = (self.shared.metadata.image(), Instant::now());
-        let changed = self.shared.merging.take();
+        let mut changed = self.shared.merging.take();
+        if !self.may_seal && image.level() >= Level::SCALE {
+            // Partitions that are no longer written have ranges to seal too.
+            self.may_seal = true;
+            changed.extend(self.shared.streams.lock().keys());
+        }
         self.has_changes |= !changed.is_empty();
         self.active.extend(changed.into_iter().map(|stream| (stream, now)));
         self.unreadable.retain(|object| matches!(image.object(*object), Some(ObjectState::Committed { .. })));
@@ -118,9 +126,9 @@ impl Merger {
     async fn merge_and_seal(&mut self) -> Result<bool, String> {
         let merged = self.merge().await;
         // Sealing does not depend on the success of merges.
-        let is_idle = merged == Ok(Merged::NothingLeft);
-        let has_sealed = (self.has_changes || is_idle) && self.seal(is_idle).await?;
-        if is_idle && !has_sealed {
+        let outcome = merged.clone().unwrap_or(Merged::Pass);
+        let has_sealed = (self.has_changes || outcome == Merged::NothingLeft) && self.seal(outcome).await?;
+        if outcome == Merged::NothingLeft && !has_sealed {
             let quiet = 2 * self.shared.config.merge_age;
             self.active.retain(|_, changed| changed.elapsed() < quiet);
         }
@@ -226,17 +234,14 @@ impl Merger {
     }
 
     /// Writes one object of manifests. Returns whether there was anything to seal.
-    async fn seal(&mut self, merging_is_idle: bool) -> Result<bool, String> {
+    async fn seal(&mut self, merging: Merged) -> Result<bool, String> {
         let mut sealing = Sealing::default();
-        {
+        if self.may_seal {
             let image = self.shared.metadata.image();
-            if image.level() < Level::SCALE {
-                return Ok(false);
-            }
             let (survey, mut policies) = (self.survey(&image), Policies::default());
             for (at, stream) in self.active.keys().filter_map(|id| image.stream(*id)).enumerate() {
                 if let Some(extents) =
-                    survey.sealable(stream, &policies.of(&self.shared, &image, stream), merging_is_idle)
+                    survey.sealable(stream, &policies.of(&self.shared, &image, stream), merging)
                 {
                     sealing.add(&image, stream.id, extents);
                 }
@@ -253,7 +258,7 @@ impl Merger {
         }
         let unreadable = Box::pin(sealing.run(&self.shared)).await?;
         self.unreadable.extend(unreadable);
-        if merging_is_idle {
+        if merging == Merged::NothingLeft {
             // More old ranges may be left to seal.
             self.next_object_search = Instant::now();
         }
@@ -273,7 +278,7 @@ impl Merger {
 /// The result of a search for a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Merged {
-    /// A pass has run.
+    /// A pass has run, or has failed.
     Pass,
     /// No pass is due, but small objects have not been searched for.
     NothingDue,
