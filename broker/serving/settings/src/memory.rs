@@ -17,8 +17,9 @@ options! {
     pub(super) struct MemoryOptions {
         /// Memory available to this node. Defaults to the limit of its memory cgroup or to the machine's memory, whichever is lower.
         /// Below 1 GiB, the node reduces the defaults of `wal.unoffloaded.max.bytes`, `store.offload.bytes`,
-        /// `store.*.bytes.in.flight`, `memory.fetch.bytes`, `cache.log.bytes`, `cache.block.bytes` and
-        /// `log.cleaner.dedupe.buffer.size`, and logs the reduced values at startup. It is not a hard limit.
+        /// `store.*.bytes.in.flight`, `memory.fetch.bytes`, `cache.log.bytes`, `cache.block.bytes`,
+        /// `log.cleaner.dedupe.buffer.size` and `store.merge.min.uploads`, and logs the reduced values at startup. It is not a
+        /// hard limit.
         limit: Option<i64> = ours(LIMIT, Kind::Bytes { min: 256 << 20, max: i64::MAX }),
     }
 }
@@ -42,6 +43,11 @@ const BUDGETS: [&str; 9] = [
     "log.cleaner.dedupe.buffer.size",
 ];
 
+/// A merge reads up to twice this many objects at a time, and buffers about 1 MiB for each outside the budgets above.
+const MERGED_UPLOADS: &str = "store.merge.min.uploads";
+/// Merges of fewer uploads would rewrite each record too often.
+const FEWEST_MERGED_UPLOADS: i64 = 8;
+
 /// Fits the budgets to `memory.limit.bytes`, or else to `found`, what the system allows this process; whether that is less than the
 /// defaults want. A value that is none is told by who checks the options.
 pub fn fit(raw: &mut RawConfig, found: Option<u64>) -> bool {
@@ -59,6 +65,12 @@ pub fn fit(raw: &mut RawConfig, found: Option<u64>) -> bool {
         let bytes = at_least_its_bound(name, (default as f64 * share) as i64 / MIB * MIB);
         fitted.push(format!("{name}={bytes}"));
         raw.fit(name, bytes.to_string());
+    }
+    if raw.get(MERGED_UPLOADS).is_none() {
+        let default: i64 = raw.value(MERGED_UPLOADS).expect("the option has a default");
+        let uploads = ((default as f64 * share) as i64).max(FEWEST_MERGED_UPLOADS);
+        fitted.push(format!("{MERGED_UPLOADS}={uploads}"));
+        raw.fit(MERGED_UPLOADS, uploads.to_string());
     }
     let from = if set.is_some() { LIMIT } else { "the cgroup limit or the machine's memory" };
     raw.notice(format!(
@@ -107,6 +119,16 @@ mod tests {
     fn with_less_they_shrink_to_their_bounds_at_most() {
         assert_eq!(budgets(&[], Some(512 << 20)), [98 * MIB, 12 * MIB]);
         assert_eq!(budgets(&[], Some(100 << 20)), [16 * MIB, MIB]);
+    }
+
+    #[test]
+    fn with_less_memory_a_merge_reads_fewer_objects() {
+        for (mib, expected) in [(1024, 32), (512, 12), (256, 8)] {
+            let mut raw = RawConfig::default();
+            fit(&mut raw, Some(mib << 20));
+            let uploads: i64 = raw.value(MERGED_UPLOADS).expect("valid");
+            assert_eq!(uploads, expected, "with {mib} MiB");
+        }
     }
 
     #[test]
