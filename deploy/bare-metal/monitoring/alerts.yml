@@ -96,6 +96,21 @@ groups:
           summary: "{{ $labels.instance }} has read a corrupt object."
           action: "Restore the object that the node's log names."
 
+      - alert: AquiferMergesBehind
+        expr: aquifer_merge_backlog_seconds > 900
+        labels: {severity: warning}
+        annotations:
+          summary: "Merging on {{ $labels.instance }} has been behind the uploads for {{ $value | humanizeDuration }}, so the metadata may keep growing."
+          action: "Check the node's log for failed merges, and the throughput of the object store. See the section Merge backlog and metadata size in docs/operate.md."
+
+      - alert: AquiferTooManyRanges
+        expr: max by (job) (aquifer_metadata_ranges) > 8e6
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The metadata lists {{ $value | humanize }} offset ranges. Every node needs more memory and starts more slowly."
+          action: "Raise aquifer.version to 7, and check that merging keeps up. See the section Merge backlog and metadata size in docs/operate.md."
+
       - alert: AquiferCopiesMissing
         expr: aquifer_wal_copies == 0
         for: 1m

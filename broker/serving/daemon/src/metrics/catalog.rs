@@ -114,10 +114,28 @@ catalog! {
         COLD_FETCHED_BYTES: Counter "aquifer_cold_fetched_bytes_total" "Bytes returned by range reads from the object store.";
         CACHE_LOG: Gauge "aquifer_cache_log_bytes" "Memory used by the log caches, which hold the newest records.";
         CACHE_BLOCK: Gauge "aquifer_cache_block_bytes" "Memory used by the block cache.";
-        CACHE_INDEX: Gauge "aquifer_cache_index_bytes" "Memory used by the index cache.";
+        CACHE_INDEX: Gauge "aquifer_cache_index_bytes" "Memory used by the caches of object indexes and manifests.";
         CACHE_BLOCK_HITS: Counter "aquifer_cache_block_hits_total" "Block reads served from the block cache.";
         CACHE_BLOCK_MISSES: Counter "aquifer_cache_block_misses_total"
             "Block reads that missed the block cache and had to fetch the block.";
+    }
+
+    "Merging and metadata size", "Brokers export these metrics. The `aquifer_metadata_*` metrics describe the whole cluster, so \
+                                  all brokers report about the same values." {
+        MERGED_BYTES: Counter "aquifer_merge_written_bytes_total" "Total size of the objects that this broker's merges wrote.";
+        MERGE_FAILURES: Counter "aquifer_merge_failures_total" "Failed rounds of merging or sealing. The log gives the reason.";
+        MERGE_BACKLOG: Gauge "aquifer_merge_backlog_seconds"
+            "How long this broker has continuously had small ranges that are due for a merge. 0 while merging has caught up \
+             with the uploads.";
+        RANGES_SEALED: Counter "aquifer_ranges_sealed_total"
+            "Offset ranges that this broker moved from the metadata to manifests in the object store.";
+        METADATA_RANGES: Gauge "aquifer_metadata_ranges"
+            "Offset ranges that are listed in the metadata. Ranges that are sealed in manifests are not counted.";
+        METADATA_MANIFESTS: Gauge "aquifer_metadata_manifests" "Manifests that the metadata refers to.";
+        METADATA_OBJECTS: Gauge "aquifer_metadata_objects"
+            "Objects in the metadata, including those that are reserved for uploads or waiting for deletion.";
+        METADATA_MARKED_OBJECTS: Gauge "aquifer_metadata_unreferenced_objects"
+            "Objects that are no longer referenced. They are deleted after `store.delete.delay.ms`.";
     }
 
     "Object store requests", "Brokers export these metrics. The label `operation` is `put`, `upload_part`, `upload`, `get`, \

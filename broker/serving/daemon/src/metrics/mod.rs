@@ -92,6 +92,7 @@ impl Page {
             broker.write_server(out)?;
             broker.write_availability(out)?;
             broker.write_streams(out)?;
+            broker.write_metadata_size(out)?;
             broker.write_compaction(out)?;
             spool::write(out, &broker.streams)?;
             store::write(out, &broker.store)?;
@@ -168,6 +169,10 @@ impl BrokerLayers {
             (catalog::OBJECTS_COMMITTED_BYTES, stats.object_bytes_committed),
             (catalog::OBJECTS_DELETED, stats.objects_deleted),
             (catalog::RANGES_MERGED, stats.ranges_merged),
+            (catalog::MERGED_BYTES, stats.merged_bytes),
+            (catalog::MERGE_FAILURES, stats.merge_failures),
+            (catalog::MERGE_BACKLOG, stats.merge_backlog_seconds),
+            (catalog::RANGES_SEALED, stats.ranges_sealed),
             (catalog::UPLOAD_FAILURES, stats.upload_failures),
             (catalog::CACHE_BLOCK_HITS, stats.block_hits),
             (catalog::CACHE_BLOCK_MISSES, stats.block_misses),
@@ -181,6 +186,14 @@ impl BrokerLayers {
         let mut family = out.family(catalog::WAL_WRITE_SECONDS)?;
         family.series(&["disk"], &disk)?;
         family.series(&["copies"], &copies)
+    }
+
+    fn write_metadata_size(&self, out: &mut Encoder<'_>) -> Result {
+        let image = self.metadata.image();
+        out.single(catalog::METADATA_RANGES, image.range_count())?;
+        out.single(catalog::METADATA_MANIFESTS, image.all_manifests().len())?;
+        out.single(catalog::METADATA_OBJECTS, image.object_count())?;
+        out.single(catalog::METADATA_MARKED_OBJECTS, image.marked_count())
     }
 
     fn write_compaction(&self, out: &mut Encoder<'_>) -> Result {
