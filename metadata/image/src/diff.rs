@@ -64,4 +64,14 @@ impl Image {
             DiffItem::Add(id, _) | DiffItem::Update { new: (id, _), .. } | DiffItem::Remove(id, _) => *id,
         })
     }
+
+    /// The stream of each listed range that was added, moved or removed since an older image. A range that moves to another object does
+    /// not change its stream, so [`stream_changes`](Self::stream_changes) does not report it.
+    pub fn range_changes<'a>(&'a self, older: &'a Image) -> impl Iterator<Item = StreamId> {
+        older.ranges.diff(&self.ranges).map(|item| match item {
+            DiffItem::Add(key, _) | DiffItem::Update { new: (key, _), .. } | DiffItem::Remove(key, _) => {
+                key.0
+            }
+        })
+    }
 }

@@ -239,7 +239,7 @@ async fn read_committed(
             next = header.end_offset();
         }
     }
-    Ok((found, partition.aborted(0, next), markers))
+    Ok((found, partition.aborted(0, next).await.map_err(|error| error.to_string())?, markers))
 }
 
 fn parse(batch: &Bytes) -> (BatchHeader, Option<EndMarker>) {

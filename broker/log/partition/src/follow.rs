@@ -200,7 +200,7 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
     let Some(metadata) = inner.metadata.image().partition(key.0, key.1).copied() else { return Ok(()) };
     let stream = inner.streams.stream(metadata.data, metadata.meta);
     let stream = stream.map_err(|error| OpenError::Stream(error.to_string()))?;
-    let mut loading = pin!(ReplayInput::load(&stream));
+    let mut loading = pin!(ReplayInput::load(&stream, &inner.shared));
     let replay = match timeout(OPENING_TURN, &mut loading).await {
         Ok(replay) => replay?,
         Err(_) => {

@@ -202,8 +202,9 @@ impl Inner {
         }
     }
 
-    /// Brings what is left of the held partitions to the store.
+    /// Uploads the remaining records of the held partitions, and their checkpoints, so that the next leaders replay nothing.
     async fn flush_rest(&self, held: &PendingHandovers) -> Result<(), String> {
+        held.values().for_each(|holding| holding.partition.stream().want_checkpoint(u64::MAX));
         self.streams.flush().await.map_err(|error| error.to_string())?;
         for PendingHandover { partition, .. } in held.values() {
             partition.settled().await.map_err(|error| error.to_string())?;

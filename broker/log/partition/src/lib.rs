@@ -12,8 +12,8 @@
 //!     read   ── high watermark ──> log cache | block cache | store ─┘  Stream   WAL, caches, objects
 //! ```
 //!
-//! The state survives restarts: for each upload, the stream requests a checkpoint at exactly the uploaded offset. A partition is
-//! opened from its last checkpoint plus the headers of the later batches.
+//! The state survives restarts: an upload contains a checkpoint at exactly the uploaded offset, if the batches since the previous
+//! checkpoint outweigh it. A partition is opened from its last checkpoint plus the headers of the later batches.
 //!
 //! Entry points: [`Partitions::get`], then [`Partition::append`], [`Partition::read`] and [`LongPoll`].
 //!
@@ -49,10 +49,11 @@ mod state;
 mod ticket;
 mod traffic;
 mod transactions;
+mod varint;
 mod verification;
 mod watch;
 
-pub use aborted::{AbortedTransaction, MAX_ABORTED_TRANSACTIONS};
+pub use aborted::AbortedTransaction;
 pub use compaction::{CompactionConfig, CompactionStats, Uncompacted, filler};
 pub use epochs::EpochStart;
 pub use error::{

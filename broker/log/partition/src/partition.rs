@@ -8,11 +8,12 @@ use aquifer_record::{
 };
 use aquifer_stream::{AppendError as StreamAppendError, Batch, Description, Durability, Stream, StreamOwner};
 use aquifer_types::{NodeId, StreamId, TopicId};
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::checkpoint::Checkpoint;
 use crate::compaction::ActiveSegment;
 use crate::config::TopicConfig;
 use crate::epochs::EpochStart;
@@ -137,11 +138,10 @@ impl Partition {
         config: Arc<TopicConfig>,
     ) -> Result<Arc<Self>, OpenError> {
         let now_ms = shared.clock.wall_ms();
-        let opened = shared.verification_clock.next();
-        let mut state = State::restore(replay.checkpoint, kafka_offset(stream.start()), opened);
-        for batch in &replay.after {
-            state.replay(batch, now_ms)?;
-        }
+        let empty =
+            || State::restore(Checkpoint::default(), kafka_offset(stream.start()), shared.aborted_per_chunk);
+        let mut state = replay.state.unwrap_or_else(empty);
+        state.open_at(shared.verification_clock.next());
         for batch in stream.tail() {
             state.replay(&Replayed::parse(&batch)?, now_ms)?;
         }
@@ -164,7 +164,7 @@ impl Partition {
         });
         let owner: Weak<dyn StreamOwner> = Arc::downgrade(&partition) as Weak<dyn StreamOwner>;
         partition.stream.attach(owner);
-        if !replay.after.is_empty() {
+        if replay.is_behind {
             partition.stream.renew_checkpoint();
         }
         partition.reach_start()?;
@@ -540,18 +540,6 @@ impl Partition {
 
     pub(crate) fn watchers(&self) -> &Watchers {
         &self.watchers
-    }
-}
-
-impl StreamOwner for Partition {
-    fn checkpoint(&self) -> (u64, Option<Bytes>) {
-        // Copied under the lock, encoded outside.
-        let checkpoint = self.state().checkpoint();
-        (stream_offset(checkpoint.cut), Some(checkpoint.encode()))
-    }
-
-    fn high_watermark_advanced(&self, end: u64) {
-        self.watchers.committed(kafka_offset(end));
     }
 }
 

@@ -63,6 +63,8 @@ options! {
         /// How long an aborted transaction is remembered after compaction removed its records. A slow fetch may still hold some of them, and
         /// must report the transaction to its consumer.
         pub forget_aborted_after: Duration = Duration::from_secs(600),
+        /// The number of aborted transactions that are stored, and read, together. Every checkpoint lists fewer than this many itself.
+        pub aborted_per_chunk: usize = 8_192,
         /// This node.
         pub node: NodeId = NodeId(0),
         /// What the operator set among the broker options that give topics their defaults.
@@ -134,8 +136,15 @@ impl Partitions {
         let lead = LeadershipCheck::new(config.node, metadata.clone());
         let (check_compressed, decompressors) = (config.check_compressed, Decompressors::default());
         let (verification_clock, traffic) = (VerificationClock::default(), Topics::default());
-        let shared =
-            Arc::new(Shared { clock, lead, check_compressed, decompressors, verification_clock, traffic });
+        let shared = Arc::new(Shared {
+            clock,
+            lead,
+            check_compressed,
+            aborted_per_chunk: config.aborted_per_chunk,
+            decompressors,
+            verification_clock,
+            traffic,
+        });
         let inner = Arc::new(Inner {
             config,
             streams,

@@ -21,6 +21,9 @@ pub const REMEMBERED_BATCHES: usize = 5;
 /// the recognition of duplicates and nothing else. Who has a transaction open is never forgotten.
 pub const MAX_PRODUCERS: usize = 100_000;
 
+/// The number of idle producers that one scan of all producers selects to be forgotten.
+const IDLEST_PER_SCAN: usize = MAX_PRODUCERS / 16;
+
 /// A batch that is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BatchMetadata {
@@ -54,7 +57,7 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    fn new(epoch: i16, now_ms: i64) -> Self {
+    pub(crate) fn new(epoch: i16, now_ms: i64) -> Self {
         Self {
             epoch,
             appended_ms: now_ms,
@@ -134,6 +137,15 @@ pub(crate) struct Producers {
     /// may be one of them. The checkpoint stores this in a field of its own.
     #[serde(skip)]
     pub(crate) gap_ms: Option<i64>,
+    /// The times and ids of the producers that were idle for longest at the last scan, the oldest last.
+    #[serde(skip)]
+    idlest: Vec<(i64, i64)>,
+}
+
+impl FromIterator<(i64, Producer)> for Producers {
+    fn from_iter<I: IntoIterator<Item = (i64, Producer)>>(producers: I) -> Self {
+        Self { by_id: producers.into_iter().collect(), ..Self::default() }
+    }
 }
 
 /// What to do with a batch.
@@ -277,7 +289,6 @@ impl Producers {
             .any(|producer| producer.transaction.is_some() || producer.coordinator_epoch.is_some())
     }
 
-    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.by_id.len()
     }
@@ -288,11 +299,27 @@ impl Producers {
     }
 
     fn forget_idlest(&mut self) {
-        let idle = self.by_id.iter().filter(|(_, producer)| producer.transaction.is_none());
-        let idlest = idle.min_by_key(|(id, producer)| (producer.appended_ms, **id)).map(|(id, _)| *id);
-        if let Some(id) = idlest {
-            self.by_id.remove(&id);
+        while let Some((appended_ms, id)) = self.idlest.pop().or_else(|| self.scan_for_idlest()) {
+            let is_still_idle = |it: &Producer| it.appended_ms == appended_ms && it.transaction.is_none();
+            if self.by_id.get(&id).is_some_and(is_still_idle) {
+                self.by_id.remove(&id);
+                return;
+            }
         }
+    }
+
+    /// Refills the list of the idlest producers, and takes the first one from it.
+    fn scan_for_idlest(&mut self) -> Option<(i64, i64)> {
+        let idle = self.iter().filter(|(_, producer)| producer.transaction.is_none());
+        let mut idle: Vec<_> = idle.map(|(id, producer)| (producer.appended_ms, id)).collect();
+        if idle.len() > IDLEST_PER_SCAN {
+            idle.select_nth_unstable(IDLEST_PER_SCAN);
+            idle.truncate(IDLEST_PER_SCAN);
+            idle.shrink_to_fit();
+        }
+        idle.sort_unstable_by(|a, b| b.cmp(a));
+        self.idlest = idle;
+        self.idlest.pop()
     }
 }
 
@@ -445,6 +472,15 @@ mod tests {
         producers.forget_idlest();
         assert_eq!(producers.transaction(1), Some(0));
         assert_eq!(producers.len(), 1);
+    }
+
+    #[test]
+    fn a_producer_that_appends_after_a_scan_is_not_forgotten() {
+        let mut producers = known(&[batch(1, 0, 0, 1, 0), batch(2, 0, 0, 1, 1), batch(3, 0, 0, 1, 2)]);
+        producers.forget_idlest();
+        producers.record(&batch(2, 0, 1, 1, 3), 2000);
+        producers.forget_idlest();
+        assert_eq!(producers.iter().map(|(id, _)| id).collect::<Vec<_>>(), [2]);
     }
 
     #[test]

@@ -83,16 +83,20 @@ impl Partition {
             Ok((result, None)) => return Some(Ok(result)),
             Err(error) => return Some(Err(error)),
         };
-        let mut answer = self.stream().read_cached(&read)?;
-        if let Ok(batches) = &mut answer
-            && !batches.is_empty()
-        {
-            remove_fillers(batches, read.offset);
-            if batches.is_empty() {
-                return None;
+        let (offset, mut aborted) = (kafka_offset(read.offset), None);
+        let mut batches = match self.stream().read_cached(&read)? {
+            Ok(batches) => batches,
+            Err(error) => return Some(Err(self.read_error(error, offset))),
+        };
+        if !batches.is_empty() {
+            remove_fillers(&mut batches, read.offset);
+            let end = kafka_offset(batches.last()?.end);
+            if request.read_committed {
+                let selection = self.state().aborted().select(offset, end);
+                aborted = Some(selection.in_memory()?);
             }
         }
-        Some(self.finish_read(result, &read, answer))
+        Some(self.finish_read(result, &read, batches, aborted))
     }
 
     /// Reads batches, from memory without waiting or from the object store.
@@ -108,8 +112,26 @@ impl Partition {
             (result, Some(read)) => (result, read),
             (result, None) => return Ok(result),
         };
-        let answer = self.read_records(&read).await;
-        self.finish_read(result, &read, answer)
+        if request.read_committed {
+            return Box::pin(self.read_committed(result, &read)).await;
+        }
+        let batches =
+            self.read_records(&read).await.map_err(|error| self.read_error(error, request.offset))?;
+        self.finish_read(result, &read, batches, None)
+    }
+
+    /// Reads batches together with the aborted transactions among them.
+    async fn read_committed(&self, result: ReadResult, read: &StreamRead) -> Result<ReadResult, ReadError> {
+        let offset = kafka_offset(read.offset);
+        // The transactions at the first offset are read concurrently, so that their chunk is usually cached when the batches arrive.
+        let (batches, _) =
+            futures::future::join(self.read_records(read), self.aborted(offset, offset + 1)).await;
+        let batches = batches.map_err(|error| self.read_error(error, offset))?;
+        let aborted = match batches.last() {
+            Some(last) => Some(self.aborted(offset, kafka_offset(last.end)).await?),
+            None => None,
+        };
+        self.finish_read(result, read, batches, aborted)
     }
 
     /// Reads from the first record at or after the offset, however far away that is. See [`crate::gaps`].
@@ -200,13 +222,13 @@ impl Partition {
         &self,
         mut result: ReadResult,
         read: &StreamRead,
-        answer: Result<Vec<Batch>, StreamReadError>,
+        mut batches: Vec<Batch>,
+        aborted: Option<Vec<AbortedTransaction>>,
     ) -> Result<ReadResult, ReadError> {
-        let mut batches = answer.map_err(|error| self.read_error(error, kafka_offset(read.offset)))?;
-        if let (Some(aborted), Some(last)) = (&mut result.aborted, batches.last()) {
+        if let Some(mut aborted) = aborted {
             let offset = kafka_offset(read.offset);
-            *aborted = self.aborted(offset, kafka_offset(last.end));
-            reconcile_aborted(&mut batches, aborted);
+            reconcile_aborted(&mut batches, &mut aborted);
+            result.aborted = Some(aborted);
             // What was aborted before the start of the log is forgotten, and the log may have been trimmed since the read.
             if offset < self.log_start_offset() {
                 return Err(self.out_of_range(offset));

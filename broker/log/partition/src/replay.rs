@@ -2,19 +2,27 @@
 
 use aquifer_record::{BatchHeader, EndMarker};
 use aquifer_stream::{Batch, ReadRequest, Stream};
+use futures::StreamExt as _;
 
 use crate::checkpoint::Checkpoint;
 use crate::error::OpenError;
+use crate::partition::kafka_offset;
+use crate::shared::Shared;
+use crate::state::State;
 
 /// One read of what was offloaded after the checkpoint.
 const READ_BYTES: usize = 4 << 20;
+/// The number of objects that a replay reads concurrently. The batches after a deferred checkpoint may be in many small ranges.
+const READS_IN_FLIGHT: usize = 32;
 
-/// The newest checkpoint, and the batches that committed objects hold after it. There are some when the last leader died: who
-/// took over its tail committed it without knowing what a checkpoint is.
+/// The state at the end of a partition's committed objects: the newest checkpoint, updated with the batches after it. There are such
+/// batches if the previous leader has died.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayInput {
-    pub(crate) checkpoint: Checkpoint,
-    pub(crate) after: Vec<Replayed>,
+    /// `None` if the partition has no objects.
+    pub(crate) state: Option<State>,
+    /// Whether the objects end after the checkpoint.
+    pub(crate) is_behind: bool,
 }
 
 /// What the state keeps of a batch that is in the log.
@@ -36,24 +44,57 @@ impl Replayed {
 
 impl ReplayInput {
     /// Reads it from the store.
-    pub(crate) async fn load(stream: &Stream) -> Result<Self, OpenError> {
-        let failed = |error: aquifer_stream::ReadError| OpenError::Load(error.to_string());
+    pub(crate) async fn load(stream: &Stream, shared: &Shared) -> Result<Self, OpenError> {
         let checkpoint = match stream.load_checkpoint().await.map_err(failed)? {
             Some(bytes) => Checkpoint::decode(&bytes)?,
             None => Checkpoint::default(),
         };
-        let end = stream.offloaded_end();
-        let mut next = checkpoint.cut.unsigned_abs().max(stream.start());
-        let mut after = Vec::new();
-        while next < end {
-            let request = ReadRequest { limit: end, ..ReadRequest::new(next, READ_BYTES) };
-            let batches = stream.read(&request).await.map_err(failed)?;
-            let Some(last) = batches.last() else { break };
-            next = last.end;
-            for batch in &batches {
-                after.push(Replayed::parse(batch)?);
-            }
-        }
-        Ok(Self { checkpoint, after })
+        let (cut, end) = (checkpoint.cut.unsigned_abs(), stream.offloaded_end());
+        let (start, now_ms) = (stream.start(), shared.clock.wall_ms());
+        let mut state = State::restore(checkpoint, kafka_offset(start), shared.aborted_per_chunk);
+        read_headers(stream, cut.max(start), end, |batch| state.replay(&batch, now_ms)).await?;
+        Ok(Self { state: Some(state), is_behind: cut < end })
     }
+}
+
+/// Passes the batches from `from` to `end` to `visit`, in order.
+pub(crate) async fn read_headers(
+    stream: &Stream,
+    from: u64,
+    end: u64,
+    mut visit: impl FnMut(Replayed) -> Result<(), OpenError>,
+) -> Result<(), OpenError> {
+    let boundaries = stream.boundaries(from, end);
+    let firsts = std::iter::once(from).chain(boundaries.clone());
+    let parts = futures::stream::iter(firsts.zip(boundaries.into_iter().chain([end])));
+    let mut beginnings = parts.map(|(first, end)| read_some(stream, first, end)).buffered(READS_IN_FLIGHT);
+    while let Some(beginning) = beginnings.next().await {
+        let mut read = beginning?;
+        loop {
+            let (batches, rest) = read;
+            batches.into_iter().try_for_each(&mut visit)?;
+            let Some((next, end)) = rest else { break };
+            read = read_some(stream, next, end).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The first batches from `from` to `end`, and the offsets that remain to be read.
+async fn read_some(
+    stream: &Stream,
+    from: u64,
+    end: u64,
+) -> Result<(Vec<Replayed>, Option<(u64, u64)>), OpenError> {
+    if from >= end {
+        return Ok((Vec::new(), None));
+    }
+    let request = ReadRequest { limit: end, ..ReadRequest::new(from, READ_BYTES) };
+    let batches = stream.read(&request).await.map_err(failed)?;
+    let rest = batches.last().filter(|last| last.end < end).map(|last| (last.end, end));
+    Ok((batches.iter().map(Replayed::parse).collect::<Result<_, _>>()?, rest))
+}
+
+fn failed(error: aquifer_stream::ReadError) -> OpenError {
+    OpenError::Load(error.to_string())
 }

@@ -62,6 +62,14 @@ impl Partition {
     /// The start of the stream moved.
     pub(crate) fn trimmed(&self) {
         let log_start = self.log_start_offset();
-        self.state().trim(log_start);
+        let mut state = self.state();
+        let had_attachments = state.aborted().has_attachments();
+        state.trim(log_start);
+        let frees_attachments = had_attachments && !state.aborted().has_attachments();
+        drop(state);
+        // Only a checkpoint deletes attachments, and an idle partition would not write one.
+        if frees_attachments {
+            self.stream().renew_checkpoint();
+        }
     }
 }

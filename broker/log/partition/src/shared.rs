@@ -14,6 +14,8 @@ pub(crate) struct Shared {
     pub(crate) lead: LeadershipCheck,
     /// `produce.check.compressed`
     pub(crate) check_compressed: bool,
+    /// See [`crate::PartitionsConfig::aborted_per_chunk`].
+    pub(crate) aborted_per_chunk: usize,
     pub(crate) decompressors: Decompressors,
     pub(crate) verification_clock: VerificationClock,
     pub(crate) traffic: Topics,

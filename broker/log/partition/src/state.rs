@@ -6,8 +6,8 @@ use aquifer_record::{BatchHeader, EndMarker, Origin};
 use aquifer_stream::Lsn;
 use tokio::time::Instant;
 
-use crate::aborted::{Aborted, AbortedTransaction, MAX_ABORTED_TRANSACTIONS};
-use crate::checkpoint::Checkpoint;
+use crate::aborted::{Aborted, AbortedTransaction};
+use crate::checkpoint::{Budget, Checkpoint};
 use crate::epochs::Epochs;
 use crate::error::{AppendError, OpenError};
 use crate::first_batch::RefusedBatches;
@@ -31,6 +31,9 @@ pub(crate) struct State {
     /// First offsets of the transactions that have no marker.
     open: BTreeSet<i64>,
     aborted: Aborted,
+    /// The number of aborted transactions in a chunk.
+    aborted_per_chunk: usize,
+    pub(crate) budget: Budget,
     /// The newest append of this process, for waiting on behalf of duplicates.
     last_lsn: Option<Lsn>,
     closed: bool,
@@ -62,21 +65,21 @@ pub(crate) struct BatchPosition {
 
 impl State {
     /// The state at `checkpoint`, for a log that starts at `log_start`.
-    pub(crate) fn restore(checkpoint: Checkpoint, log_start: i64, opened: VerificationGuard) -> Self {
+    pub(crate) fn restore(checkpoint: Checkpoint, log_start: i64, aborted_per_chunk: usize) -> Self {
         let Checkpoint { cut, epochs, mut producers, mut aborted, gap_ms } = checkpoint;
         producers.gap_ms = gap_ms;
         let open: BTreeSet<_> = producers.iter().filter_map(|(_, producer)| producer.transaction).collect();
-        if let Some(oldest) = open.first() {
-            aborted.expect_from(*oldest);
-        }
+        aborted.form_chunks(aborted_per_chunk);
         let mut state = Self {
-            opened,
+            opened: VerificationGuard::default(),
             leader_epoch: -1,
             end: cut,
             epochs,
             producers,
             open,
             aborted,
+            aborted_per_chunk,
+            budget: Budget::default(),
             last_lsn: None,
             closed: false,
             held: false,
@@ -86,6 +89,11 @@ impl State {
         };
         state.epochs.trim(log_start);
         state
+    }
+
+    /// The partition opens at this moment. Earlier verifications of transactions do not count, because another leader may have ended them.
+    pub(crate) fn open_at(&mut self, opened: VerificationGuard) {
+        self.opened = opened;
     }
 
     /// Takes up a batch that was appended after the checkpoint, as recovery found it.
@@ -131,6 +139,7 @@ impl State {
 
     /// Takes up what a batch says of its producer.
     fn record(&mut self, header: &BatchHeader, marker: Option<(EndMarker, VerificationGuard)>, now_ms: i64) {
+        self.budget.uncovered_bytes += header.size() as u64;
         self.not_admitted.forget(header.producer_id);
         let Some((marker, at)) = marker else {
             if self.producers.record(header, now_ms) {
@@ -142,8 +151,8 @@ impl State {
         self.open.remove(&first_offset);
         if !marker.commit {
             let (producer_id, last_offset) = (marker.producer_id, header.base_offset);
-            let aborted = AbortedTransaction { producer_id, first_offset, last_offset };
-            self.aborted.push(aborted, self.open.first().copied());
+            self.aborted.push(AbortedTransaction { producer_id, first_offset, last_offset });
+            self.aborted.form_chunks(self.aborted_per_chunk);
         }
     }
 
@@ -232,18 +241,10 @@ impl State {
 
     /// Whether another transaction may begin.
     fn check_room(&self) -> Result<(), AppendError> {
-        let full = |text: String| Err(AppendError::TooManyTransactions(text));
         if self.open.len() >= MAX_OPEN_TRANSACTIONS {
-            return full(format!(
+            return Err(AppendError::TooManyTransactions(format!(
                 "the partition has reached the limit of {MAX_OPEN_TRANSACTIONS} open transactions; one must complete before another can begin"
-            ));
-        }
-        if self.aborted.len() >= MAX_ABORTED_TRANSACTIONS {
-            return full(format!(
-                "the partition has reached the limit of {MAX_ABORTED_TRANSACTIONS} aborted transactions; \
-                 new transactions are accepted after retention or DeleteRecords has deleted the records of \
-                 the oldest ones"
-            ));
+            )));
         }
         Ok(())
     }
@@ -327,9 +328,12 @@ impl State {
         &self.open
     }
 
-    /// The aborted transactions that have a part between `from` and `end`.
-    pub(crate) fn aborted(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
-        self.aborted.between(from, end)
+    pub(crate) fn aborted(&self) -> &Aborted {
+        &self.aborted
+    }
+
+    pub(crate) fn aborted_mut(&mut self) -> &mut Aborted {
+        &mut self.aborted
     }
 
     /// Records before `log_start` are gone.

@@ -4,7 +4,6 @@ use aquifer_image::Level;
 use aquifer_record::{BatchHeader, EndMarker};
 use serde::{Deserialize, Serialize};
 
-use crate::aborted::AbortedTransaction;
 use crate::error::{AppendError, EndError};
 use crate::partition::{Acks, AppendRequest, Appended, Partition, PlacedBatch};
 
@@ -87,11 +86,6 @@ impl Partition {
         let before_ms = self.now_ms().saturating_sub(idle_ms);
         let producers = state.producers().iter();
         producers.filter(|(_, it)| it.transaction.is_some() && it.appended_ms < before_ms).count()
-    }
-
-    /// The aborted transactions that have a part between `from` and `end`, in the order in which they ended.
-    pub fn aborted(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
-        self.state().aborted(from, end)
     }
 
     /// The producers known here, for DescribeProducers.

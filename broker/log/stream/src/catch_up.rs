@@ -3,15 +3,13 @@
 //! Each object is uploaded by the first of its holders that lives, with the bytes and under the key that it would have had anyway. New
 //! objects go straight to the store meanwhile, and go first.
 
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_image::Image;
 use aquifer_objects::{ErrorKind, StoreError};
 use aquifer_runtime::Backoff;
 use aquifer_spool::{Spool, SpoolStatus};
@@ -22,6 +20,7 @@ use tracing::{debug, info, warn};
 
 use crate::fence::{self, WriteGuard};
 use crate::shared::{Shared, object_key};
+use crate::state_index::StateIndex;
 use crate::{outage, replace};
 
 /// Interval between two looks for work, and at a store that is away.
@@ -49,7 +48,7 @@ const AWAY_INTERVAL: Duration = Duration::from_secs(60);
 /// Catches up until the streams stop.
 pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infallible> {
     let (oldest, helped, skipped) = (None, None, BTreeMap::new());
-    let catch_up = CatchUp { shared: &shared, spool: &spool, oldest, helped, skipped };
+    let catch_up = CatchUp { shared: &shared, spool: &spool, oldest, helped, skipped, replayed: None };
     shared
         .stop
         .run_until_cancelled(futures::future::join(Box::pin(catch_up.work()), report(&shared, &spool)))
@@ -74,6 +73,9 @@ struct CatchUp<'a> {
     helped: Option<NodeId>,
     /// Objects that are not tried again before a time.
     skipped: BTreeMap<ObjectId, Instant>,
+    /// The objects with records after their partition's newest checkpoint, such as the object of a takeover. They stay in the spool until
+    /// a leader has written a checkpoint, because opening a partition must not depend on the store. Kept only while the spool holds objects.
+    replayed: Option<StateIndex>,
 }
 
 /// Why an object is not in the store yet.
@@ -133,6 +135,12 @@ impl CatchUp<'_> {
     fn due(&mut self) -> Vec<(ObjectId, u64)> {
         let (image, node, now) = (self.shared.metadata.image(), self.shared.node, Instant::now());
         self.skipped.retain(|_, until| *until > now);
+        if self.spool.held(&image).next().is_none() {
+            (self.oldest, self.helped, self.replayed) = (None, None, None);
+            return Vec::new();
+        }
+        let replayed = self.replayed.get_or_insert_with(|| StateIndex::new(|_, stream| stream.replay_from));
+        replayed.follow(&image);
         let oldest = self.spool.held(&image).find(|(.., first)| *first != node);
         match (oldest, self.oldest) {
             (None, _) => (self.oldest, self.helped) = (None, None),
@@ -143,9 +151,8 @@ impl CatchUp<'_> {
         }
         let ours =
             self.spool.held(&image).filter(|(.., first)| *first == node || Some(*first) == self.helped);
-        let replayed = LazyCell::new(|| replayed_objects(&image));
         let is_due = |object| {
-            self.spool.holds(object) && !self.skipped.contains_key(&object) && !replayed.contains(&object)
+            self.spool.holds(object) && !self.skipped.contains_key(&object) && !replayed.contains(object)
         };
         let due = ours.filter(|(object, ..)| is_due(*object));
         due.map(|(object, size_bytes, _)| (object, size_bytes)).take(ROUND).collect()
@@ -178,12 +185,6 @@ impl CatchUp<'_> {
         warn!(%object, reason, "could not upload a spooled object; it remains in the spool and will be retried");
         self.skipped.insert(object, Instant::now() + SKIPPED);
     }
-}
-
-/// The objects with records behind their partition's newest checkpoint, as that of a takeover. They stay in the spool until a leader has
-/// read them and written a checkpoint: opening a partition must not depend on the store.
-fn replayed_objects(image: &Image) -> BTreeSet<ObjectId> {
-    image.streams().flat_map(|stream| image.replayed_ranges(stream)).map(|range| range.object).collect()
 }
 
 async fn upload(

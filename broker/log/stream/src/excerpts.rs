@@ -1,24 +1,24 @@
 //! Keeps on brokers' disks what it takes to open partitions, so that they open while the store is away.
 //!
-//! That is the *state* in objects: the newest checkpoint of each partition with the records behind it, and the records of internal topics,
-//! which coordinators load.
+//! That is the *state* in objects: the newest checkpoint of each partition with its attachments and the records after it, and the
+//! records of internal topics, which coordinators load.
 //! An object's excerpt has those blocks, its index and its footer. The writer of the object hands it out before the commit. This task
 //! fetches the excerpts that a broker has missed, from other brokers or from the store, and removes those that nobody needs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{CommittedRange, INTERNAL_TOPICS, Image, Leaving, StreamKind};
+use aquifer_image::{CommittedRange, INTERNAL_TOPICS, Image, Leaving, Stream, StreamKind};
 use aquifer_spool::Spool;
-use aquifer_types::ObjectId;
 use futures::{StreamExt as _, stream};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use crate::cold::{RangeLocation, read_excerpt};
 use crate::shared::Shared;
+use crate::state_index::StateIndex;
 
 /// Number of excerpts that are fetched at a time.
 const FETCHES_IN_FLIGHT: usize = 4;
@@ -26,18 +26,20 @@ const FETCHES_IN_FLIGHT: usize = 4;
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
 /// Interval between two rounds while a broker is being decommissioned, which waits for the others to fetch its excerpts.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(500);
-/// How long checkpoints that are to be written again wait for others, so that they share an object.
-const RENEWAL_DELAY: Duration = Duration::from_millis(500);
 
 /// Whether a partition's leader needs this range to open it.
 pub(crate) fn is_state(image: &Image, range: &CommittedRange) -> bool {
-    image.stream(range.stream).is_some_and(|stream| {
-        let is_internal =
-            || image.topic(stream.topic).is_some_and(|topic| INTERNAL_TOPICS.contains(&&*topic.name));
-        stream.kind == StreamKind::Meta
-            || stream.replay_from.is_some_and(|from| from < range.end)
-            || is_internal()
-    })
+    image
+        .stream(range.stream)
+        .and_then(|stream| state_from(image, stream))
+        .is_some_and(|from| from < range.end)
+}
+
+/// The offset from which the ranges of a stream are state.
+fn state_from(image: &Image, stream: &Stream) -> Option<u64> {
+    let is_internal =
+        || image.topic(stream.topic).is_some_and(|topic| INTERNAL_TOPICS.contains(&&*topic.name));
+    if stream.kind == StreamKind::Meta || is_internal() { Some(0) } else { stream.replay_from }
 }
 
 /// The data streams of internal topics.
@@ -52,9 +54,10 @@ pub(crate) fn internal_streams(image: &Image) -> BTreeSet<u64> {
 /// Looks after this broker's excerpts until the streams stop.
 pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infallible> {
     let keeping = async {
+        let mut state = StateIndex::new(state_from);
         loop {
             if spool.is_known() {
-                round(&shared, &spool).await;
+                round(&shared, &spool, &mut state).await;
             }
             let mut images = shared.metadata.changes();
             let decommission = async {
@@ -66,14 +69,7 @@ pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infalli
             let _ = timeout(shared.config.sweep_interval, decommission).await;
         }
     };
-    let renewing = async {
-        loop {
-            shared.signals.renewal.notified().await;
-            sleep(RENEWAL_DELAY).await;
-            shared.signals.ask_flush();
-        }
-    };
-    shared.stop.run_until_cancelled(futures::future::join(keeping, renewing)).await;
+    shared.stop.run_until_cancelled(keeping).await;
     Ok(())
 }
 
@@ -81,12 +77,11 @@ fn is_decommissioning(image: &Image) -> bool {
     image.brokers().any(|broker| broker.is_live() && broker.leaving == Some(Leaving::Decommission))
 }
 
-async fn round(shared: &Arc<Shared>, spool: &Spool) {
+async fn round(shared: &Arc<Shared>, spool: &Spool, state: &mut StateIndex) {
     let image = shared.metadata.image();
-    let needed = objects_with_state(&image).await;
-    spool.retain_excerpts(&image, |object| needed.contains_key(&object)).await;
-    let missing: Vec<_> =
-        needed.into_values().filter(|range| spool.lacks_excerpt(&image, range.object)).collect();
+    state.follow(&image);
+    spool.retain_excerpts(&image, |object| state.contains(object)).await;
+    let missing: Vec<_> = state.objects().filter(|range| spool.lacks_excerpt(&image, range.object)).collect();
     let fetch = |range: CommittedRange| async move {
         // Earlier fetches may have taken long.
         let image = shared.metadata.image();
@@ -102,20 +97,4 @@ async fn round(shared: &Arc<Shared>, spool: &Spool) {
         }
     };
     stream::iter(missing).map(fetch).buffer_unordered(FETCHES_IN_FLIGHT).count().await;
-}
-
-/// The objects that have state, each with one of its ranges of state.
-async fn objects_with_state(image: &Image) -> BTreeMap<ObjectId, CommittedRange> {
-    let internal = internal_streams(image);
-    let mut objects = BTreeMap::new();
-    for (at, stream) in image.streams().enumerate() {
-        if stream.kind == StreamKind::Meta || internal.contains(&stream.id.get()) {
-            objects.extend(image.ranges(stream.id, 0).map(|range| (range.object, range)));
-        }
-        objects.extend(image.replayed_ranges(stream).map(|range| (range.object, range)));
-        if at % 1024 == 1023 {
-            tokio::task::yield_now().await;
-        }
-    }
-    objects
 }

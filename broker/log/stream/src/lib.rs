@@ -56,6 +56,7 @@ mod rewrite;
 mod roll_backoff;
 mod segment;
 mod shared;
+mod state_index;
 mod stream;
 mod streams;
 mod sweep;
@@ -81,7 +82,7 @@ pub use read::{ReadRequest, StreamRange, TimeQuery};
 pub use recovery::not_offloaded;
 pub use reservation::Reservation;
 pub use rewrite::{Rewrite, RewriteError};
-pub use stream::{Lsn, Stream, StreamOwner, WalDead};
+pub use stream::{CheckpointReply, CheckpointRequest, Lsn, NewCheckpoint, Stream, StreamOwner, WalDead};
 pub use streams::{Backpressure, StreamStats, Streams};
 pub use takeover::{
     Blocked, Copies, CopyError, DiscardedTail, Loss, Recoverer, TakeOverError, TakeoverOutcome,

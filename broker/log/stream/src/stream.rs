@@ -1,4 +1,6 @@
+mod coverage;
 mod cut;
+mod owner;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,7 +13,9 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
+use self::coverage::Coverage;
 pub(crate) use self::cut::Cut;
+pub use self::owner::{CheckpointReply, CheckpointRequest, NewCheckpoint, StreamOwner};
 
 use crate::cold::ReadAhead;
 use crate::log_cache::{LogCache, Lookup};
@@ -24,21 +28,6 @@ use crate::{
 const COPY_WHEN_BUFFER_IS_TIMES: usize = 2;
 /// Batches larger than this are never copied, as their buffers cannot be that much larger.
 const COPY_AT_MOST_BYTES: usize = 1 << 20;
-
-/// The partition that owns a stream: it supplies checkpoints for uploads, and is notified when the high watermark advances.
-pub trait StreamOwner: Send + Sync {
-    /// Returns the data stream's log end offset at some point during the call, and the partition's encoded state at exactly that offset.
-    /// `None` means that the previous checkpoint is still valid.
-    ///
-    /// Called by the uploader without any lock of this crate. The offset must lie between two batches.
-    fn checkpoint(&self) -> (u64, Option<Bytes>);
-
-    /// The high watermark of the data stream moved to `end`. Called in order, before waiters are woken, by the task that completes WAL
-    /// writes, or uploads with [`Durability::Store`]. Must not block, nor append.
-    fn high_watermark_advanced(&self, end: u64) {
-        let _ = end;
-    }
-}
 
 /// One partition's data stream and its meta stream. Cheap to clone.
 #[derive(Clone)]
@@ -73,6 +62,7 @@ struct Log {
     dirty: bool,
     /// The next offset of the meta stream.
     meta_next: u64,
+    coverage: Coverage,
 }
 
 impl fmt::Debug for StreamInner {
@@ -91,7 +81,12 @@ impl StreamInner {
         StreamInner {
             data,
             meta: OnceLock::new(),
-            log: Mutex::new(Log { cache: LogCache::new(end), dirty: false, meta_next: 0 }),
+            log: Mutex::new(Log {
+                cache: LogCache::new(end),
+                dirty: false,
+                meta_next: 0,
+                coverage: Coverage::new(None, end),
+            }),
             committed: AtomicU64::new(end),
             start: AtomicU64::new(start),
             removed: AtomicBool::new(false),
@@ -115,9 +110,13 @@ impl StreamInner {
 
     /// Sets the meta stream, whose committed end is `next`.
     pub(crate) fn bind(&self, meta: StreamId, next: u64) -> Result<(), OpenError> {
+        let replay_from = self.shared.metadata.image().stream(self.data).and_then(|data| data.replay_from);
         let mut log = self.log.lock();
         match self.meta.set(meta) {
-            Ok(()) => log.meta_next = next,
+            Ok(()) => {
+                log.meta_next = next;
+                log.coverage = Coverage::new(replay_from, log.cache.offloaded());
+            }
             Err(_) if self.meta.get() == Some(&meta) => {}
             Err(_) => return Err(OpenError::NoSuchStream(meta)),
         }
@@ -148,7 +147,7 @@ impl StreamInner {
         self.removed.load(Ordering::Acquire) || self.shared.closed.load(Ordering::Acquire)
     }
 
-    fn owner(&self) -> Option<Arc<dyn StreamOwner>> {
+    pub(crate) fn owner(&self) -> Option<Arc<dyn StreamOwner>> {
         self.owner.read().as_ref().and_then(Weak::upgrade)
     }
 
@@ -453,6 +452,9 @@ impl Stream {
         let offloaded = self.offloaded_end();
         let image = self.0.shared.metadata.image();
         let is_single = |object| image.parked(object).is_some_and(|parked| parked.holders.len() < 2);
+        if !image.backlog().any(|(object, _)| is_single(object)) {
+            return offloaded;
+        }
         let single = image.ranges(self.0.data, 0).find(|range| is_single(range.object));
         single.map_or(offloaded, |range| range.first.min(offloaded))
     }
@@ -464,16 +466,6 @@ impl Stream {
             let image = shared.metadata.image();
             image.range_at(self.0.data, offset).is_some_and(|range| image.parked(range.object).is_none())
                 || image.manifest_at(self.0.data, offset).is_some()
-        }
-    }
-
-    /// Has a checkpoint written soon, also without new batches. Then the next leader need not read batches from the store to open the
-    /// partition.
-    pub fn renew_checkpoint(&self) {
-        let Stream(inner) = self;
-        if inner.shared.spool.is_some() {
-            inner.shared.renewing.lock().insert(inner.data, Arc::clone(inner));
-            inner.shared.signals.renewal.notify_one();
         }
     }
 
@@ -510,8 +502,7 @@ impl Stream {
         }
     }
 
-    /// The newest committed checkpoint. While no partition is attached, it covers everything before
-    /// [`offloaded_end`](Self::offloaded_end).
+    /// The newest committed checkpoint. The batches after it must be replayed, including those in objects.
     ///
     /// # Errors
     /// As for a read.

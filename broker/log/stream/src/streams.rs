@@ -269,6 +269,9 @@ impl Streams {
                 Err(_) => Err(self
                     .left_over(format!("the upload to the object store did not complete within {limit:?}"))),
             };
+        if flushed.is_ok() {
+            shared.cover_all().await;
+        }
         if let Some(spool) = &shared.spool {
             let _ = timeout(CATCH_UP_LIMIT, catch_up::until_idle(shared, spool)).await;
         }

@@ -18,6 +18,7 @@ pub(crate) async fn trim(
     trims: Vec<(StreamId, u64)>,
 ) -> Result<Vec<StreamId>, TrimError> {
     let (mut ours, mut left_out) = (Vec::with_capacity(trims.len()), Vec::new());
+    let mut covered = Vec::with_capacity(trims.len());
     for (id, new_start) in trims {
         let Some(stream) = shared.streams.lock().get(&id).cloned() else {
             left_out.push(id);
@@ -28,7 +29,10 @@ pub(crate) async fn trim(
             return Err(TrimError::OutOfRange { stream: id, new_start, end });
         }
         ours.push((id, new_start));
+        covered.push((stream, new_start));
     }
+    // Deleted batches cannot be replayed, so a checkpoint must preserve their producers and transactions.
+    shared.cover(covered).await;
     for part in ours.chunks(MAX_TRIMS_PER_COMMAND / 10) {
         let mut part = part.to_vec();
         propose(shared, &mut part, &mut left_out).await?;
@@ -44,7 +48,7 @@ pub(crate) async fn trim(
 
 /// Proposes trims. A refusal names a stream that this broker does not lead. That one is removed from `part`, and the others are
 /// proposed again.
-async fn propose(
+pub(crate) async fn propose(
     shared: &Shared,
     part: &mut Vec<(StreamId, u64)>,
     left_out: &mut Vec<StreamId>,

@@ -10,7 +10,7 @@ use crate::command::{
     AdoptStore, CommitObject, ExpirePrepared, Outcome, PrepareObjects, RemoveObjects, StreamRange,
     TrimStreams,
 };
-use crate::entities::{Commit, ObjectState, RangeMeta, Share, Stream};
+use crate::entities::{Commit, ObjectState, RangeMeta, Share, Stream, StreamKind};
 use crate::features::Level;
 use crate::image::Image;
 use crate::limits::{
@@ -127,8 +127,11 @@ pub(super) fn carry_out(image: &mut Image, command: &CommitObject, deadline_ms: 
 
 /// Notes which records lie behind their partition's newest checkpoint. A checkpoint covers all records up to those of its own commit.
 fn note_replay(image: &mut Image, ranges: &[StreamRange]) {
-    let (checkpoints, records): (Vec<&StreamRange>, _) =
-        ranges.iter().partition(|range| range.replaces_older);
+    // A checkpoint that refers to earlier entries of its stream does not replace them.
+    let is_meta = |id| image.stream(id).is_some_and(|stream| stream.kind == StreamKind::Meta);
+    let (checkpoints, records): (Vec<&StreamRange>, _) = ranges
+        .iter()
+        .partition(|range| range.replaces_older || (image.level() >= Level::SCALE && is_meta(range.stream)));
     for range in records {
         if let Some(stream) = image.streams.get_mut(&range.stream) {
             stream.replay_from.get_or_insert(range.first);

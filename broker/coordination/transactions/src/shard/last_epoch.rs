@@ -61,7 +61,9 @@ fn a_retried_init_that_returned_the_last_epoch_returns_it_again() {
 #[test]
 fn a_producer_that_holds_the_reserved_epoch_cannot_reopen_an_aborted_transaction() {
     let (mut scene, producer) = at_epoch(Protocol::Two, i16::MAX);
-    scene.shard.transactions.get_mut(ID).expect("known").phase = Phase::Ongoing;
+    let mut known = scene.shard.transactions[ID].clone();
+    known.phase = Phase::Ongoing;
+    scene.shard.insert(ID.to_owned(), known);
     time_out(&mut scene, producer);
     assert_eq!(scene.join(producer, 0), Err(ProducerFenced));
     assert_eq!(scene.end(producer, true), Err(ProducerFenced));

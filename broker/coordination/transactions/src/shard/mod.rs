@@ -3,7 +3,7 @@
 mod waiting;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Bound,
     sync::Arc,
 };
@@ -30,6 +30,8 @@ const EXPIRED_AT_ONCE: usize = 1_000;
 pub(crate) struct TransactionShard {
     config: Arc<TransactionConfig>,
     transactions: BTreeMap<String, Transaction>,
+    /// The ids whose transaction is ongoing, so that the search for overdue transactions does not depend on the number of idle ids.
+    ongoing: BTreeSet<String>,
     /// Where the log ends behind the last record of a transactional id, until that is durable.
     written: VecDeque<(i64, String)>,
     /// How the coordinator itself ends transactions: by the level of `transaction.version` in force.
@@ -56,8 +58,8 @@ impl Shard for TransactionShard {
     fn replay(&mut self, record: &LogRecord, _now: Now) -> Result<Replayed, SchemaError> {
         let Some(id) = schema::decode_key(&record.key)? else { return Ok(Replayed::Unknown) };
         match &record.value {
-            Some(value) => drop(self.transactions.insert(id, schema::decode(value)?)),
-            None => drop(self.transactions.remove(&id)),
+            Some(value) => self.insert(id, schema::decode(value)?),
+            None => self.remove(&id),
         }
         Ok(Replayed::Known)
     }
@@ -115,7 +117,7 @@ impl Shard for TransactionShard {
                 while self.written.pop_front_if(|(end, _)| *end <= now.durable).is_some() {}
                 self.written.push_back((end, id.clone()));
                 let is_ending = next.phase.is_ending();
-                self.transactions.insert(id.clone(), *next);
+                self.insert(id.clone(), *next);
                 let mut effects: Vec<_> =
                     reply.map(|(to, response)| Effect::Reply { to, response }).into_iter().collect();
                 if is_ending {
@@ -132,7 +134,7 @@ impl Shard for TransactionShard {
                 reply.map(refuse).into_iter().chain(self.resume(&id, now)).collect()
             }
             (After::Expired(ids), Ok(_)) => {
-                ids.iter().for_each(|id| drop(self.transactions.remove(id)));
+                ids.iter().for_each(|id| self.remove(id));
                 Vec::new()
             }
             // They are found again.
@@ -187,6 +189,7 @@ impl TransactionShard {
         Self {
             config,
             transactions: BTreeMap::new(),
+            ongoing: BTreeSet::new(),
             written: VecDeque::new(),
             protocol: Protocol::One,
             endings: VecDeque::new(),
@@ -336,8 +339,23 @@ impl TransactionShard {
         vec![write(ending.id, next, Some((reply, Response::Noted(Ok(())))))]
     }
 
+    fn insert(&mut self, id: String, transaction: Transaction) {
+        if transaction.phase != Phase::Ongoing {
+            self.ongoing.remove(&id);
+        } else if !self.ongoing.contains(&id) {
+            self.ongoing.insert(id.clone());
+        }
+        self.transactions.insert(id, transaction);
+    }
+
+    fn remove(&mut self, id: &str) {
+        self.ongoing.remove(id);
+        self.transactions.remove(id);
+    }
+
     fn abort_overdue(&self, now: Now) -> Vec<Effect> {
-        let overdue = self.transactions.iter().filter(|(_, known)| known.is_overdue(now.wall_ms));
+        let ongoing = self.ongoing.iter().map(|id| (id, &self.transactions[id]));
+        let overdue = ongoing.filter(|(_, known)| known.is_overdue(now.wall_ms));
         let abort = |(id, known): (&String, &Transaction)| {
             tracing::info!(
                 id,

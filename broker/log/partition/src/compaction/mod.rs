@@ -128,6 +128,8 @@ impl Inner {
         }
         self.upload_overdue().await;
         let due = self.due();
+        // The deferred checkpoints of all these partitions share one upload.
+        due.iter().for_each(|(partition, dirty)| partition.stream().want_checkpoint(dirty.to));
         let context = CompactionContext {
             streams: &self.streams,
             pace: &self.compaction.pace,

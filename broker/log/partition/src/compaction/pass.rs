@@ -14,8 +14,6 @@ use super::filter::{Aborts, Filter, Output};
 use super::gauges::Gauges;
 use super::keys::Keys;
 use super::pace::Pace;
-use crate::checkpoint::Checkpoint;
-use crate::error::OpenError;
 use crate::partition::{Partition, kafka_offset, stream_offset};
 
 /// Bytes that are held to find out whether ranges lose anything. With more they are written again in any case.
@@ -43,7 +41,7 @@ pub(super) enum CompactionError {
     #[error("could not read the batch at offset {offset}: {error}")]
     Batch { offset: u64, error: BatchError },
     #[error("could not read the partition's checkpoint: {0}")]
-    Checkpoint(#[from] OpenError),
+    Checkpoint(#[from] crate::error::ReadError),
     #[error(transparent)]
     Rewrite(#[from] RewriteError),
     #[error("the partition's objects were replaced {TRIES} times while compaction was reading them")]
@@ -71,7 +69,7 @@ pub(super) async fn compact(
     dirty: &DirtyRange,
     context: &CompactionContext<'_>,
 ) -> Result<CompactionOutcome, CompactionError> {
-    let (cut, stored_aborts) = stored_checkpoint(partition).await?;
+    let (cut, stored_aborts) = stored_checkpoint(partition, dirty.to).await?;
     // What follows the checkpoint is replayed when the partition is opened, and has to be as it was written.
     let to = dirty.to.min(cut);
     let (mut from, mut left_out) = (dirty.from, 0);
@@ -103,12 +101,9 @@ pub(super) async fn compact(
 }
 
 /// The offset of the newest stored checkpoint, and its aborted transactions. Before that offset, later checkpoints list no others.
-async fn stored_checkpoint(partition: &Partition) -> Result<(u64, Aborts), CompactionError> {
-    let Checkpoint { cut, aborted, .. } = match partition.stream().load_checkpoint().await? {
-        Some(bytes) => Checkpoint::decode(&bytes)?,
-        None => Checkpoint::default(),
-    };
-    Ok((stream_offset(cut), Aborts::new(aborted.between(partition.log_start_offset(), cut))))
+async fn stored_checkpoint(partition: &Partition, wanted: u64) -> Result<(u64, Aborts), CompactionError> {
+    let (cut, aborted) = partition.stored_aborted(wanted).await?;
+    Ok((cut, Aborts::new(aborted)))
 }
 
 /// The newest offsets of the keys from `from` on, and how far they go: to `to`, or to the first key for which there is no room.
@@ -123,7 +118,7 @@ async fn read_keys(
     let (mut next, mut failed) = (from, 0);
     while next < to {
         let Some(mut scan) = partition.stream().scan(next, to).await? else { break };
-        let aborts = aborts(partition, &scan);
+        let aborts = aborts(partition, &scan).await?;
         loop {
             let batches = match portion(partition, dirty, &mut scan, context).await {
                 Ok(Some(batches)) => batches,
@@ -217,7 +212,7 @@ async fn try_rewrite(
     mut scan: Scan,
     context: &CompactionContext<'_>,
 ) -> Result<Option<(Filter, u64)>, CompactionError> {
-    filter.aborts = aborts(partition, &scan);
+    filter.aborts = aborts(partition, &scan).await?;
     let mut fill = GapFiller::new(scan.first());
     let (mut held, mut held_bytes) = (Vec::new(), 0);
     let (mut new, mut is_changed, mut gone) = (None, false, 0);
@@ -302,6 +297,6 @@ fn check_allowed(partition: &Partition, dirty: &DirtyRange) -> Result<(), Compac
 }
 
 /// The aborted transactions that have a part in what is read.
-fn aborts(partition: &Partition, scan: &Scan) -> Aborts {
-    Aborts::new(partition.aborted(kafka_offset(scan.first()), kafka_offset(scan.end())))
+async fn aborts(partition: &Partition, scan: &Scan) -> Result<Aborts, CompactionError> {
+    Ok(Aborts::new(partition.aborted(kafka_offset(scan.first()), kafka_offset(scan.end())).await?))
 }

@@ -49,12 +49,12 @@ async fn a_marker_stays_while_the_stored_checkpoint_lists_its_transaction() {
         machine.hand.advance(advance_ms);
         assert_eq!(node.partitions.apply_compaction().await, 1);
     }
-    assert_eq!(partition.aborted(0, 4), [], "the leader has forgotten the transaction");
+    assert_eq!(partition.aborted(0, 4).await.unwrap(), [], "the leader has forgotten the transaction");
     drop(partition);
     machine.kill(node).await;
     let node = machine.start_with(config).await;
     let partition = node.get("t");
-    assert_eq!(partition.aborted(0, 4).len(), 1, "the checkpoint has not");
+    assert_eq!(partition.aborted(0, 4).await.unwrap().len(), 1, "the checkpoint has not");
     let first = partition.read(&ReadRequest::new(0, 1)).await.unwrap();
     let first = BatchHeader::parse(&first.records[0]).unwrap();
     assert!(first.is_control() && first.base_offset == 1, "the abort marker is missing: {first:?}");
@@ -81,7 +81,7 @@ async fn a_missing_marker_neither_hides_committed_records_nor_shows_aborted_ones
         machine.kill(node).await;
         let node = machine.start().await;
         let partition = node.get("t");
-        assert_eq!((partition.aborted(0, 4).len(), markers(&partition).await), (1, vec![3]));
+        assert_eq!((partition.aborted(0, 4).await.unwrap().len(), markers(&partition).await), (1, vec![3]));
         for (from, max_bytes) in [(0, 1), (0, 1 << 20), (1, 1), (1, 1 << 20)] {
             let read = consume_committed(&partition, from, max_bytes).await;
             assert_eq!(read, (vec!["committed".to_owned()], 4), "{erased:?} erased, from {from}");

@@ -6,6 +6,7 @@ mod abort_markers;
 mod acks;
 mod append;
 mod batches;
+mod checkpoints;
 mod compaction;
 mod deaths;
 mod durable_in_store;

@@ -9,6 +9,7 @@
 //!
 //! These caches have memory of their own, so that a consumer that reads the whole history does not evict recent batches.
 
+mod attachments;
 mod blocks;
 mod gaps;
 mod indexes;

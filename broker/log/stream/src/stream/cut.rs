@@ -2,13 +2,20 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use aquifer_types::StreamId;
 
-use super::{Log, StreamInner};
+use super::coverage::Coverage;
+use super::{CheckpointReply, CheckpointRequest, Log, NewCheckpoint, StreamInner};
 use crate::Batch;
 
-/// A stream's part of an upload: batches, and a checkpoint of the partition's state at their end.
+/// A checkpoint is required when a replay would have to read more ranges than this. Merges normally keep their number far lower.
+const MAX_REPLAYED_RANGES: usize = 512;
+/// The replayed ranges are counted once in this many cuts.
+const COUNT_RANGES_EVERY: u32 = 64;
+
+/// A stream's part of an upload: batches, and possibly a checkpoint of the partition's state at their end.
 #[derive(Debug)]
 pub(crate) struct Cut {
     pub(crate) stream: Arc<StreamInner>,
@@ -18,35 +25,89 @@ pub(crate) struct Cut {
     pub(crate) begin: u64,
     /// Everything before this offset belongs to this upload or an earlier one.
     pub(crate) end: u64,
-    pub(crate) checkpoint: Option<(StreamId, Batch)>,
+    pub(crate) checkpoint: Option<CutCheckpoint>,
+    /// Set if the owner has deferred the checkpoint: see [`CheckpointReply::Defer`].
+    pub(crate) idle_limit: Option<Duration>,
+    /// The coverage before this cut.
+    before: Coverage,
+}
+
+/// The entries that a cut adds to the meta stream.
+#[derive(Debug)]
+pub(crate) struct CutCheckpoint {
+    pub(crate) meta: StreamId,
+    /// The attachments, followed by the checkpoint.
+    pub(crate) entries: Vec<Batch>,
+    /// The oldest entry of an earlier upload that the checkpoint refers to.
+    pub(crate) keeps_from: Option<u64>,
+}
+
+impl CutCheckpoint {
+    fn new(meta: StreamId, first_entry: u64, checkpoint: NewCheckpoint) -> Self {
+        let NewCheckpoint { attachments, state, oldest_entry } = checkpoint;
+        let entries = (first_entry..).zip(attachments.into_iter().chain([state])).map(|(first, payload)| {
+            Batch { first, end: first + 1, records: 1, max_timestamp_ms: -1, payload: payload.into() }
+        });
+        Self {
+            meta,
+            entries: entries.collect(),
+            keeps_from: oldest_entry.filter(|entry| *entry < first_entry),
+        }
+    }
+
+    /// The entry number after the checkpoint.
+    pub(crate) fn end_entry(&self) -> u64 {
+        self.entries[self.entries.len() - 1].end
+    }
 }
 
 impl StreamInner {
     /// Cuts the stream for an upload. `None` if there are no new batches, unless the checkpoint is to be `renew`ed, and if no partition
-    /// is attached that gives a checkpoint.
+    /// is attached.
     pub(crate) fn cut(self: &Arc<Self>, renew: bool) -> Option<Cut> {
-        {
+        let (coverage, next_entry) = {
             let log = self.log.lock();
             if log.cache.cut_end() == log.cache.end() && !renew {
                 return None;
             }
+            (log.coverage, log.meta_next)
+        };
+        let (owner, meta) = (self.owner()?, self.meta()?);
+        let mut required = renew || self.needs_checkpoint(&coverage);
+        loop {
+            // Without the lock of this stream: the partition takes its own, and holds that one while it appends.
+            let (end, reply) = owner.checkpoint(CheckpointRequest { required, next_entry });
+            let mut log = self.log.lock();
+            let nothing_new = end == log.cache.cut_end() && !renew;
+            if self.removed.load(Ordering::Acquire) || end < log.cache.cut_end() || nothing_new {
+                return None;
+            }
+            match reply {
+                CheckpointReply::Write(checkpoint) => {
+                    let checkpoint = CutCheckpoint::new(meta, next_entry, checkpoint);
+                    return Some(self.take(&mut log, end, Some(checkpoint)));
+                }
+                // A trim has begun during the call, and relies on this cut's checkpoint.
+                CheckpointReply::Defer { .. } if !required && log.coverage.is_wanted() => required = true,
+                CheckpointReply::Defer { idle_limit } => {
+                    return Some(Cut { idle_limit: Some(idle_limit), ..self.take(&mut log, end, None) });
+                }
+            }
         }
-        let owner = self.owner()?;
-        // Without the lock of this stream: the partition takes its own, and holds that one while it appends.
-        let (cut, checkpoint) = owner.checkpoint();
-        let meta = *self.meta.get()?;
-        let mut log = self.log.lock();
-        let nothing_new = cut == log.cache.cut_end() && !renew;
-        if self.removed.load(Ordering::Acquire) || cut < log.cache.cut_end() || nothing_new {
-            return None;
-        }
-        let checkpoint = checkpoint.map(|payload| {
-            let first = log.meta_next;
-            log.meta_next += 1;
-            let payload = payload.into();
-            (meta, Batch { first, end: first + 1, records: 1, max_timestamp_ms: -1, payload })
-        });
-        Some(self.take(&mut log, cut, checkpoint))
+    }
+
+    /// Whether the next cut must have a checkpoint, however few batches it has.
+    fn needs_checkpoint(&self, coverage: &Coverage) -> bool {
+        let has_many_ranges = || {
+            let image = self.shared.metadata.image();
+            image.ranges(self.data, coverage.cut).nth(MAX_REPLAYED_RANGES).is_some()
+        };
+        coverage.is_wanted()
+            || self.start() > coverage.cut
+            || self.shared.closed.load(Ordering::Acquire)
+            // A spooled object cannot leave the spool while it has batches that no checkpoint covers.
+            || (self.shared.outage.is_on() && self.shared.can_park())
+            || ((coverage.deferrals + 1).is_multiple_of(COUNT_RANGES_EVERY) && has_many_ranges())
     }
 
     /// Cuts at the last durable batch, without a checkpoint: the next leader replays what follows the last checkpoint. `None` without an
@@ -58,12 +119,25 @@ impl StreamInner {
         (is_new && self.meta().is_some() && self.owner().is_some()).then(|| self.take(&mut log, end, None))
     }
 
-    fn take(self: &Arc<Self>, log: &mut Log, end: u64, checkpoint: Option<(StreamId, Batch)>) -> Cut {
-        let begin = log.cache.cut_end();
+    fn take(self: &Arc<Self>, log: &mut Log, end: u64, checkpoint: Option<CutCheckpoint>) -> Cut {
+        let (begin, before) = (log.cache.cut_end(), log.coverage);
+        log.coverage = match &checkpoint {
+            Some(checkpoint) => {
+                log.meta_next = checkpoint.end_entry();
+                Coverage { cut: end, deferrals: 0, ..before }
+            }
+            None => Coverage { deferred_end: end, deferrals: before.deferrals.saturating_add(1), ..before },
+        };
         let batches = log.cache.cut(end);
         let bytes = batches.iter().map(|batch| batch.payload.len() as u64).sum();
         self.shared.gauges.uncut_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        Cut { stream: Arc::clone(self), batches, bytes, begin, end, checkpoint }
+        Cut { stream: Arc::clone(self), batches, bytes, begin, end, checkpoint, idle_limit: None, before }
+    }
+
+    /// Notes the commit of a checkpoint at offset `end`. Returns the result of [`super::StreamOwner::checkpoint_committed`].
+    pub(crate) fn checkpoint_committed(&self, end: u64, end_entry: u64) -> Vec<u64> {
+        self.log.lock().coverage.committed = end;
+        self.owner().map(|owner| owner.checkpoint_committed(end_entry)).unwrap_or_default()
     }
 
     /// Cancels the stream's last cut.
@@ -73,9 +147,11 @@ impl StreamInner {
             return;
         }
         log.cache.cancel_cut(cut.begin);
-        if let Some((_, checkpoint)) = &cut.checkpoint {
-            log.meta_next = checkpoint.first;
+        if let Some(checkpoint) = &cut.checkpoint {
+            log.meta_next = checkpoint.entries[0].first;
         }
+        let Coverage { committed, wanted, .. } = log.coverage;
+        log.coverage = Coverage { committed, wanted, ..cut.before };
         self.shared.gauges.uncut_bytes.fetch_add(cut.bytes, Ordering::Relaxed);
     }
 }

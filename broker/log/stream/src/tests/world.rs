@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::{
-    AppendError, Batch, Description, Lsn, Mirroring, OpenError, ReadError, ReadRequest, Stream, StreamOwner,
-    Streams, StreamsConfig, StreamsParts,
+    AppendError, Batch, CheckpointReply, CheckpointRequest, Description, Lsn, Mirroring, NewCheckpoint,
+    OpenError, ReadError, ReadRequest, Stream, StreamOwner, Streams, StreamsConfig, StreamsParts,
 };
 
 const NODE: NodeId = NodeId(1);
@@ -299,9 +299,10 @@ pub(super) struct Owner {
 }
 
 impl StreamOwner for Owner {
-    fn checkpoint(&self) -> (u64, Option<Bytes>) {
+    fn checkpoint(&self, _: CheckpointRequest) -> (u64, CheckpointReply) {
         let sum = self.sum.lock();
-        (self.stream.end(), Some(Bytes::copy_from_slice(&sum.to_le_bytes())))
+        let state = Bytes::copy_from_slice(&sum.to_le_bytes());
+        (self.stream.end(), CheckpointReply::Write(NewCheckpoint { state, ..NewCheckpoint::default() }))
     }
 
     fn high_watermark_advanced(&self, end: u64) {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_client::ProposeError;
-use aquifer_image::{CommitObject, Outcome, PrepareObjects, Rejection};
+use aquifer_image::{CommitObject, Outcome, PrepareObjects, Rejection, StreamRange};
 use aquifer_objects::{Effect, ErrorKind};
 use aquifer_runtime::Backoff;
 use aquifer_types::{ObjectId, StreamId};
@@ -72,19 +72,34 @@ impl Job {
         let mut cuts: Vec<_> = self.cuts.iter().collect();
         cuts.sort_unstable_by_key(|cut| cut.stream.data);
         let mut checkpoints: Vec<_> = self.cuts.iter().filter_map(|cut| cut.checkpoint.as_ref()).collect();
-        checkpoints.sort_unstable_by_key(|(meta, _)| *meta);
+        checkpoints.sort_unstable_by_key(|checkpoint| checkpoint.meta);
         let data = cuts.into_iter().flat_map(|cut| {
             cut.batches.iter().map(|batch| (StreamKind::Data, cut.stream.data.get(), batch.clone()))
         });
-        let meta = checkpoints.into_iter().map(|(meta, batch)| (StreamKind::Meta, meta.get(), batch.clone()));
+        let meta = checkpoints.into_iter().flat_map(|checkpoint| {
+            checkpoint.entries.iter().map(|batch| (StreamKind::Meta, checkpoint.meta.get(), batch.clone()))
+        });
         data.chain(meta).collect()
+    }
+
+    /// The ranges of the job's object for its commit. A checkpoint that refers to earlier entries does not replace them.
+    fn ranges(&self, written: &WrittenObject) -> Vec<StreamRange> {
+        let checkpoints = self.cuts.iter().filter_map(|cut| cut.checkpoint.as_ref());
+        let keeping: HashSet<_> =
+            checkpoints.filter(|it| it.keeps_from.is_some()).map(|it| it.meta).collect();
+        let mut ranges = commit_ranges(&written.ranges);
+        for range in &mut ranges {
+            range.replaces_older &= !keeping.contains(&range.stream);
+        }
+        ranges
     }
 
     /// Removes cuts of this stream that only renew a checkpoint: the partition was handed over meanwhile, with all of its records. False if
     /// the stream has batches, which this broker alone has.
     fn leave_out(&mut self, stream: StreamId) -> bool {
         let of_stream = |cut: &Cut| {
-            cut.stream.data == stream || cut.checkpoint.as_ref().is_some_and(|(meta, _)| *meta == stream)
+            cut.stream.data == stream
+                || cut.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.meta == stream)
         };
         let before = self.cuts.len();
         self.cuts.retain(|cut| !(of_stream(cut) && cut.batches.is_empty()));
@@ -99,6 +114,8 @@ pub(crate) struct CompletedUpload {
     pub(crate) gone: HashSet<StreamId>,
     /// Size of the object, if there was anything to upload.
     pub(crate) object_bytes: Option<u64>,
+    /// Whether the object is in the spool.
+    pub(crate) is_parked: bool,
 }
 
 /// Performs a job whose batches are durable. `turn` resolves when the job before it has committed, `committed` does so for the next one.
@@ -110,15 +127,17 @@ pub(crate) async fn run(
 ) -> Result<CompletedUpload, UploadError> {
     let mut turn = turn;
     let mut backoff = UploadBackoff::default();
-    let (gone, object_bytes) = loop {
+    let (gone, object_bytes, is_parked) = loop {
         if job.cuts.is_empty() {
             wait_for(&mut turn).await;
-            break (HashSet::new(), None);
+            break (HashSet::new(), None, false);
         }
         let (object, written) = store_object(&shared, &job, &mut backoff).await?;
         wait_for(&mut turn).await;
-        match commit(&shared, object, &written).await? {
-            Committed::Yes { gone } => break (gone, Some(written.object_bytes)),
+        match commit(&shared, object, &written, job.ranges(&written)).await? {
+            Committed::Yes { gone } => {
+                break (gone, Some(written.object_bytes), shared.metadata.image().parked(object).is_some());
+            }
             Committed::GivenUp => {
                 warn!(%object, "the object expired before it was committed; uploading it again");
                 backoff.after_failure(&shared).await;
@@ -134,7 +153,7 @@ pub(crate) async fn run(
     fault!(shared, Committed);
     // The receiver is gone if this was the last job.
     let _ = committed.send(());
-    Ok(CompletedUpload { job, gone, object_bytes })
+    Ok(CompletedUpload { job, gone, object_bytes, is_parked })
 }
 
 /// The result of a commit.
@@ -259,8 +278,8 @@ async fn commit(
     shared: &Shared,
     object: ObjectId,
     written: &WrittenObject,
+    ranges: Vec<StreamRange>,
 ) -> Result<Committed, UploadError> {
-    let ranges = commit_ranges(&written.ranges);
     let mut backoff = UploadBackoff::default();
     loop {
         let command = CommitObject {

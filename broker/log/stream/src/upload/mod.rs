@@ -1,7 +1,7 @@
 //! The uploader: writes durable batches to the object store, then trims the WAL.
 //!
 //! ```text
-//!   dirty streams ── cut at each owner's checkpoint ──> jobs (a few, in order) ── once durable ──> in flight
+//!   dirty streams ── cut at each owner's log end ─────> jobs (a few, in order) ── once durable ──> in flight
 //!      each job:  PrepareObjects ─> PUT, or park ─> wait for its turn ─> CommitObject
 //!      in order:  log caches learn what is offloaded ─> WAL trimmed below the oldest that is not
 //! ```
@@ -12,6 +12,7 @@
 //! Several PUTs are in flight at once. They are committed in order, as each range must continue its stream. One task owns all of this,
 //! and appends only update counters and wake it.
 
+mod checkpoints;
 mod job;
 mod put;
 
@@ -29,6 +30,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tracing::info;
 
+use self::checkpoints::{Cleanup, Deadlines};
 use self::job::{CompletedUpload, Job};
 pub(crate) use self::job::{UploadError, prepare_object};
 pub(crate) use self::put::{
@@ -82,6 +84,7 @@ pub(crate) struct Uploader {
     /// The time of the next cut, after one that gave nothing, as no partitions are attached to the streams.
     not_before: Instant,
     flushes_cut: u64,
+    deadlines: Deadlines,
 }
 
 impl Uploader {
@@ -98,6 +101,7 @@ impl Uploader {
             waiting_since: None,
             not_before: Instant::now(),
             flushes_cut: 0,
+            deadlines: Deadlines::default(),
         }
     }
 
@@ -145,6 +149,7 @@ impl Uploader {
                 Some(done) = self.in_flight.next(), if !self.in_flight.is_empty() => self.finished(done?),
                 durable = durable => durable?,
                 () = self.shared.signals.wake.notified() => {}
+                () = self.shared.signals.renewal.notified() => self.deadlines.renew_soon(Instant::now()),
                 () = sleep_until(wake_at.unwrap_or(now)), if wake_at.is_some() => {}
             }
         }
@@ -181,7 +186,9 @@ impl Uploader {
     /// Whether an upload should begin now.
     fn is_due(&mut self, now: Instant) -> bool {
         let shared = &self.shared;
-        if shared.signals.flush_asked.load(Ordering::Acquire) > self.flushes_cut {
+        if shared.signals.flush_asked.load(Ordering::Acquire) > self.flushes_cut
+            || self.deadlines.take_due(shared, now)
+        {
             return true;
         }
         let uncut = shared.gauges.uncut_bytes.load(Ordering::Relaxed);
@@ -211,7 +218,7 @@ impl Uploader {
             || !self.queued.is_empty()
             || self.shared.gauges.wal_percent.load(Ordering::Relaxed) >= BUSY_PERCENT;
         let look = busy.then(|| now + CHECK_INTERVAL);
-        [age, look, self.trims.next_due()].into_iter().flatten().min()
+        [age, look, self.trims.next_due(), self.deadlines.next().filter(|_| free)].into_iter().flatten().min()
     }
 
     /// Updates the WAL's filling, and trims offloaded parts that are due.
@@ -246,7 +253,10 @@ impl Uploader {
         let flush = shared.signals.flush_asked.load(Ordering::Acquire);
         let mut streams = shared.dirty.lock().clone();
         let renewing = std::mem::take(&mut *shared.renewing.lock());
-        streams.extend(renewing.iter().map(|(id, stream)| (*id, Arc::clone(stream))));
+        for (id, stream) in &renewing {
+            // A stream that was released and opened again must not be hidden by its former state.
+            streams.entry(*id).or_insert_with(|| Arc::clone(stream));
+        }
         let cut = |stream: &Arc<StreamInner>| stream.cut(renewing.contains_key(&stream.data));
         let (mut jobs, mut job) = pack(&shared, streams.into_values(), cut).await;
         self.waiting_since = None;
@@ -283,7 +293,8 @@ impl Uploader {
             for cut in job.cuts.iter().rev() {
                 cut.stream.cancel_cut(cut);
                 // The next full cut adds the checkpoint that is missing now.
-                shared.renewing.lock().insert(cut.stream.data, Arc::clone(&cut.stream));
+                cut.stream.renew_with_next_upload();
+                self.deadlines.renew_soon(Instant::now());
             }
         }
         let streams = shared.dirty.lock().clone();
@@ -303,13 +314,21 @@ impl Uploader {
             gauges.objects_committed.fetch_add(1, Ordering::Relaxed);
             gauges.object_bytes_committed.fetch_add(object_bytes, Ordering::Relaxed);
         }
+        let (now, mut cleanup) = (Instant::now(), Cleanup::default());
         for cut in &done.job.cuts {
+            self.deadlines.set_idle(cut.stream.data, cut.idle_limit.map(|limit| now + limit));
             if done.gone.contains(&cut.stream.data) {
                 cut.stream.remove();
-            } else {
-                cut.stream.offloaded(cut.end);
+                continue;
+            }
+            cut.stream.offloaded(cut.end);
+            cleanup.committed(&self.shared, cut);
+            // The object stays in the spool until a checkpoint covers its batches.
+            if done.is_parked && cut.checkpoint.is_none() && cut.stream.want_checkpoint(cut.end) {
+                self.deadlines.renew_soon(now);
             }
         }
+        cleanup.start(&self.shared);
         self.update_trim_point(done.job.bytes);
         self.shared.evict();
         if let Some(flush) = done.job.flush {

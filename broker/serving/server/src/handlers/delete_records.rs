@@ -11,15 +11,23 @@ use crate::dispatch::{Answer, Call};
 use crate::errors::{ApiError, NONE};
 use crate::view;
 
+/// The number of partitions that are trimmed concurrently. A trim may wait for a checkpoint, and concurrent trims share that upload.
+const DELETIONS_IN_FLIGHT: usize = 128;
+
 pub(super) fn handle(call: Call) -> Answer {
     call.later(|call, request: DeleteRecordsRequest| async move {
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
-            for asked in topic.partitions {
+            let mut results = Vec::with_capacity(topic.partitions.len());
+            for some in topic.partitions.chunks(DELETIONS_IN_FLIGHT) {
+                let deletions =
+                    some.iter().map(|it| delete(&call, &topic.name, it.partition_index, it.offset));
+                results.extend(futures::future::join_all(deletions).await);
+            }
+            for (asked, deleted) in topic.partitions.into_iter().zip(results) {
                 let result =
                     DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
-                let deleted = delete(&call, &topic.name, asked.partition_index, asked.offset).await;
                 let code = deleted.as_ref().map_or_else(|failure| failure.code, |_| NONE);
                 call.audit(code, || {
                     let partition = format!("partition:{}-{}", &*topic.name.0, asked.partition_index);

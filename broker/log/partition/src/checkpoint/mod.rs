@@ -5,18 +5,26 @@
 //!
 //! Version 2 has transactions. It is written only where there are some, so that a release without them reads all else, and refuses what it
 //! would misread.
+//!
+//! Version 3 is written from `Level::SCALE` on. Its body is [`compact`], and it refers to old aborted transactions instead of listing them.
+
+mod compact;
+mod policy;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::policy::Budget;
 use crate::aborted::Aborted;
 use crate::epochs::Epochs;
 use crate::error::OpenError;
 use crate::producers::Producers;
+use crate::varint::{Reader, Writer};
 
 const VERSION: u8 = 1;
 /// The same with transactions.
 const TRANSACTIONAL_VERSION: u8 = 2;
+const COMPACT_VERSION: u8 = 3;
 
 /// What a replay starts from.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +46,14 @@ impl Checkpoint {
         if plain { VERSION } else { TRANSACTIONAL_VERSION }
     }
 
+    /// Encodes version 3. The chunks of aborted transactions must have been attached.
+    pub(crate) fn encode_compact(&self) -> Bytes {
+        let mut out = Writer(vec![COMPACT_VERSION]);
+        compact::write(&mut out, self);
+        out.finish()
+    }
+
+    /// Encodes version 1 or 2.
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u8(self.version());
@@ -54,8 +70,11 @@ impl Checkpoint {
             Some((&(VERSION | TRANSACTIONAL_VERSION), body)) => {
                 rmp_serde::from_slice(body).map_err(|error| unreadable(error.to_string()))
             }
+            Some((&COMPACT_VERSION, body)) => {
+                compact::read(Reader(body)).map_err(|error| unreadable(error.to_string()))
+            }
             Some((&version, _)) => Err(unreadable(format!(
-                "the checkpoint has format version {version}, but this release supports versions up to {TRANSACTIONAL_VERSION}; run the release that wrote it"
+                "the checkpoint has format version {version}, but this release supports versions up to {COMPACT_VERSION}; run the release that wrote it"
             ))),
         }
     }
@@ -65,7 +84,8 @@ impl Checkpoint {
 mod tests {
     use super::*;
     use crate::aborted::AbortedTransaction;
-    use aquifer_record::{BatchBuilder, BatchHeader, Compression, NewRecord};
+    use crate::verification::VerificationGuard;
+    use aquifer_record::{BatchBuilder, BatchHeader, Compression, EndMarker, NewRecord};
 
     fn sample() -> Checkpoint {
         let mut checkpoint = Checkpoint { cut: 7, ..Checkpoint::default() };
@@ -108,13 +128,60 @@ mod tests {
         let header = BatchHeader { base_offset: 6, ..BatchHeader::parse(&builder.build()).unwrap() };
         checkpoint.producers.record(&header, 99);
         let aborted = AbortedTransaction { producer_id: 8, first_offset: 2, last_offset: 5 };
-        checkpoint.aborted.push(aborted, None);
+        checkpoint.aborted.push(aborted);
         let encoded = checkpoint.encode();
         let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, TRANSACTIONAL_GOLDEN);
         let decoded = Checkpoint::decode(&encoded).unwrap();
         assert_eq!(decoded.producers, checkpoint.producers);
-        assert_eq!(decoded.aborted.between(0, 9), [aborted]);
+        assert_eq!(decoded.aborted.select(0, 9).in_memory().unwrap(), [aborted]);
+    }
+
+    /// The state after `producers` producers have taken turns to write five batches each.
+    fn busy(producers: i64, first_sequence: i32) -> Checkpoint {
+        let mut checkpoint = sample();
+        for turn in 0..5 {
+            for id in 1_000..1_000 + producers {
+                let sequence = first_sequence.wrapping_add(turn) & i32::MAX;
+                let now_ms = 1_700_000_000_000 + 30 * checkpoint.cut;
+                let mut builder = BatchBuilder::new(Compression::None).producer(id, 0, sequence);
+                builder.push(NewRecord { timestamp_ms: now_ms, ..NewRecord::default() });
+                let header = BatchHeader::parse(&builder.build()).unwrap();
+                checkpoint.producers.record(&BatchHeader { base_offset: checkpoint.cut, ..header }, now_ms);
+                checkpoint.cut += 1;
+            }
+        }
+        checkpoint
+    }
+
+    #[test]
+    fn version_three_stays_as_it_is() {
+        let mut checkpoint = Checkpoint { gap_ms: Some(4), ..sample() };
+        for (producer_id, first_offset, last_offset) in [(8, 1, 2), (7, 0, 3), (8, 4, 5)] {
+            checkpoint.aborted.push(AbortedTransaction { producer_id, first_offset, last_offset });
+        }
+        checkpoint.aborted.form_chunks(2);
+        assert_eq!(checkpoint.aborted.attach(6).payloads, [[4, 16, 4, 2, 1, 2, 6].as_slice()]);
+        let hex: String = checkpoint.encode_compact().iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex, "030e0208040000060a021204c6010002000dde11020c0404020e02100a02");
+    }
+
+    #[test]
+    fn version_three_round_trips_at_a_tenth_of_the_size_and_rejects_truncation() {
+        for first_sequence in [0, 77_000, i32::MAX - 2] {
+            let mut checkpoint = busy(100, first_sequence);
+            let marker =
+                EndMarker { producer_id: 1_000, producer_epoch: 1, coordinator_epoch: 3, commit: true };
+            checkpoint.producers.end(&marker, VerificationGuard::default(), 5);
+            let mut builder = BatchBuilder::new(Compression::None).producer(1_000, 1, 0).transactional();
+            builder.push(NewRecord::default());
+            checkpoint.producers.record(&BatchHeader::parse(&builder.build()).unwrap(), 6);
+            let encoded = checkpoint.encode_compact();
+            assert_eq!(Checkpoint::decode(&encoded).unwrap(), checkpoint);
+            assert!(encoded.len() * 10 < checkpoint.encode().len(), "{} bytes", encoded.len());
+        }
+        let encoded = busy(2, 9).encode_compact();
+        assert!((0..encoded.len()).all(|length| Checkpoint::decode(&encoded[..length]).is_err()));
     }
 
     #[test]

@@ -1,0 +1,56 @@
+//! Reads attachments of checkpoints. They share the block cache with records.
+
+use aquifer_types::StreamId;
+use bytes::Bytes;
+
+use super::RangeLocation;
+use super::indexes::index;
+use crate::stream::StreamInner;
+use crate::{ReadError, Stream};
+
+/// How often a read is tried, because a merge may move the attachment while it runs.
+const ATTEMPTS: usize = 3;
+
+impl StreamInner {
+    /// See [`Stream::load_attachment`].
+    pub(crate) async fn load_attachment(
+        &self,
+        meta: StreamId,
+        entry: u64,
+    ) -> Result<Option<Bytes>, ReadError> {
+        for _ in 1..ATTEMPTS {
+            match self.read_attachment(meta, entry).await {
+                Err(ReadError::Missing { .. }) => {}
+                result => return result,
+            }
+        }
+        self.read_attachment(meta, entry).await
+    }
+
+    async fn read_attachment(&self, meta: StreamId, entry: u64) -> Result<Option<Bytes>, ReadError> {
+        let image = self.shared.metadata.image();
+        let (start, end) =
+            image.stream(meta).map(|it| (it.start, it.end)).ok_or(ReadError::Closed(self.data))?;
+        let Some(range) = image.range_at(meta, entry) else {
+            let reason = format!("a newer checkpoint has replaced entry {entry} of stream {meta}");
+            return Err(ReadError::Store { stream: self.data, reason });
+        };
+        let hole = || ReadError::Hole { stream: meta, offset: entry, start, end };
+        let place = RangeLocation::of(&image, range).ok_or_else(hole)?;
+        let index = index(&self.shared, &place).await?;
+        let number = index.block_at(meta.get(), entry).ok_or_else(hole)?;
+        let block = self.block_of(&place, &index, number).await?;
+        let batch = block.batches.iter().find(|batch| entry < batch.end).ok_or_else(hole)?;
+        Ok(Some(Bytes::from(batch.payload.clone())).filter(|payload| !payload.is_empty()))
+    }
+}
+
+impl Stream {
+    /// Reads an attachment of a committed checkpoint. `None` if it was in a spool whose loss an operator has accepted.
+    ///
+    /// # Errors
+    /// As for a read. [`ReadError::Store`] also if a newer checkpoint has deleted or rewritten the attachment.
+    pub async fn load_attachment(&self, entry: u64) -> Result<Option<Bytes>, ReadError> {
+        self.0.load_attachment(self.meta_id(), entry).await
+    }
+}
