@@ -57,6 +57,11 @@ impl RefusedBatches {
         self.0.remove(&producer_id);
     }
 
+    /// The time of the oldest entry.
+    pub(crate) fn oldest_ms(&self) -> Option<i64> {
+        self.0.values().map(|refused| refused.at_ms).min()
+    }
+
     /// Drops entries that are older than `expiration_ms`.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.0.retain(|_, refused| now_ms.saturating_sub(refused.at_ms) < expiration_ms);

@@ -263,8 +263,11 @@ impl Inner {
         let options = ConfigSources::new(&image, self.config.node, &self.config.options, None);
         // What is stored was checked when it was set.
         let producers = ProducerConfig::read(&options).unwrap_or_default();
-        for partition in self.open() {
-            partition.expire_producers(now_ms, producers.id_expiration_ms);
+        let due = self.expiry.lock().due(now_ms.saturating_sub(producers.id_expiration_ms));
+        for key in due {
+            let Some(partition) = self.opened(key) else { continue };
+            let oldest_ms = partition.state().expire_producers(now_ms, producers.id_expiration_ms);
+            self.expiry.lock().advance(key, oldest_ms);
         }
     }
 }

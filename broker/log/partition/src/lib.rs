@@ -30,6 +30,7 @@ mod checkpoint;
 mod compaction;
 mod epochs;
 mod error;
+mod expiry;
 mod first_batch;
 mod follow;
 mod gaps;

@@ -526,10 +526,6 @@ impl Partition {
         }
     }
 
-    pub(crate) fn expire_producers(&self, now_ms: i64, expiration_ms: i64) {
-        self.state().expire_producers(now_ms, expiration_ms);
-    }
-
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::compaction::{Compaction, CompactionStats};
 use crate::config::{BrokerOptions, ConfigSources, TopicConfig};
 use crate::error::{LookupError, OpenError};
+use crate::expiry::ExpirySchedule;
 use crate::first_batch::DeletedTopics;
 use crate::lead::LeadershipCheck;
 use crate::partition::{Partition, PartitionId};
@@ -103,6 +104,7 @@ pub(crate) struct Inner {
     pub(crate) holding: AtomicBool,
     refusals: Mutex<RecentRejections>,
     deleted_topics: Mutex<DeletedTopics>,
+    pub(crate) expiry: Mutex<ExpirySchedule>,
     pub(crate) compaction: Compaction,
     pub(crate) shared: Arc<Shared>,
 }
@@ -156,6 +158,7 @@ impl Partitions {
             unopened: AtomicUsize::new(0),
             followed: AtomicU64::new(0),
             deleted_topics: Mutex::default(),
+            expiry: Mutex::default(),
             holding: AtomicBool::new(false),
             refusals: Mutex::default(),
             compaction: Compaction::default(),
@@ -329,6 +332,8 @@ impl Inner {
     /// Puts a partition where it is looked up, or takes it away; what was there.
     fn set(&self, slots: &mut HashMap<Key, Slot>, key: Key, slot: Option<Slot>) -> Option<Slot> {
         let waits = |slot: Option<&Slot>| slot.is_some_and(|slot| !slot.is_open());
+        // A partition that has just opened may have producers of any age.
+        self.expiry.lock().set(key, slot.as_ref().is_some_and(Slot::is_open).then_some(i64::MIN));
         let old = match slot {
             Some(slot) => slots.insert(key, slot),
             None => slots.remove(&key),

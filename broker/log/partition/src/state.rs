@@ -347,9 +347,12 @@ impl State {
         self.aborted.trim(end);
     }
 
-    pub(crate) fn expire_producers(&mut self, now_ms: i64, expiration_ms: i64) {
+    /// Forgets expired producers. Returns the time of the oldest state that can expire later, or `now_ms` if there is none.
+    pub(crate) fn expire_producers(&mut self, now_ms: i64, expiration_ms: i64) -> i64 {
         self.producers.expire(now_ms, expiration_ms);
         self.not_admitted.expire(now_ms, expiration_ms);
+        let appended = self.producers.iter().map(|(_, producer)| producer.appended_ms);
+        appended.chain(self.producers.gap_ms).chain(self.not_admitted.oldest_ms()).fold(now_ms, i64::min)
     }
 
     /// The state at this moment, to be encoded outside the lock.

@@ -1,6 +1,7 @@
 //! Whole streams on a simulated disk, a store and a quorum in memory; a node dies as often as a test likes.
 
 mod basics;
+mod checkpoints;
 mod damage;
 mod durable_in_store;
 mod faults;

@@ -113,6 +113,23 @@ async fn producers_and_open_transactions_survive_the_deletion_of_uncovered_recor
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_producer_expires_at_its_own_time() {
+    let machine = Machine::new(406).await;
+    let interval = Duration::from_secs(1);
+    let config = PartitionsConfig { producer_expiry_interval: interval, ..PartitionsConfig::new(NODE) };
+    let node = machine.start_with(config).await;
+    let partition = node.create("t", 1, &[]).await;
+    for (id, left) in [(Some(1), 1), (Some(2), 1), (None, 0), (None, 0), (Some(3), 1), (None, 0)] {
+        if let Some(id) = id {
+            produce(&partition, numbered(id, 0, 0, &["v"])).await.unwrap();
+        }
+        machine.hand.advance(50_000_000);
+        sleep(2 * interval).await;
+        assert_eq!(partition.producers().len(), left);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn compaction_writes_the_checkpoint_that_it_needs() {
     let machine = Machine::new(404).await;
     let node = machine.start().await;

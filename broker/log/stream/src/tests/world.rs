@@ -272,7 +272,12 @@ impl Node {
         for batch in stream.tail() {
             sum = add(sum, &batch.payload);
         }
-        let owner = Arc::new(Owner { stream, sum: Mutex::new(sum), committed: Mutex::new(Vec::new()) });
+        let owner = Arc::new(Owner {
+            stream,
+            sum: Mutex::new(sum),
+            defers: Mutex::new(false),
+            committed: Mutex::new(Vec::new()),
+        });
         let weak = Arc::downgrade(&owner);
         let weak: Weak<dyn StreamOwner> = weak;
         owner.stream.attach(weak);
@@ -295,12 +300,17 @@ impl Node {
 pub(super) struct Owner {
     pub(super) stream: Stream,
     sum: Mutex<u64>,
+    /// Whether it defers every checkpoint that is not required.
+    pub(super) defers: Mutex<bool>,
     committed: Mutex<Vec<u64>>,
 }
 
 impl StreamOwner for Owner {
-    fn checkpoint(&self, _: CheckpointRequest) -> (u64, CheckpointReply) {
+    fn checkpoint(&self, request: CheckpointRequest) -> (u64, CheckpointReply) {
         let sum = self.sum.lock();
+        if *self.defers.lock() && !request.required {
+            return (self.stream.end(), CheckpointReply::Defer { idle_limit: Duration::from_secs(86_400) });
+        }
         let state = Bytes::copy_from_slice(&sum.to_le_bytes());
         (self.stream.end(), CheckpointReply::Write(NewCheckpoint { state, ..NewCheckpoint::default() }))
     }
