@@ -208,7 +208,15 @@ mod tests {
             };
             apply(
                 &mut image,
-                CommitObject { node, broker_epoch, object, size_bytes, now_ms: 0, ranges: vec![range] },
+                CommitObject {
+                    node,
+                    broker_epoch,
+                    object,
+                    size_bytes,
+                    now_ms: 0,
+                    ranges: vec![range],
+                    index_bytes: 0,
+                },
             );
         }
         assert_eq!(update(&mut inventory, &image, &files).await, []);
