@@ -314,6 +314,12 @@ impl Broker {
         })
     }
 
+    /// A metric of the first node. `None` unless that is a node of Aquifer that reports it.
+    pub(crate) fn metric(&self, name: &str) -> Option<u64> {
+        let Node::Aquifer(node) = &self.nodes[0] else { return None };
+        self.runtime.block_on(node.metric(name))
+    }
+
     /// How often mirrors came or went so far; None where there are none.
     pub(crate) fn rolls(&self) -> Option<u64> {
         self.runtime.block_on(async {

@@ -12,6 +12,7 @@ use crate::model;
 use crate::outcome::Outcome;
 use crate::report;
 use crate::run::run;
+use crate::scale::{self, ScaleArgs};
 use crate::scenario::Scenario;
 use crate::station::Settings;
 use crate::table::{GROUPS, SCENARIOS};
@@ -45,6 +46,8 @@ struct Cli {
 enum Command {
     /// Run scenarios
     Run(RunArgs),
+    /// Measure the metadata of long histories, and merging
+    Scale(ScaleArgs),
     /// Serve as the model broker, system 'model'
     #[command(hide = true)]
     Model(ModelArgs),
@@ -120,6 +123,11 @@ pub fn main() -> ExitCode {
     }
     let done = match cli.command {
         Some(Command::Run(args)) => run_command(&args),
+        Some(Command::Scale(args)) => scale::run(&args, &target_directory(), &|line| eprintln!("{line}"))
+            .map(|text| {
+                print!("{text}");
+                ExitCode::SUCCESS
+            }),
         Some(Command::Report { json, report }) => report_command(&json, &report).map(|()| ExitCode::SUCCESS),
         Some(Command::Model(ModelArgs { port, log })) => model::serve(port, &log).map(|()| ExitCode::SUCCESS),
         None => Ok(ExitCode::SUCCESS),

@@ -10,8 +10,8 @@
 //!                   meter: /proc ──> figures ──> medians ──> terminal | JSON | page with plots
 //! ```
 //!
-//! It knows no crate of the product: what it measures is what a user of the binary gets. The way in is the
-//! `aquifer-bench` program; `tests/bench/run` installs what it needs, builds and starts it.
+//! These scenarios measure the `aquifer` binary from the outside. Only the module `scale` uses the product's crates. The entry point is
+//! the `aquifer-bench` program; `tests/bench/run` installs its dependencies, builds it and starts it.
 
 #![cfg(feature = "librdkafka")]
 
@@ -29,6 +29,7 @@ mod outcome;
 mod plot;
 mod report;
 mod run;
+mod scale;
 mod scenario;
 mod station;
 mod table;

@@ -202,7 +202,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("compat", &["harness", "services"]),
     ("deploy", &["harness", "services"]),
     ("faults", &["runtime", "harness", "services"]),
-    ("bench", &["runtime", "services"]),
+    (
+        "bench",
+        &[
+            "checksum", "runtime", "disk", "wal", "objects", "types", "image", "peer", "quorum", "client",
+            "stream", "services",
+        ],
+    ),
     ("model", &[]),
     ("fuzz", &["guard", "record", "server", "group-apis"]),
     (
