@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
-use aquifer_image::Stream;
+use aquifer_image::{MergeRanges, MergedRange, Outcome, PrepareObjects, Stream, objects_read};
 use aquifer_partition::{Partition, PartitionsConfig};
+use aquifer_stream::Batch;
+use aquifer_stream::format::{ObjectWriter, Origin, StreamKind};
+use bytes::Bytes;
 use tokio::time::sleep;
 
 use crate::batches::{append_admitted, consume_committed, numbered, produce, request, transactional};
 use crate::compaction::COMPACT;
 use crate::gaps::{end, in_transaction};
-use crate::machine::{Machine, NODE, Node, OTHER, PATIENCE};
+use crate::machine::{Machine, NODE, Node, OTHER, PATIENCE, START_MS};
 use crate::moves::{ask, served};
 
 const PRODUCERS: i64 = 50;
@@ -175,4 +178,69 @@ async fn old_aborted_transactions_are_read_from_chunks_and_deleted_with_their_re
     sleep(Duration::from_secs(1)).await;
     let (_, meta) = streams(&node);
     assert_eq!((meta.end - meta.start, meta.ranges), (1, 1));
+}
+
+/// Replaces the oldest range of the meta stream with an empty entry, as the recovery from a lost spool does.
+async fn lose_oldest_entries(machine: &Machine, node: &Node) {
+    let (image, (_, broker_epoch)) = (node.metadata.image(), node.streams.registration());
+    let lost = image.ranges(streams(node).1.id, 0).next().unwrap();
+    let prepare =
+        PrepareObjects { node: NODE, broker_epoch, count: 1, now_ms: START_MS, time_limit_ms: 60_000 };
+    let Ok(Outcome::ObjectsPrepared { first: object, .. }) = node.metadata.propose(prepare).await else {
+        panic!("no object id was allocated");
+    };
+    let cluster = *image.cluster_id().unwrap().get().as_bytes();
+    let origin = Origin {
+        object: object.get(),
+        cluster,
+        node: 1,
+        broker_epoch: broker_epoch.get(),
+        created_ms: START_MS,
+    };
+    let (stream, first, end) = (lost.stream, lost.first, lost.end);
+    let mut writer = ObjectWriter::new(origin);
+    let empty = Batch { first, end, records: 1, max_timestamp_ms: -1, payload: Bytes::new().into() };
+    writer.add(StreamKind::Meta, stream.get(), empty);
+    let written = writer.finish();
+    let key = format!("data/{:017}/{:020}", 0, object.get());
+    machine.store.put_new(&key, written.parts.into_iter().map(Bytes::from).collect()).await.unwrap();
+    let ranges = vec![MergedRange { stream, first, end, read: objects_read([lost.object]), kept: None }];
+    let size_bytes = written.object_bytes;
+    let merge = MergeRanges {
+        node: NODE,
+        broker_epoch,
+        object,
+        size_bytes,
+        now_ms: START_MS,
+        ranges,
+        index_bytes: 0,
+    };
+    node.metadata.propose(merge).await.unwrap();
+    assert_eq!(node.metadata.image().range_at(stream, first).unwrap().object, object);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_chunks_are_rebuilt_from_the_markers() {
+    let machine = Machine::new(407).await;
+    let config = PartitionsConfig { aborted_per_chunk: 3, ..PartitionsConfig::new(NODE) };
+    let node = machine.start_with(config.clone()).await;
+    let partition = node.create("t", 1, &[]).await;
+    // The transactions of the two producers overlap, also across the ends of chunks.
+    append_admitted(&node, &partition, transactional(0, 0, 0, &["v"])).await;
+    for turn in 1..20 {
+        append_admitted(&node, &partition, transactional(i64::from(turn % 2), 0, turn / 2, &["v"])).await;
+        end(&partition, i64::from(1 - turn % 2), turn % 5 == 0).await;
+        if turn == 12 {
+            node.streams.flush().await.unwrap();
+        }
+    }
+    node.streams.flush().await.unwrap();
+    let aborted = partition.aborted(0, i64::MAX).await.unwrap();
+    assert_eq!((aborted.len(), streams(&node).1.ranges), (16, 2));
+    lose_oldest_entries(&machine, &node).await;
+    drop(partition);
+    machine.kill(node).await;
+
+    let node = machine.start_with(config).await;
+    assert_eq!(node.get("t").aborted(0, i64::MAX).await.unwrap(), aborted);
 }
