@@ -197,6 +197,12 @@ impl SimulatedStore {
         real.iter().map(|(key, (bytes, _))| (key.clone(), bytes.len() as u64)).collect()
     }
 
+    /// The bytes of an object, as the store itself has them. A [substitute](Self::substitute) is ignored.
+    pub fn content(&self, key: &str) -> Option<Bytes> {
+        let state = self.settled();
+        state.hidden.as_ref().unwrap_or(&state.objects).get(key).map(|(bytes, _)| bytes.clone())
+    }
+
     /// Lets another store answer at the same address, with copies of the objects whose keys `has` accepts.
     pub fn substitute(&self, has: impl Fn(&str) -> bool) {
         self.end_substitute();

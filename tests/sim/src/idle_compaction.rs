@@ -253,7 +253,7 @@ async fn erase_markers(process: Arc<Process>, partition: Arc<Partition>) -> Resu
         let metadata = process.metadata.image().partition(partition.id().topic_id, 0).copied();
         let metadata = metadata.ok_or("the partition is unknown")?;
         let stream = process.streams.stream(metadata.data, metadata.meta)?;
-        let mut scan = stream.scan(0, u64::MAX).ok_or("nothing is uploaded")?;
+        let mut scan = stream.scan(0, u64::MAX).await?.ok_or("nothing is uploaded")?;
         let mut new = scan.rewrite().await?;
         while let Some(batches) = scan.next().await? {
             for batch in batches {

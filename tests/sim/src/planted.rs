@@ -62,11 +62,19 @@ pub enum Planted {
     ErasedExcerpts,
     /// Parked objects are marked as stored without an upload.
     HastyMark,
+    /// A sweeper deletes objects whose live ranges are all sealed.
+    SealedObjectsDeleted,
+    /// A sweeper deletes objects that contain manifests.
+    ManifestsDeleted,
+    /// A stored manifest lacks a range that its summary in the image includes.
+    IncompleteManifest,
+    /// A range is unsealed with the wrong object, so the reference counts of two objects are wrong.
+    WrongRangeUnsealed,
 }
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 27] = [
+    pub const ALL: [Planted; 31] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -94,6 +102,10 @@ impl Planted {
         Planted::NoSpool,
         Planted::ErasedExcerpts,
         Planted::HastyMark,
+        Planted::SealedObjectsDeleted,
+        Planted::ManifestsDeleted,
+        Planted::IncompleteManifest,
+        Planted::WrongRangeUnsealed,
     ];
 
     /// Whether it does its harm while the store is away.
@@ -139,6 +151,10 @@ impl Planted {
             Self::NoSpool => "no-spool",
             Self::ErasedExcerpts => "erased-excerpts",
             Self::HastyMark => "hasty-mark",
+            Self::SealedObjectsDeleted => "sealed-objects-deleted",
+            Self::ManifestsDeleted => "manifests-deleted",
+            Self::IncompleteManifest => "incomplete-manifest",
+            Self::WrongRangeUnsealed => "wrong-range-unsealed",
         }
     }
 }

@@ -138,6 +138,9 @@ async fn start_controller(
         // Often enough that a lagging follower receives a snapshot.
         snapshot_every: 200,
         log_keep: 50,
+        // A snapshot is sent in several parts, and a lagging broker is served from the log.
+        snapshot_part_bytes: 1 << 10,
+        feed_bytes: 8 << 10,
         features: if machine.founds_first_release { Vec::new() } else { newest_levels() },
         ..QuorumConfig::new(machine.node, Storage::Memory(machine.storage.clone()), formation)
     };

@@ -70,6 +70,7 @@ impl Watched {
                 });
                 commands.max()
             }
+            Request::SnapshotPart { .. } => Some(Level::SCALE),
             Request::Snapshot { image, .. } => decode_snapshot(image).ok().map(|image| image.level()),
             _ => None,
         };

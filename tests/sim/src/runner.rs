@@ -1,11 +1,12 @@
 //! A process per seed: what the standard library and tokio count per process must not make two runs differ.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
-use aquifer_sim::{Outcome, Planted};
+use aquifer_sim::{Outcome, Planted, Tier};
 use futures::StreamExt;
 use tokio::process::Command;
 use tokio::time::{Instant, timeout};
@@ -14,17 +15,23 @@ use tokio::time::{Instant, timeout};
 const SEED_LIMIT: Duration = Duration::from_secs(900);
 /// The words that an outcome is printed after.
 const PREFIX: &str = "outcome";
+/// The word that begins the line with the tiers of a seed.
+const TIERS_PREFIX: &str = "reached";
+/// A run of at least this many seeds fails if it never reaches a tier.
+const ALL_TIERS_WITHIN: u64 = 1_000;
 
 /// What a process said of its seed.
 enum SeedOutcome {
-    Fine,
+    /// No invariant was violated, and these tiers were reached.
+    Fine(Vec<Tier>),
     Failed(String),
 }
 
-/// Prints the outcome of a seed in one line.
+/// Prints the outcome of a seed: a line with the tiers that it has reached, and a line with the verdict.
 #[expect(clippy::print_stdout, reason = "the program's own voice")]
 pub(crate) fn print_outcome(seed: u64, outcome: &Outcome) {
-    let Outcome { hash, events, simulated, violation } = outcome;
+    let Outcome { hash, events, simulated, tiers, violation } = outcome;
+    println!("{TIERS_PREFIX} {tiers:?}");
     let verdict = violation.as_deref().unwrap_or("fine");
     println!(
         "{PREFIX} seed {seed} hash {hash:016x} events {events} simulated {:.1} s: {verdict}",
@@ -53,9 +60,13 @@ pub(crate) async fn run(
     let runs = futures::stream::iter(seeds).map(|seed| run_one(&program, seed, planted));
     let mut runs = std::pin::pin!(runs.buffer_unordered(jobs));
     let (mut done, mut failed, mut known_defects) = (0, 0, 0);
+    let mut reached = BTreeMap::from(Tier::ALL.map(|tier| (tier, 0)));
     let replay = planted.map_or(String::new(), |planted| format!(" --planted {}", planted.name()));
     while let Some((seed, told)) = runs.next().await {
         done += 1;
+        if let SeedOutcome::Fine(tiers) = &told {
+            tiers.iter().for_each(|tier| *reached.entry(*tier).or_default() += 1);
+        }
         if let SeedOutcome::Failed(reason) = told {
             // Without the outcome's numbers: what was violated begins the rest.
             let violated = reason.split_once(" s: ").map_or("", |(_, violated)| violated);
@@ -75,10 +86,24 @@ pub(crate) async fn run(
     }
     let seconds = began.elapsed().as_secs_f64();
     println!("{done} of {count} seeds, {failed} failed, {known_defects} with a known defect, {seconds:.1} s");
+    if planted.is_none() {
+        println!("seeds that reached each tier: {reached:?}");
+        if let Some((tier, _)) = reached.iter().find(|(_, seeds)| **seeds == 0 && done >= ALL_TIERS_WITHIN) {
+            println!("no seed reached the tier {tier:?}");
+            return ExitCode::FAILURE;
+        }
+    }
     match (failed > 0) == until_found {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
     }
+}
+
+fn parse_tiers(output: &str) -> Vec<Tier> {
+    let line = output.lines().find(|line| line.starts_with(TIERS_PREFIX)).unwrap_or_default();
+    let is_named =
+        |tier: &Tier| line.split(|c: char| !c.is_alphabetic()).any(|word| word == format!("{tier:?}"));
+    Tier::ALL.into_iter().filter(is_named).collect()
 }
 
 async fn run_one(program: &Path, seed: u64, planted: Option<Planted>) -> (u64, SeedOutcome) {
@@ -90,7 +115,9 @@ async fn run_one(program: &Path, seed: u64, planted: Option<Planted>) -> (u64, S
     let told = match timeout(SEED_LIMIT, command.output()).await {
         Err(_) => SeedOutcome::Failed(format!("it did not end within {SEED_LIMIT:?}")),
         Ok(Err(error)) => SeedOutcome::Failed(format!("its process does not start: {error}")),
-        Ok(Ok(output)) if output.status.success() => SeedOutcome::Fine,
+        Ok(Ok(output)) if output.status.success() => {
+            SeedOutcome::Fine(parse_tiers(&String::from_utf8_lossy(&output.stdout)))
+        }
         Ok(Ok(output)) => {
             let (out, err) =
                 (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

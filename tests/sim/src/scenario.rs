@@ -292,6 +292,12 @@ impl Scenario {
         self
     }
 
+    /// `store.merge.object.bytes` of a node. With the smallest size, uploads are sealed without a merge. With the largest size, they
+    /// are merged several times. The nodes differ, so that one run reaches both.
+    pub(crate) fn merged_object_bytes(&self, node: NodeId) -> u64 {
+        [16 << 10, 1 << 20, 128 << 10][((self.seed / 2 + u64::from(node.0)) % 3) as usize]
+    }
+
     /// Whether the spools may get full.
     pub(crate) fn has_small_spools(&self) -> bool {
         self.spool_bytes < LARGE_SPOOL_BYTES

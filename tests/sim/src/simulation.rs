@@ -1,6 +1,6 @@
 //! One run: everything starts, goes wrong, is mended, and is looked at.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +10,13 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-use crate::checkers::{Observation, check_excerpts, check_orphans, check_spools_are_empty};
+use crate::checkers::{
+    Observation, check_excerpts, check_manifests_are_needed, check_orphans, check_spools_are_empty,
+};
 use crate::clients::{
-    Auditor, Consumer, Member, Producer, TOPIC, TRANSFERS_PARTITIONS, TransactionalProducer, Upserter, audit,
-    offsets_topic, prices_topic, read_all, read_offsets, read_prices, topic_id, transaction_topics,
+    Archive, Archivist, Auditor, Consumer, Member, Producer, TOPIC, TRANSFERS_PARTITIONS,
+    TransactionalProducer, Upserter, audit, check_expired, offsets_topic, prices_topic, read_all,
+    read_offsets, read_prices, topic_id, transaction_topics,
 };
 use crate::event;
 use crate::idle_compaction;
@@ -23,6 +26,7 @@ use crate::nemesis;
 use crate::operator::{self, until, until_ok};
 use crate::outage;
 use crate::scenario::Scenario;
+use crate::tiers::Tier;
 use crate::trace::Trace;
 use crate::upgrade;
 use crate::world::{NOON_MS, World};
@@ -51,6 +55,8 @@ pub struct Outcome {
     pub events: u64,
     /// How much time passed in it.
     pub simulated: Duration,
+    /// The stages that ranges have reached in it.
+    pub tiers: BTreeSet<Tier>,
     /// The first invariant that was broken.
     pub violation: Option<String>,
 }
@@ -71,6 +77,7 @@ pub async fn run(scenario: Scenario, trace: Trace) -> Outcome {
         hash: trace.hash(),
         events: trace.events(),
         simulated: trace.elapsed(),
+        tiers: world.tiers(),
         violation: trace.first_violation(),
     }
 }
@@ -168,6 +175,7 @@ async fn create_topics(world: &Arc<World>) -> bool {
         leaders: (0..world.scenario.partitions).map(|_| world.first_node()).collect(),
     };
     let mut topics = vec![orders, liveness::probe_topic(world)];
+    topics.extend(Archive::ALL.map(|archive| archive.topic(world)));
     if world.scenario.members > 0 {
         topics.push(offsets_topic(world));
     }
@@ -233,6 +241,13 @@ fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) -> watch::S
             drop(at_work);
         });
     }
+    for archive in Archive::ALL {
+        let (archivist, at_work) = (Archivist::new(world, archive), at_work.clone());
+        world.spawn("archivist", async move {
+            archivist.run().await;
+            drop(at_work);
+        });
+    }
     if world.scenario.transactional > 0 {
         (0..TRANSFERS_PARTITIONS).for_each(|index| world.spawn("auditor", Auditor::new(world, index).run()));
     }
@@ -273,6 +288,7 @@ fn look(world: &World, newest: &mut LogIndex) {
         let (stored, spools) = (&world.store.objects(), &world.spools());
         let min_copies = world.scenario.min_copies();
         world.observe(&Observation::Spools { image: &image, stored, spools, min_copies });
+        world.take_inventory(&image);
     }
 }
 
@@ -297,18 +313,21 @@ async fn caught_up(world: &World) {
     }
 }
 
-/// Waits until no object in the store, and no excerpt, is left that nobody needs.
+/// Waits until no object in the store, no manifest and no excerpt is left that nobody needs.
 async fn collected(world: &Arc<World>) {
     let mut last = Ok(());
     // What was given up in the last moments is due by then. Idle time is not free: some runs wait for it.
-    if world.scenario.seed.is_multiple_of(4) {
+    let waits = world.scenario.seed.is_multiple_of(4);
+    if waits {
         sleep(SWEEPING_TIME).await;
     }
     let collected = until(SWEEPING_LIMIT, || {
         let now_ms = NOON_MS + i64::try_from(world.trace.elapsed().as_millis()).expect("minutes");
         last = match world.newest_image() {
-            Some(image) => check_orphans(&image, &world.store.objects(), now_ms)
-                .and_then(|()| check_excerpts(&image, &world.spools())),
+            Some(image) => check_manifests_are_needed(&image)
+                .and_then(|()| check_orphans(&image, &world.store.objects(), now_ms))
+                .and_then(|()| check_excerpts(&image, &world.spools()))
+                .and_then(|()| if waits { check_expired(world, &image) } else { Ok(()) }),
             None => Err("no node serves".to_owned()),
         };
         last.is_ok()

@@ -15,14 +15,17 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use crate::checkers::{Checkers, Observation};
+use crate::inventory::StoreReader;
 use crate::machine::Machine;
 use crate::outage::Outage;
 use crate::planted::Planted;
+use crate::planted_manifests;
 use crate::process::Process;
 use crate::release::Releases;
 use crate::scenario::Scenario;
 use crate::spools::Spools;
 use crate::supervisor::Supervisor;
+use crate::tiers::{Tier, Tiers};
 use crate::trace::Trace;
 
 /// Where all wall clocks stand at first.
@@ -51,6 +54,8 @@ pub(crate) struct World {
     pub(crate) mended: CancellationToken,
     outage: Mutex<Outage>,
     checkers: Mutex<Checkers>,
+    store_reader: Mutex<StoreReader>,
+    tiers: Mutex<Tiers>,
 }
 
 impl World {
@@ -81,6 +86,8 @@ impl World {
         let tasks = TaskGroup::new();
         let world = Arc::new(Self {
             checkers: Mutex::new(Checkers::new()),
+            store_reader: Mutex::default(),
+            tiers: Mutex::default(),
             scenario,
             trace: trace.clone(),
             network,
@@ -110,7 +117,7 @@ impl World {
             Some(Planted::EagerSweeper) => world.spawn("eager sweeper", sweep_eagerly(world.clone())),
             Some(Planted::ErasedExcerpts) => world.spawn("eraser", erase_excerpts(world.clone())),
             Some(Planted::HastyMark) => world.spawn("hasty marker", mark_hastily(world.clone())),
-            _ => {}
+            _ => planted_manifests::start(&world),
         }
         world
     }
@@ -182,6 +189,22 @@ impl World {
     pub(crate) fn observe(&self, observation: &Observation<'_>) {
         self.checkers().observe(observation, &self.trace);
         self.outage().note(observation);
+    }
+
+    /// Resolves the image's manifests through the store, and passes all ranges to the checkers.
+    pub(crate) fn take_inventory(&self, image: &Image) {
+        match self.store_reader.lock().inventory(image, &self.store) {
+            Ok(inventory) => {
+                self.observe(&Observation::Inventory { image, inventory: &inventory });
+                self.tiers.lock().note(image, &inventory);
+            }
+            Err(text) => self.trace.violation("every range is stored", format_args!("{text}")),
+        }
+    }
+
+    /// The tiers that the inventories have shown so far.
+    pub(crate) fn tiers(&self) -> BTreeSet<Tier> {
+        self.tiers.lock().reached.clone()
     }
 
     /// The long outage of the store, in runs that have one.

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use aquifer_sim::{Planted, Scenario, WalMode};
+use aquifer_sim::{Planted, Scenario, Tier, WalMode};
 
 fn simulate(arguments: &[&str]) -> (Output, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_aquifer-sim")).args(arguments).output().expect("it runs");
@@ -28,6 +28,21 @@ fn the_same_seed_gives_the_same_run_to_the_last_line() {
 fn a_dozen_seeds_break_no_rule() {
     let (output, said) = simulate(&["--seeds", "0..12"]);
     assert!(output.status.success(), "{said}");
+    // Most seeds reach these tiers. `tests/run sim` also requires the rare ones.
+    for tier in [
+        Tier::Merged,
+        Tier::MergedAgain,
+        Tier::Sealed,
+        Tier::ManifestsMerged,
+        Tier::UnsealedByRetention,
+        Tier::UnsealedByDeletion,
+    ] {
+        let count = format!("{tier:?}: ");
+        assert!(
+            said.contains(&count) && !said.contains(&format!("{count}0")),
+            "no seed reached {tier:?}: {said}"
+        );
+    }
 }
 
 #[test]
@@ -46,7 +61,9 @@ fn a_few_runs_have_large_clusters_with_uneven_racks() {
     let large: Vec<_> = scenarios.filter(|scenario| scenario.nodes() > 5).collect();
     assert!((50..120).contains(&large.len()), "{}", large.len());
     assert!(large.iter().all(|scenario| scenario.racks.len() == scenario.nodes() as usize));
-    assert_eq!(large.iter().map(Scenario::nodes).max(), Some(16));
+    let (huge, others): (Vec<_>, Vec<_>) = large.iter().map(Scenario::nodes).partition(|&nodes| nodes > 16);
+    assert_eq!(others.into_iter().max(), Some(16));
+    assert_eq!(huge, [30; 10]);
 }
 
 #[test]
@@ -61,6 +78,7 @@ fn planted_bugs_are_found() {
         Planted::CarelessAssignor,
         Planted::NoSpool,
         Planted::HastyMark,
+        Planted::IncompleteManifest,
     ] {
         let (output, said) = simulate(&["--planted", planted.name(), "--seeds", "0..500", "--until-found"]);
         assert!(output.status.success(), "{} is not found: {said}", planted.name());

@@ -82,6 +82,7 @@ pub use read::{ReadRequest, StreamRange, TimeQuery};
 pub use recovery::not_offloaded;
 pub use reservation::Reservation;
 pub use rewrite::{Rewrite, RewriteError};
+pub use shared::object_key;
 pub use stream::{CheckpointReply, CheckpointRequest, Lsn, NewCheckpoint, Stream, StreamOwner, WalDead};
 pub use streams::{Backpressure, StreamStats, Streams};
 pub use takeover::{

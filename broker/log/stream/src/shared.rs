@@ -261,7 +261,7 @@ pub(crate) fn is_responsible(image: &Image, node: NodeId, share: u64) -> bool {
 pub(crate) const OBJECTS_PER_FOLDER: u64 = 1000;
 
 /// An object's key in the store.
-pub(crate) fn object_key(object: ObjectId) -> String {
+pub fn object_key(object: ObjectId) -> String {
     let number = object.get();
     format!("{}/{number:020}", object_folder(number / OBJECTS_PER_FOLDER))
 }

@@ -16,6 +16,7 @@ mod once;
 mod order;
 mod ownership;
 mod parked;
+mod references;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,12 +25,14 @@ use aquifer_image::Image;
 use aquifer_types::NodeId;
 
 use crate::clients::RecordId;
+use crate::inventory::Inventory;
 use crate::spools::Spools;
 use crate::trace::Trace;
 
 pub(crate) use atomicity::Fate;
 pub(crate) use objects::check_orphans;
 pub(crate) use parked::{check_excerpts, check_spools_are_empty};
+pub(crate) use references::check_manifests_are_needed;
 
 /// Something that was seen.
 pub(crate) enum Observation<'a> {
@@ -62,6 +65,8 @@ pub(crate) enum Observation<'a> {
     Store { image: &'a Image, stored: &'a BTreeMap<String, u64> },
     /// The newest image that there has been, beside what the store and the spools have.
     Spools { image: &'a Image, stored: &'a BTreeMap<String, u64>, spools: &'a Spools, min_copies: usize },
+    /// The newest image that there has been, with its listed ranges and the ranges of its stored manifests.
+    Inventory { image: &'a Image, inventory: &'a Inventory },
     /// A member of the group was told which partitions it owns in a generation.
     Assigned { at: Duration, generation: i32, owner: &'a str, partitions: &'a [i32] },
     /// A member of the group was told that these offsets are committed.
@@ -123,6 +128,7 @@ impl Checkers {
             Box::<growth::MetadataOnlyGrow>::default(),
             Box::<objects::ObjectsExist>::default(),
             Box::<parked::ParkedObjectsAreHeld>::default(),
+            Box::<references::ReferencesAreExact>::default(),
             Box::<ownership::GroupOwnershipIsExclusive>::default(),
             Box::<commits::CommittedOffsetsStand>::default(),
             Box::<atomicity::TransactionsAreAtomic>::default(),

@@ -1,5 +1,6 @@
 //! What uses the cluster: producers, consumers and the members of a group, over a way that loses requests and answers.
 
+mod archivist;
 mod auditor;
 mod consumer;
 mod member;
@@ -16,6 +17,7 @@ use aquifer_types::{NodeId, TopicId};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
+pub(crate) use archivist::{Archive, Archivist, check_expired};
 pub(crate) use auditor::{Auditor, audit};
 pub(crate) use consumer::{Consumer, read_all, read_range};
 pub(crate) use member::{Member, offsets_topic, read_offsets};

@@ -1,0 +1,121 @@
+//! All ranges of all streams, with the sealed ones read from the manifests in the store.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use aquifer_image::{CommittedRange, Image, Manifest, ManifestBlock, Summary};
+use aquifer_objects::SimulatedStore;
+use aquifer_stream::decode_manifest;
+use aquifer_stream::format::{Footer, ObjectIndex};
+use aquifer_types::{ObjectId, StreamId};
+use bytes::Bytes;
+
+use crate::world::numbered;
+
+/// A range that keeps its object alive.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Item {
+    pub(crate) range: CommittedRange,
+    /// The manifest that lists it, if it is sealed.
+    pub(crate) manifest: Option<ManifestBlock>,
+}
+
+/// The ranges of each stream in offset order, including the sealed ranges of deleted streams.
+pub(crate) type Inventory = BTreeMap<StreamId, Vec<Item>>;
+
+/// Reads the store directly, without faults or delays. Objects are immutable, so each index and each window onto a manifest is decoded once.
+#[derive(Debug, Default)]
+pub(crate) struct StoreReader {
+    keys: BTreeMap<ObjectId, String>,
+    manifests: BTreeMap<(ManifestBlock, u64, u64), Vec<CommittedRange>>,
+    indexes: BTreeMap<ObjectId, ObjectIndex>,
+}
+
+impl StoreReader {
+    /// Resolves every manifest of the image, and verifies that the object of each range contains that range.
+    pub(crate) fn inventory(&mut self, image: &Image, store: &SimulatedStore) -> Result<Inventory, String> {
+        self.keys = numbered(&store.objects());
+        let mut inventory = Inventory::new();
+        let partitions = image.topics().flat_map(|topic| image.partitions_of(topic.id));
+        for stream in partitions.flat_map(|(_, partition)| [partition.data, partition.meta]) {
+            inventory.insert(
+                stream,
+                image.ranges(stream, 0).map(|range| Item { range, manifest: None }).collect(),
+            );
+        }
+        for manifest in image.all_manifests() {
+            let ranges =
+                self.sealed_ranges(store, manifest).map_err(|text| format!("{manifest:?}: {text}"))?;
+            let items = ranges.into_iter().map(|range| Item { range, manifest: Some(manifest.block) });
+            inventory.entry(manifest.stream).or_default().extend(items);
+        }
+        for items in inventory.values_mut() {
+            items.sort_by_key(|item| item.range.first);
+            // Another checker verifies the copies of spooled objects.
+            for item in items
+                .iter()
+                .filter(|item| item.manifest.is_some() || image.parked(item.range.object).is_none())
+            {
+                self.check_stored(store, &item.range).map_err(|text| format!("{item:?}: {text}"))?;
+            }
+        }
+        Ok(inventory)
+    }
+
+    /// The ranges of the stored manifest that lie within the window that the image has onto it.
+    fn sealed_ranges(
+        &mut self,
+        store: &SimulatedStore,
+        manifest: &Manifest,
+    ) -> Result<Vec<CommittedRange>, String> {
+        let Manifest { block, summary, .. } = *manifest;
+        let object = content(&self.keys, store, block.object)?;
+        let stored = match self.manifests.entry((block, summary.first, summary.end)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(decode(&object, manifest)?),
+        };
+        let in_window = |range: &CommittedRange| (summary.first..summary.end).contains(&range.first);
+        let ranges: Vec<_> = stored.iter().copied().filter(in_window).collect();
+        match Summary::join(ranges.iter().map(Summary::of)) == Some(summary) {
+            true => Ok(ranges),
+            false => Err(format!("the stored ranges do not add up to the summary: {ranges:?}")),
+        }
+    }
+
+    fn check_stored(&mut self, store: &SimulatedStore, range: &CommittedRange) -> Result<(), String> {
+        let object = content(&self.keys, store, range.object)?;
+        let index = match self.indexes.entry(range.object) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(index_of(&object)?),
+        };
+        match [range.first, range.end - 1]
+            .into_iter()
+            .find(|&at| index.block_at(range.stream.0, at).is_none())
+        {
+            Some(offset) => Err(format!("the object does not contain offset {offset}")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn content(keys: &BTreeMap<ObjectId, String>, store: &SimulatedStore, id: ObjectId) -> Result<Bytes, String> {
+    keys.get(&id).and_then(|key| store.content(key)).ok_or_else(|| format!("object {id} is not in the store"))
+}
+
+fn part(object: &Bytes, position: u64, size: u64) -> Result<Bytes, String> {
+    let (start, end) = (position as usize, (position + size) as usize);
+    (end <= object.len())
+        .then(|| object.slice(start..end))
+        .ok_or_else(|| "the object is too short".to_owned())
+}
+
+fn index_of(object: &Bytes) -> Result<ObjectIndex, String> {
+    let footer = Footer::decode(object, object.len() as u64).map_err(|damage| damage.to_string())?;
+    let index = part(object, footer.index_position, footer.index_bytes)?;
+    ObjectIndex::decode(&index, &footer).map_err(|damage| damage.to_string())
+}
+
+fn decode(object: &Bytes, manifest: &Manifest) -> Result<Vec<CommittedRange>, String> {
+    let block = part(object, manifest.block.position, manifest.block.size)?;
+    decode_manifest(&block, manifest)
+}
