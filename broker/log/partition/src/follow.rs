@@ -161,7 +161,11 @@ fn configure(inner: &Inner, image: &Image, topic: TopicId) {
     let config = Arc::new(inner.topic_config(image, topic));
     for (index, _) in image.partitions_of(topic.id) {
         if let Some(partition) = inner.opened((topic.id, index)) {
+            let was_compacted = partition.config().compact;
             partition.configure(config.clone());
+            if was_compacted || config.compact {
+                inner.shared.compaction_schedule.check_soon((topic.id, index));
+            }
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::checkpoint::Checkpoint;
-use crate::compaction::ActiveSegment;
+use crate::compaction::CompactionState;
 use crate::config::TopicConfig;
 use crate::epochs::EpochStart;
 use crate::error::{AppendError, EpochError, OpenError, Unsettled};
@@ -113,14 +113,14 @@ pub(crate) struct PlacedBatch {
 #[derive(Debug)]
 pub struct Partition {
     id: PartitionId,
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     /// Of its topic.
     traffic: Arc<Counters>,
     stream: Stream,
     state: Mutex<State>,
     watchers: Watchers,
     config: RwLock<Arc<TopicConfig>>,
-    pub(crate) active_segment: Mutex<ActiveSegment>,
+    pub(crate) compaction: CompactionState,
     closed: AtomicBool,
     /// Whether appends wait because the partition is being handed over.
     held: watch::Sender<bool>,
@@ -154,7 +154,7 @@ impl Partition {
             id,
             shared,
             traffic,
-            active_segment: Mutex::new(ActiveSegment::new(stream.committed_end(), now_ms)),
+            compaction: CompactionState::new(stream.committed_end(), now_ms),
             stream,
             state: Mutex::new(state),
             watchers,

@@ -16,7 +16,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::compaction::{Compaction, CompactionStats};
+use crate::compaction::{Compaction, CompactionStats, Schedule};
 use crate::config::{BrokerOptions, ConfigSources, TopicConfig};
 use crate::error::{LookupError, OpenError};
 use crate::expiry::ExpirySchedule;
@@ -146,6 +146,7 @@ impl Partitions {
             decompressors,
             verification_clock,
             traffic,
+            compaction_schedule: Schedule::default(),
         });
         let inner = Arc::new(Inner {
             config,
@@ -334,6 +335,12 @@ impl Inner {
         let waits = |slot: Option<&Slot>| slot.is_some_and(|slot| !slot.is_open());
         // A partition that has just opened may have producers of any age.
         self.expiry.lock().set(key, slot.as_ref().is_some_and(Slot::is_open).then_some(i64::MIN));
+        match &slot {
+            Some(Slot::Open(open)) if open.config().compact => {
+                self.shared.compaction_schedule.check_soon(key);
+            }
+            _ => self.shared.compaction_schedule.remove(key),
+        }
         let old = match slot {
             Some(slot) => slots.insert(key, slot),
             None => slots.remove(&key),

@@ -3,6 +3,7 @@
 use aquifer_record::Decompressors;
 use aquifer_runtime::Clock;
 
+use crate::compaction::Schedule;
 use crate::lead::LeadershipCheck;
 use crate::traffic::Topics;
 use crate::verification::VerificationClock;
@@ -19,4 +20,5 @@ pub(crate) struct Shared {
     pub(crate) decompressors: Decompressors,
     pub(crate) verification_clock: VerificationClock,
     pub(crate) traffic: Topics,
+    pub(crate) compaction_schedule: Schedule,
 }

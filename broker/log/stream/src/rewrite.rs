@@ -4,8 +4,8 @@
 //!   Stream::scan ──> Scan::next ──> the partition says what stays ──> Rewrite::add ──> Rewrite::commit
 //! ```
 //!
-//! It is a merge whose records the layer above chooses: one new object takes the place of adjacent ranges. What they hold was decided by
-//! the commands that were applied when they were read. If one of them lies in another object by then, nothing is changed.
+//! A rewrite is a merge whose records the layer above chooses. One new object replaces a run of adjacent ranges in each of one or more
+//! streams. If a range of a run has moved to another object since it was read, that stream remains unchanged.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,17 +14,20 @@ use aquifer_client::ProposeError;
 use aquifer_image::{KeptRecords, MarkCompacted, MergeRanges, MergedRange, objects_read};
 use aquifer_objects::StoreError;
 use aquifer_types::{ObjectId, StreamId};
+use futures::StreamExt;
 use tracing::debug;
 
 use crate::cold::Scan;
 use crate::fence::{self, WriteGuard};
-use crate::format::StreamKind;
+use crate::format::{StreamKind, WrittenRange};
 use crate::shared::{Shared, object_key};
-use crate::upload::{NewObject, Target, WrittenObject, prepare_object};
-use crate::{Batch, ReadError, Stream, UnsealError, manifest, merge};
+use crate::upload::{NewObject, STREAMS_PER_OBJECT, Target, prepare_object};
+use crate::{Batch, ReadError, Stream, Streams, UnsealError, manifest};
 
 /// Larger objects are uploaded in parts, so that none is in memory as a whole.
 const SINGLE_PUT_BYTES: u64 = 16 << 20;
+/// The number of streams whose ranges are unsealed concurrently.
+const UNSEALS_IN_FLIGHT: usize = 32;
 
 /// Why ranges could not be rewritten. Nothing of the stream has changed, unless the quorum's answer got lost.
 #[derive(Debug, thiserror::Error)]
@@ -43,13 +46,12 @@ pub enum RewriteError {
     Unseal(#[from] UnsealError),
 }
 
-/// An object that will take the place of adjacent ranges of a stream.
+/// An object that will replace adjacent ranges of one or more streams.
 pub struct Rewrite {
     shared: Arc<Shared>,
-    stream: StreamId,
     object: ObjectId,
-    /// The [`objects_read`].
-    read: u64,
+    /// For each range of the new object, its stream and the [`objects_read`].
+    sources: Vec<(StreamId, u64)>,
     new: NewObject,
     guard: WriteGuard,
 }
@@ -57,109 +59,173 @@ pub struct Rewrite {
 impl fmt::Debug for Rewrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Rewrite")
-            .field("stream", &self.stream)
             .field("object", &self.object)
+            .field("ranges", &self.sources.len())
             .finish_non_exhaustive()
     }
 }
 
-impl Stream {
-    /// Begins to read the committed ranges from the one with the offset `from` on: as many as may become one range, and none that begins
-    /// at or after `to`. `None` if there is none.
-    ///
-    /// # Errors
-    /// A manifest cannot be read.
-    pub async fn scan(&self, from: u64, to: u64) -> Result<Option<Scan>, ReadError> {
-        let shared = &self.0.shared;
-        let image = shared.metadata.image();
-        let from = from.max(image.stream(self.id()).map_or(0, |stream| stream.start));
-        let mut located = manifest::locate(shared, &image, self.id(), from, 250).await?;
-        let ranges: Vec<_> =
-            located.iter().map(|(range, _)| *range).take_while(|range| range.first < to).collect();
-        located.truncate(merge::run_length(shared, &image, &ranges));
-        Ok((!located.is_empty()).then(|| Scan::new(shared, located)))
+impl Streams {
+    /// The amount of records that starts an upload.
+    pub fn upload_bytes(&self) -> u64 {
+        self.0.config.upload_bytes
     }
 
-    /// Notes that the stream is compacted up to an offset. From then on, readers get what is left, and not what memory still holds.
+    /// Begins an object of about `bytes` bytes for the runs of several streams. See [`Rewrite::begin_range`].
     ///
     /// # Errors
-    /// It can be repeated.
-    pub async fn mark_compacted(&self, to: u64) -> Result<(), RewriteError> {
-        let Shared { node, broker_epoch, ref metadata, .. } = *self.0.shared;
-        metadata.propose(MarkCompacted { node, broker_epoch, streams: vec![(self.id(), to)] }).await?;
-        self.0.forget(to);
-        Ok(())
+    /// The call can be repeated.
+    pub async fn rewrite(&self, bytes: u64) -> Result<Rewrite, RewriteError> {
+        Rewrite::begin(&self.0, bytes).await
+    }
+
+    /// Does [`Stream::mark_compacted`] for several streams, with one command.
+    ///
+    /// # Errors
+    /// The call can be repeated.
+    pub async fn mark_compacted(&self, marks: &[(Stream, u64)]) -> Result<(), RewriteError> {
+        mark_compacted(&self.0, marks).await
     }
 }
 
-impl Scan {
-    /// Begins an object that takes the place of the ranges that are read.
+impl Stream {
+    /// Records in the metadata that the stream is compacted up to an offset, and [evicts](Self::evict_cached) the batches before it.
     ///
     /// # Errors
-    /// It can be tried again.
+    /// The call can be repeated.
+    pub async fn mark_compacted(&self, to: u64) -> Result<(), RewriteError> {
+        mark_compacted(&self.0.shared, &[(self.clone(), to)]).await
+    }
+
+    /// Removes the uploaded batches before an offset from the log cache, so that readers get the rewritten batches.
+    pub fn evict_cached(&self, to: u64) {
+        self.0.forget(to);
+    }
+}
+
+async fn mark_compacted(shared: &Shared, marks: &[(Stream, u64)]) -> Result<(), RewriteError> {
+    if marks.is_empty() {
+        return Ok(());
+    }
+    let streams = marks.iter().map(|(stream, to)| (stream.id(), *to)).collect();
+    shared
+        .metadata
+        .propose(MarkCompacted { node: shared.node, broker_epoch: shared.broker_epoch, streams })
+        .await?;
+    for (stream, to) in marks {
+        stream.evict_cached(*to);
+    }
+    // The compacted ranges may now be merged with older ones, and sealed.
+    shared.merging.note(marks.iter().map(|(stream, _)| stream.id()));
+    Ok(())
+}
+
+impl Scan {
+    /// Begins an object that replaces the ranges of this scan.
+    ///
+    /// # Errors
+    /// The call can be repeated.
     pub async fn rewrite(&self) -> Result<Rewrite, RewriteError> {
-        let (shared, ranges) = (&self.shared, &self.ranges);
-        fence::ensure_ours(shared).await.map_err(RewriteError::Marker)?;
-        let object = prepare_object(shared).await?;
-        let bytes = ranges.iter().map(|range| range.bytes).sum();
-        let guard = WriteGuard::new(&shared.store);
-        let new = Target::new(shared, object).begin(bytes, SINGLE_PUT_BYTES, &[]).await?;
-        let read = objects_read(ranges.iter().map(|range| range.object));
-        Ok(Rewrite { shared: Arc::clone(shared), stream: ranges[0].stream, object, read, new, guard })
+        let mut rewrite = Rewrite::begin(&self.shared, self.bytes()).await?;
+        rewrite.begin_range(self);
+        Ok(rewrite)
     }
 }
 
 impl Rewrite {
-    /// Adds the next batch. The batches touch each other, and have all offsets of the ranges.
-    ///
-    /// # Errors
-    /// Nothing was changed, and this object is given up.
-    pub async fn add(&mut self, batch: Batch) -> Result<(), RewriteError> {
-        Ok(self.new.add(StreamKind::Data, self.stream.get(), batch).await?)
+    /// The maximum number of ranges in one object.
+    pub const MAX_RANGES: usize = STREAMS_PER_OBJECT;
+
+    async fn begin(shared: &Arc<Shared>, bytes: u64) -> Result<Self, RewriteError> {
+        fence::ensure_ours(shared).await.map_err(RewriteError::Marker)?;
+        let object = prepare_object(shared).await?;
+        let guard = WriteGuard::new(&shared.store);
+        let new = Target::new(shared, object).begin(bytes, SINGLE_PUT_BYTES, &[]).await?;
+        Ok(Self { shared: Arc::clone(shared), object, sources: Vec::new(), new, guard })
     }
 
-    /// Puts the object in the place of the ranges. False if they are others by now.
+    /// Begins the range that replaces the ranges of a scan. The ids of the streams must ascend.
+    pub fn begin_range(&mut self, scan: &Scan) {
+        let read = objects_read(scan.ranges.iter().map(|(range, _)| range.object));
+        self.sources.push((scan.ranges[0].0.stream, read));
+    }
+
+    /// Adds the next batch of the current range. The batches must cover all offsets of the scan without gaps.
     ///
     /// # Errors
-    /// Nothing was changed, unless the quorum's answer got lost.
+    /// Nothing was changed, and this object is abandoned.
+    pub async fn add(&mut self, batch: Batch) -> Result<(), RewriteError> {
+        let (stream, _) = *self.sources.last().expect("a range is begun before its batches are added");
+        Ok(self.new.add(StreamKind::Data, stream.get(), batch).await?)
+    }
+
+    /// Replaces the ranges that were read. Returns false if something else has replaced some of them in the meantime.
+    ///
+    /// # Errors
+    /// Nothing was changed, unless the quorum's response was lost.
     pub async fn commit(self) -> Result<bool, RewriteError> {
         self.commit_if(|| true).await
     }
 
-    /// As [`commit`](Self::commit), but checks `is_wanted` after the upload, which may take long. False if it is not wanted any more.
+    /// As [`commit`](Self::commit), but checks `is_wanted` after the upload, which may take long. Returns false if it is no longer wanted.
     ///
     /// # Errors
     /// As for [`commit`](Self::commit).
-    pub async fn commit_if(self, is_wanted: impl FnOnce() -> bool) -> Result<bool, RewriteError> {
-        let Self { shared, stream, object, read, new, guard } = self;
-        let object_written = new.finish().await?;
-        let WrittenObject { object_bytes, ref ranges, .. } = object_written;
+    pub async fn commit_if(self, is_wanted: impl Fn() -> bool) -> Result<bool, RewriteError> {
+        Ok(!self.commit_each(|_| is_wanted()).await?.contains(&false))
+    }
+
+    /// As [`commit_if`](Self::commit_if) for each range, with one command. Ranges are numbered in the order in which they were begun.
+    ///
+    /// # Errors
+    /// As for [`commit`](Self::commit).
+    pub async fn commit_each(self, is_wanted: impl Fn(usize) -> bool) -> Result<Vec<bool>, RewriteError> {
+        let Self { shared, object, sources, new, guard } = self;
+        let written = new.finish().await?;
+        assert_eq!(written.ranges.len(), sources.len(), "each range that was begun has batches");
         guard.confirm(&shared, &object_key(object)).await.map_err(RewriteError::Marker)?;
-        if !is_wanted() {
-            return Ok(false);
+        let mut unseals = Vec::new();
+        for range in &written.ranges {
+            unseals.push(Box::pin(manifest::unseal(&shared, StreamId(range.stream), range.first..range.end)));
         }
-        let written = ranges.first().expect("ranges have batches, and so has what takes their place");
-        let (first, end) = (written.first, written.end);
-        let kept = KeptRecords {
-            records: written.records,
-            bytes: written.bytes,
-            max_timestamp_ms: written.max_timestamp_ms,
-        };
-        let merged = MergedRange { stream, first, end, read, kept: Some(kept) };
+        let unsealed: Vec<_> = futures::stream::iter(unseals).buffered(UNSEALS_IN_FLIGHT).collect().await;
+        unsealed.into_iter().collect::<Result<(), _>>()?;
+        let mut ranges = Vec::new();
+        for (number, (range, &(stream, read))) in written.ranges.iter().zip(&sources).enumerate() {
+            if is_wanted(number) {
+                let kept = KeptRecords {
+                    records: range.records,
+                    bytes: range.bytes,
+                    max_timestamp_ms: range.max_timestamp_ms,
+                };
+                ranges.push(MergedRange {
+                    stream,
+                    first: range.first,
+                    end: range.end,
+                    read,
+                    kept: Some(kept),
+                });
+            }
+        }
+        if ranges.is_empty() {
+            return Ok(vec![false; sources.len()]);
+        }
         let command = MergeRanges {
             node: shared.node,
             broker_epoch: shared.broker_epoch,
             object,
-            size_bytes: object_bytes,
+            size_bytes: written.object_bytes,
             now_ms: shared.clock.wall_ms(),
-            ranges: vec![merged],
-            index_bytes: object_written.index_bytes(&shared.metadata.image()),
+            ranges,
+            index_bytes: written.index_bytes(&shared.metadata.image()),
         };
-        manifest::unseal(&shared, stream, first..end).await?;
         shared.metadata.propose(command).await?;
-        debug!(%stream, %object, first, end, records = kept.records, bytes = kept.bytes, "rewrote a range of a stream");
+        debug!(%object, streams = sources.len(), bytes = written.object_bytes, "rewrote ranges into one object");
         let image = shared.metadata.image();
-        Ok(image.range_at(stream, first).is_some_and(|range| range.object == object))
+        let is_replaced = |range: &WrittenRange| {
+            image.range_at(StreamId(range.stream), range.first).is_some_and(|range| range.object == object)
+        };
+        Ok(written.ranges.iter().map(is_replaced).collect())
     }
 }
 

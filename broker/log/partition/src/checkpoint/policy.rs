@@ -79,5 +79,6 @@ impl StreamOwner for Partition {
 
     fn high_watermark_advanced(&self, end: u64) {
         self.watchers().committed(kafka_offset(end));
+        self.shared.compaction_schedule.appended(self);
     }
 }

@@ -9,6 +9,7 @@ use aquifer_record::{
 use aquifer_stream::Batch;
 
 use super::fill::{GapFiller, batch_of};
+use super::job::CompactionError;
 use super::keys::Keys;
 use crate::aborted::AbortedTransaction;
 use crate::partition::kafka_offset;
@@ -55,50 +56,92 @@ pub(super) struct Filter {
     pub(super) undecided: HashSet<i64>,
 }
 
-/// The batches of some ranges after the pass.
-#[derive(Debug)]
-pub(super) struct Output {
-    pub(super) batches: Vec<Batch>,
-    /// Records that were left out.
-    pub(super) left_out: u64,
-    /// Whether anything is different.
+/// How the filtered batches of a run differ from the stored ones.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Changes {
     pub(super) is_changed: bool,
+    /// The number of removed records.
+    pub(super) records: u64,
+    /// The number of bytes that the batches have lost.
+    bytes: u64,
+    /// Whether a change must not be deferred. Only the removal of a value that newer values replace can be deferred.
+    is_required: bool,
+    /// The lowest offset of a record that replaces a removed record.
+    pub(super) first_successor: Option<u64>,
 }
 
-impl Filter {
-    /// Passes batches, which come in order.
-    pub(super) fn pass(
-        &mut self,
-        batches: Vec<Batch>,
-        fill: &mut GapFiller,
-    ) -> Result<Output, (u64, BatchError)> {
-        let mut output = Output { batches: Vec::new(), left_out: 0, is_changed: false };
+impl Changes {
+    /// Whether the run has to be rewritten, if it may keep fewer than `tolerated_bytes` of replaced values.
+    pub(super) fn justify_rewrite(&self, tolerated_bytes: u64) -> bool {
+        self.is_changed && (self.is_required || self.bytes >= tolerated_bytes)
+    }
+}
+
+/// Filters the batches of a run: adjacent ranges that become one range.
+#[derive(Debug)]
+pub(super) struct RunFilter {
+    filter: Filter,
+    fill: GapFiller,
+    pub(super) changes: Changes,
+}
+
+impl RunFilter {
+    /// For a run that begins at offset `first`.
+    pub(super) fn new(filter: Filter, first: u64) -> Self {
+        Self { filter, fill: GapFiller::new(first), changes: Changes::default() }
+    }
+
+    /// Filters the next batches, and returns the remaining batches that are complete.
+    pub(super) fn pass(&mut self, batches: Vec<Batch>) -> Result<Vec<Batch>, CompactionError> {
+        let Self { filter, fill, changes } = self;
+        let mut kept = Vec::new();
         for batch in batches {
-            let unreadable = |error| (batch.first, error);
+            let offset = batch.first;
+            let unreadable = |error| CompactionError::Batch { offset, error };
             let header = BatchHeader::parse(&batch.payload).map_err(unreadable)?;
-            match self.retained(&batch, &header).map_err(unreadable)? {
-                Retained::Whole => fill.keep(batch, &mut output.batches),
+            match filter.retained(&batch, &header, changes).map_err(unreadable)? {
+                Retained::Whole => fill.keep(batch, &mut kept),
                 Retained::Part(part) => {
                     let malformed = BatchError::Malformed {
                         index: 0,
                         what: "the size of the compacted batch does not match its header",
                     };
-                    let part = batch_of(batch.first, part).ok_or((batch.first, malformed))?;
-                    output.left_out += u64::from(batch.records.saturating_sub(part.records));
-                    output.is_changed = true;
-                    fill.keep(part, &mut output.batches);
+                    let part = batch_of(batch.first, part).ok_or_else(|| unreadable(malformed))?;
+                    changes.records += u64::from(batch.records.saturating_sub(part.records));
+                    changes.bytes += batch.payload.len().saturating_sub(part.payload.len()) as u64;
+                    changes.is_changed = true;
+                    changes.is_required |= header.is_control();
+                    fill.keep(part, &mut kept);
                 }
                 Retained::Nothing => {
-                    output.left_out += u64::from(batch.records);
-                    output.is_changed |= batch.records > 0;
+                    if batch.records > 0 {
+                        changes.records += u64::from(batch.records);
+                        changes.bytes += batch.payload.len() as u64;
+                        changes.is_changed = true;
+                        // The decision about the transaction's marker assumes that this batch is removed.
+                        changes.is_required |= header.is_transactional() || header.is_control();
+                    }
                     fill.leave_out(batch.end, header.partition_leader_epoch);
                 }
             }
         }
-        Ok(output)
+        Ok(kept)
     }
 
-    fn retained(&mut self, batch: &Batch, header: &BatchHeader) -> Result<Retained, BatchError> {
+    /// Appends the last batches of the run to `kept`, and returns the filter for the next run.
+    pub(super) fn finish(self, kept: &mut Vec<Batch>) -> Filter {
+        self.fill.finish(kept);
+        self.filter
+    }
+}
+
+impl Filter {
+    fn retained(
+        &mut self,
+        batch: &Batch,
+        header: &BatchHeader,
+        changes: &mut Changes,
+    ) -> Result<Retained, BatchError> {
         if header.records_count == 0 {
             return Ok(Retained::Nothing);
         }
@@ -115,12 +158,20 @@ impl Filter {
         let has_expired = self.has_expired(header);
         let end = kafka_offset(self.end).min(kafka_offset(self.stable) - 1);
         let retained = open.retain(self.horizon_ms, false, |KeyedRecord { offset, key, is_tombstone }| {
+            changes.is_required |= is_tombstone && header.delete_horizon_ms().is_none();
             if offset >= end {
                 return true;
             }
             // Records without a key are from before the topic was compacted.
-            let is_newest = key.is_some_and(|key| !self.keys.has_newer(key, offset.unsigned_abs()));
-            is_newest && !(is_tombstone && has_expired)
+            let Some(key) = key.filter(|_| !(is_tombstone && has_expired)) else {
+                changes.is_required = true;
+                return false;
+            };
+            let Some(newest) = self.keys.newer(key, offset.unsigned_abs()) else { return true };
+            // A tombstone may be removed only after all older records of its key.
+            changes.is_required |= is_tombstone || newest.has_tombstone;
+            changes.first_successor = Some(newest.offset.min(changes.first_successor.unwrap_or(u64::MAX)));
+            false
         })?;
         if header.is_transactional() && retained != Retained::Nothing {
             self.undecided.insert(header.producer_id);

@@ -1,12 +1,13 @@
 //! Log compaction: of each key the newest record stays.
 //!
 //! ```text
-//!   image ── what is dirty (dirt) ──> keys of the dirty part (keys) ──> each range without older records (filter, fill) ──> image
+//!   partitions to check (schedule) ──> dirty offsets (dirty_range) ──┬──> many small partitions in memory (group) ──┬──> image
+//!                                                                    └──> one large partition, streamed (pass) ─────┘
 //! ```
 //!
-//! It works on committed objects alone, in the background. A range that loses nothing is not written again. How far a partition is
-//! compacted stands in the metadata, so that the next leader goes on from there. Whatever ends a compaction in the middle, the records that
-//! it did not get to are still there, and the next one begins anew.
+//! Both paths read the keys of the dirty part (keys), and remove the older records of these keys (filter, fill). They work on committed
+//! objects, in the background. The metadata records how far a partition is compacted, so the next leader continues from there. An
+//! interrupted compaction leaves the remaining records in place, and the next compaction starts again.
 //!
 //! The difference to Kafka: there are no log segments. `segment.bytes` and `segment.ms` say how much of the end of a log is left as it is, as
 //! Kafka leaves its active segment.
@@ -16,36 +17,42 @@ mod dirty_range;
 mod fill;
 mod filter;
 mod gauges;
+mod group;
+mod job;
 mod keys;
 mod options;
 mod pace;
 mod pass;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
+use std::iter::Peekable;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aquifer_image::Level;
 use aquifer_image::features::AQUIFER_VERSION;
+use aquifer_image::{Image, Level};
 use aquifer_options::Options as _;
 use aquifer_runtime::OnEnd;
-use aquifer_types::TopicId;
+use aquifer_stream::Rewrite;
 use futures::StreamExt;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-pub(crate) use self::active::ActiveSegment;
 use self::dirty_range::DirtyRange;
 pub use self::fill::filler;
 use self::gauges::Gauges;
 pub use self::gauges::{CompactionStats, Uncompacted};
+use self::job::{CompactionContext, CompactionError, CompactionOutcome, Limits};
+use self::keys::Keys;
 pub use self::options::CompactionConfig;
 use self::pace::Pace;
-use self::pass::{CompactionContext, CompactionError, CompactionOutcome};
+pub(crate) use self::schedule::{CompactionState, Schedule};
+use self::schedule::{Key, key};
 use crate::config::ConfigSources;
 use crate::partition::{Partition, kafka_offset};
 use crate::partitions::Inner;
@@ -56,15 +63,15 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(300);
 const UPLOAD_WAIT: Duration = Duration::from_secs(10);
 /// Between two looks for partitions to compact, whatever the option says.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
-/// Memory for keys of one partition, at least: an option of less would make a pass for every few records.
-const LEAST_KEYS_BYTES: u64 = 1 << 20;
+/// The memory that a range needs in a group, in addition to its batches.
+const RANGE_OVERHEAD_BYTES: u64 = 256;
 
 /// What the compactions of a node have in common.
 #[derive(Debug, Default)]
 pub(crate) struct Compaction {
     /// One round at a time.
     rounds: tokio::sync::Mutex<()>,
-    failures: Mutex<HashMap<(TopicId, i32), FailedCompaction>>,
+    failures: Mutex<HashMap<Key, FailedCompaction>>,
     /// Partitions that have no records of aborted transactions before an offset, and since when.
     without_aborted: Mutex<VecDeque<(Instant, Weak<Partition>, i64)>>,
     pace: Pace,
@@ -75,6 +82,19 @@ pub(crate) struct Compaction {
 struct FailedCompaction {
     at: Instant,
     partition: Uncompacted,
+}
+
+/// The unit of work of one compaction thread.
+enum Work {
+    Group(Vec<(Arc<Partition>, DirtyRange)>),
+    Large(Arc<Partition>),
+}
+
+/// The memory that a partition needs in a group. `None` if the partition is too large, or if its keys may need several passes.
+fn size_in_group(image: &Image, partition: &Partition, dirty: &DirtyRange, limits: &Limits) -> Option<u64> {
+    let stream = image.stream(partition.stream_id())?;
+    let size = stream.bytes + stream.ranges * RANGE_OVERHEAD_BYTES;
+    (size <= limits.small_bytes && dirty.records <= Keys::capacity(limits.keys_bytes)).then_some(size)
 }
 
 /// Compacts what is due, again and again, until the group stops.
@@ -126,70 +146,147 @@ impl Inner {
         if self.streams.outage().is_some() {
             return 0;
         }
-        self.upload_overdue().await;
-        let due = self.due();
-        // The deferred checkpoints of all these partitions share one upload.
-        due.iter().for_each(|(partition, dirty)| partition.stream().want_checkpoint(dirty.to));
-        let context = CompactionContext {
-            streams: &self.streams,
-            pace: &self.compaction.pace,
-            gauges: &self.compaction.gauges,
-            keys_bytes: (config.keys_bytes / config.threads as u64).max(LEAST_KEYS_BYTES),
-            bytes_per_second: config.bytes_per_second,
-        };
-        let compactions = due.into_iter().map(|(partition, _)| self.compact(&context, partition));
+        let checked = self.roll_scheduled().await;
+        let limits = Limits::new(&config, self.streams.upload_bytes());
+        let (small, large) = self.due(checked, &limits);
+        let Compaction { pace, gauges, .. } = &self.compaction;
+        let context =
+            CompactionContext { streams: &self.streams, metadata: &self.metadata, pace, gauges, limits };
+        let mut small = small.into_iter().peekable();
+        let groups = std::iter::from_fn(move || self.next_group(&mut small, &limits));
+        let work = groups.map(Work::Group).chain(large.into_iter().map(Work::Large));
+        let compactions = work.map(|work| self.compact(&context, work));
         let done = futures::stream::iter(compactions).buffer_unordered(config.threads);
-        let done = done.fold(0, async |done, is_done| done + usize::from(is_done)).await;
+        let done = done.fold(0, async |done, more| done + more).await;
         self.compaction.gauges.round_ended(self.shared.clock.wall_ms());
         done
     }
 
-    /// Rolls active segments, and uploads records that exceed `max.compaction.lag.ms`, because only objects are compacted.
-    async fn upload_overdue(&self) {
-        let now_ms = self.shared.clock.wall_ms();
-        let overdue = self.open().iter().filter(|partition| partition.roll(now_ms)).count();
-        if overdue > 0 && !matches!(timeout(UPLOAD_WAIT, self.streams.flush()).await, Ok(Ok(()))) {
-            debug!(
-                partitions = overdue,
-                "records that are overdue for compaction have not been uploaded yet"
-            );
+    /// Returns the partitions that are scheduled for a check, after rolling their active segments. Uploads records that exceed
+    /// `max.compaction.lag.ms`, because only objects are compacted.
+    async fn roll_scheduled(&self) -> Vec<Arc<Partition>> {
+        let (schedule, now_ms) = (&self.shared.compaction_schedule, self.shared.clock.wall_ms());
+        let (keys, previous_round_ms) = schedule.begin_round(now_ms);
+        let (mut partitions, mut overdue) = (Vec::new(), 0_usize);
+        for key in keys {
+            let Some(partition) = self.opened(key) else {
+                schedule.set_ratio(key, None);
+                continue;
+            };
+            overdue += usize::from(partition.roll(previous_round_ms, now_ms));
+            partitions.push(partition);
         }
+        if overdue > 0 {
+            // The round may be cancelled while it waits.
+            for partition in &partitions {
+                schedule.check_soon(key(partition.id()));
+            }
+            if !matches!(timeout(UPLOAD_WAIT, self.streams.flush()).await, Ok(Ok(()))) {
+                debug!(
+                    partitions = overdue,
+                    "records that are overdue for compaction have not been uploaded yet"
+                );
+            }
+        }
+        partitions
     }
 
-    /// The partitions that are due, the dirtiest first.
-    fn due(&self) -> Vec<(Arc<Partition>, DirtyRange)> {
+    /// Checks partitions and schedules their next checks. Returns the small partitions that are due, in the order in which objects
+    /// store them, and the large ones, the dirtiest first.
+    fn due(
+        &self,
+        partitions: Vec<Arc<Partition>>,
+        limits: &Limits,
+    ) -> (Vec<Arc<Partition>>, Vec<Arc<Partition>>) {
         let (image, now_ms) = (self.metadata.image(), self.shared.clock.wall_ms());
-        let (mut due, mut dirtiest) = (Vec::new(), 0.0_f64);
+        let (schedule, mut small, mut large) = (&self.shared.compaction_schedule, Vec::new(), Vec::new());
         let mut failures = self.compaction.failures();
-        for partition in self.open() {
-            let Some(dirty) = partition.dirty_range(&image, now_ms) else { continue };
-            dirtiest = dirtiest.max(dirty.ratio);
-            let key = (partition.id().topic_id, partition.id().index);
-            let failed = failures.get(&key).is_some_and(|failure| failure.at.elapsed() < PAUSE_AFTER_FAILURE);
-            if dirty.is_due && !failed {
-                due.push((partition, dirty));
+        for partition in partitions {
+            let (key, (dirty, next_ms)) = (key(partition.id()), partition.check_compaction(&image, now_ms));
+            schedule.set_ratio(key, dirty.map(|dirty| dirty.ratio));
+            let Some(dirty) = dirty.filter(|dirty| dirty.is_due) else {
+                if let Some(next_ms) = next_ms {
+                    schedule.check_at(key, next_ms);
+                }
+                continue;
+            };
+            schedule.check_soon(key);
+            if failures.get(&key).is_some_and(|failure| failure.at.elapsed() < PAUSE_AFTER_FAILURE) {
+                continue;
+            }
+            // The deferred checkpoints of all these partitions share one upload.
+            partition.stream().want_checkpoint(dirty.to);
+            if size_in_group(&image, &partition, &dirty, limits).is_some() {
+                small.push(partition);
+            } else {
+                large.push((partition, dirty.ratio));
             }
         }
         failures.retain(|key, _| self.opened(*key).is_some_and(|partition| partition.config().compact));
-        self.compaction.gauges.saw(dirtiest);
-        let key = |partition: &Partition| (partition.id().topic_id, partition.id().index);
-        due.sort_by(|(p, a), (q, b)| b.ratio.total_cmp(&a.ratio).then_with(|| key(p).cmp(&key(q))));
-        due
+        self.compaction.gauges.saw(schedule.max_ratio());
+        small.sort_by_key(|partition| partition.stream_id());
+        large.sort_by(|(p, a), (q, b)| b.total_cmp(a).then_with(|| key(p.id()).cmp(&key(q.id()))));
+        (small, large.into_iter().map(|(partition, _)| partition).collect())
     }
 
-    async fn compact(&self, context: &CompactionContext<'_>, partition: Arc<Partition>) -> bool {
-        // The configuration may have changed while other partitions were compacted.
-        let dirty = partition.dirty_range(&self.metadata.image(), self.shared.clock.wall_ms());
-        let Some(dirty) = dirty.filter(|dirty| dirty.is_due) else { return false };
-        let (topic, index) = (partition.id().topic.clone(), partition.id().index);
+    /// The dirty range of a partition if it is still due. Its size or configuration may have changed during the round.
+    fn still_due(&self, image: &Image, partition: &Partition) -> Option<DirtyRange> {
+        partition.dirty_range(image, self.shared.clock.wall_ms()).filter(|dirty| dirty.is_due)
+    }
+
+    /// Takes as many small partitions as fit into memory and into one object.
+    fn next_group(
+        &self,
+        small: &mut Peekable<std::vec::IntoIter<Arc<Partition>>>,
+        limits: &Limits,
+    ) -> Option<Vec<(Arc<Partition>, DirtyRange)>> {
+        small.peek()?;
+        let (image, mut group, mut bytes) = (self.metadata.image(), Vec::new(), 0);
+        while group.len() < Rewrite::MAX_RANGES
+            && bytes + limits.small_bytes <= limits.group_bytes
+            && let Some(partition) = small.next()
+        {
+            if let Some(dirty) = self.still_due(&image, &partition)
+                && let Some(size) = size_in_group(&image, &partition, &dirty, limits)
+            {
+                bytes += size;
+                group.push((partition, dirty));
+            }
+        }
+        Some(group)
+    }
+
+    /// Returns the number of partitions that were compacted.
+    async fn compact(&self, context: &CompactionContext<'_>, work: Work) -> usize {
         let began = Instant::now();
-        let compacted = Box::pin(pass::compact(&partition, &dirty, context)).await;
-        let mut failures = self.compaction.failures();
-        let key = (partition.id().topic_id, index);
+        let finished = match work {
+            Work::Group(partitions) => Box::pin(group::compact(partitions, context)).await,
+            Work::Large(partition) => {
+                let Some(dirty) = self.still_due(&self.metadata.image(), &partition) else { return 0 };
+                let result = Box::pin(pass::compact(Arc::clone(&partition), dirty, context)).await;
+                vec![(partition, result)]
+            }
+        };
+        finished
+            .into_iter()
+            .map(|(partition, result)| usize::from(self.record(&partition, result, began)))
+            .sum()
+    }
+
+    /// Counts and logs the result of a compaction. Returns whether it has succeeded.
+    fn record(
+        &self,
+        partition: &Arc<Partition>,
+        compacted: Result<CompactionOutcome, CompactionError>,
+        began: Instant,
+    ) -> bool {
+        let (topic, index) = (partition.id().topic.clone(), partition.id().index);
+        let (mut failures, key) = (self.compaction.failures(), key(partition.id()));
         match compacted {
             Ok(CompactionOutcome { left_out, end }) => {
                 failures.remove(&key);
-                let emptied = (Instant::now(), Arc::downgrade(&partition), kafka_offset(end));
+                self.compaction.gauges.compacted(left_out);
+                let emptied = (Instant::now(), Arc::downgrade(partition), kafka_offset(end));
                 self.compaction.without_aborted().push_back(emptied);
                 let took_ms = began.elapsed().as_millis();
                 debug!(%topic, partition = index, left_out, took_ms, "compacted a partition");
@@ -227,7 +324,7 @@ impl Compaction {
         }
     }
 
-    fn failures(&self) -> MutexGuard<'_, HashMap<(TopicId, i32), FailedCompaction>> {
+    fn failures(&self) -> MutexGuard<'_, HashMap<Key, FailedCompaction>> {
         self.failures.lock()
     }
 

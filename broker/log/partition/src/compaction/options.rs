@@ -8,10 +8,10 @@ options! {
     pub struct CompactionConfig {
         /// Whether topics with `cleanup.policy=compact` are compacted. If disabled, these topics retain every record.
         pub enable: bool = kafka("log.cleaner.enable", Kind::Bool).default("true"),
-        /// The number of partitions that a broker compacts concurrently.
+        /// The number of compactions that a broker runs concurrently. Each handles one large partition or a group of small ones.
         pub threads: usize =
             kafka("log.cleaner.threads", NATURAL).default("1").update(Update::ClusterWide),
-        /// The maximum memory for the keys of the partitions that are being compacted. It is allocated on demand, 25 to 50 bytes
+        /// The maximum memory for the keys of the partitions that are being compacted. It is allocated on demand, 18 to 32 bytes
         /// per key. If a partition has more new keys than fit, compaction reads it in several passes.
         pub keys_bytes: u64 = kafka("log.cleaner.dedupe.buffer.size", Kind::Bytes { min: 0, max: i64::MAX })
             .default("134217728")

@@ -7,8 +7,8 @@ use aquifer_record::{BatchBuilder, Compression, NewRecord, Records, patch_offset
 use aquifer_stream::Batch;
 use proptest::prelude::*;
 
-use super::fill::{GapFiller, batch_of};
-use super::filter::{Aborts, Filter};
+use super::fill::batch_of;
+use super::filter::{Aborts, Filter, RunFilter};
 use super::keys::Keys;
 
 const NOW_MS: i64 = 1_000_000;
@@ -48,11 +48,11 @@ fn records(log: &[Batch]) -> Vec<Found> {
 
 /// One pass over everything before `end`, in portions of so many batches.
 fn pass(log: Vec<Batch>, end: u64, now_ms: i64, portion: usize) -> (Vec<Batch>, bool) {
-    let mut keys = Keys::new(1_000, 1 << 20);
-    for (offset, key, _) in records(&log).into_iter().filter(|(offset, ..)| offset.unsigned_abs() < end) {
-        assert!(key.is_none_or(|key| keys.note(&[key], offset.unsigned_abs())));
+    let mut keys = Keys::new(0, 1_000, 1 << 20);
+    for (offset, key, value) in records(&log).into_iter().filter(|(offset, ..)| offset.unsigned_abs() < end) {
+        assert!(key.is_none_or(|key| keys.note(&[key], offset.unsigned_abs(), value.is_none())));
     }
-    let mut filter = Filter {
+    let filter = Filter {
         keys: Arc::new(keys),
         end,
         stable: log.last().map_or(0, |batch| batch.end) + 1,
@@ -62,14 +62,13 @@ fn pass(log: Vec<Batch>, end: u64, now_ms: i64, portion: usize) -> (Vec<Batch>, 
         stored_aborts: Aborts::default(),
         undecided: HashSet::new(),
     };
-    let mut fill = GapFiller::new(log.first().map_or(0, |batch| batch.first));
-    let (mut after, mut is_changed) = (Vec::new(), false);
+    let mut run = RunFilter::new(filter, log.first().map_or(0, |batch| batch.first));
+    let mut after = Vec::new();
     for part in log.chunks(portion) {
-        let output = filter.pass(part.to_vec(), &mut fill).expect("readable");
-        after.extend(output.batches);
-        is_changed |= output.is_changed;
+        after.extend(run.pass(part.to_vec()).expect("readable"));
     }
-    fill.finish(&mut after);
+    let is_changed = run.changes.is_changed;
+    run.finish(&mut after);
     (after, is_changed)
 }
 

@@ -19,7 +19,7 @@ pub(crate) const COMPACT: [(&str, &str); 4] = [
 ];
 
 /// Offset, key and value.
-type Found = (i64, String, Option<String>);
+pub(crate) type Found = (i64, String, Option<String>);
 
 fn keyed(records: &[(&str, Option<&str>)]) -> BytesMut {
     let mut builder = BatchBuilder::new(Compression::None);
@@ -35,7 +35,7 @@ pub(crate) async fn write(partition: &Partition, records: &[(&str, Option<&str>)
 }
 
 /// Everything that a consumer gets that begins at `from` and never waits.
-async fn read(partition: &Partition, from: i64) -> Vec<Found> {
+pub(crate) async fn read(partition: &Partition, from: i64) -> Vec<Found> {
     let text = |bytes: bytes::Bytes| String::from_utf8_lossy(&bytes).into_owned();
     let (mut next, mut found) = (from, Vec::new());
     while next < partition.high_watermark() {
@@ -52,7 +52,7 @@ async fn read(partition: &Partition, from: i64) -> Vec<Found> {
     found
 }
 
-fn found(offset: i64, key: &str, value: Option<&str>) -> Found {
+pub(crate) fn found(offset: i64, key: &str, value: Option<&str>) -> Found {
     (offset, key.to_owned(), value.map(str::to_owned))
 }
 

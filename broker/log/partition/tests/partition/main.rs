@@ -8,6 +8,7 @@ mod append;
 mod batches;
 mod checkpoints;
 mod compaction;
+mod compaction_cost;
 mod deaths;
 mod durable_in_store;
 mod gaps;

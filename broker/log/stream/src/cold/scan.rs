@@ -1,33 +1,49 @@
-//! Reads of ranges of one stream from front to back, for log compaction. They bypass the caches, which are for consumers.
+//! Reads of whole ranges for log compaction. They bypass the block cache, which is for consumers.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use aquifer_image::CommittedRange;
+use aquifer_image::retention::time_ms;
+use aquifer_image::{CommittedRange, Image};
+use aquifer_types::{ObjectId, StreamId};
+use futures::StreamExt;
 
 use super::RangeLocation;
 use super::blocks::read_run;
-use super::indexes::index;
-use super::whole::reads;
+use super::indexes::{holds, index};
+use super::read_ahead::WIDEST_WINDOW;
 use crate::format::ObjectIndex;
+use crate::manifest::locate;
 use crate::shared::Shared;
-use crate::{Batch, ReadError};
+use crate::{Batch, ReadError, Stream};
 
-/// A read of adjacent committed ranges, some MiB at a time.
+/// The maximum number of ranges in a run, because each of them may need its own request.
+const RANGES_PER_RUN: usize = 250;
+/// A run of several ranges has at most this fraction of an upload's size.
+const RUNS_PER_UPLOAD: u64 = 4;
+/// One request also reads up to this many unwanted bytes between two wanted blocks.
+const GAP_BYTES: u64 = 32 << 10;
+/// The number of objects that [`Scan::read_together`] reads concurrently.
+const OBJECTS_IN_FLIGHT: usize = 4;
+
+type Located = (CommittedRange, RangeLocation);
+
+/// A read of a *run*: adjacent committed ranges that may become one range.
 pub struct Scan {
     pub(crate) shared: Arc<Shared>,
     /// At least one.
-    pub(crate) ranges: Vec<CommittedRange>,
-    /// What is not begun yet.
-    places: VecDeque<RangeLocation>,
+    pub(crate) ranges: Vec<Located>,
+    /// Blocks outside of these offsets are skipped.
+    wanted: Range<u64>,
+    /// The number of ranges whose reading has begun.
+    begun: usize,
     current: Option<Current>,
 }
 
 /// The range that is being read.
 struct Current {
-    place: RangeLocation,
     index: Arc<ObjectIndex>,
     /// Blocks that are read together.
     reads: VecDeque<Range<usize>>,
@@ -39,43 +55,221 @@ impl fmt::Debug for Scan {
     }
 }
 
+impl Stream {
+    /// Begins to read the run that starts with the range containing offset `from`. The run has no range that begins at or after `to`.
+    /// Returns `None` if there is no such range.
+    ///
+    /// # Errors
+    /// A manifest cannot be read.
+    pub async fn scan(&self, from: u64, to: u64) -> Result<Option<Scan>, ReadError> {
+        let shared = &self.0.shared;
+        let image = shared.metadata.image();
+        let mut ranges =
+            locate(shared, &image, self.id(), self.clamp_to_start(&image, from), RANGES_PER_RUN).await?;
+        ranges.retain(|(range, _)| range.first < to);
+        ranges.truncate(run_length(shared, &image, &ranges, true));
+        Ok((!ranges.is_empty()).then(|| Scan::new(shared, ranges)))
+    }
+
+    /// Divides all ranges from the one containing offset `from` up to `to` into runs. This is meant for small streams.
+    ///
+    /// Unless the records `expire`, a run may span any length of time.
+    ///
+    /// # Errors
+    /// A manifest cannot be read.
+    pub async fn scans(&self, from: u64, to: u64, expire: bool) -> Result<Vec<Scan>, ReadError> {
+        let shared = &self.0.shared;
+        let image = shared.metadata.image();
+        let (mut ranges, mut next) = (Vec::new(), self.clamp_to_start(&image, from));
+        while next < to {
+            let more = locate(shared, &image, self.id(), next, RANGES_PER_RUN).await?;
+            next = more.last().map_or(to, |(range, _)| range.end);
+            ranges.extend(more.into_iter().filter(|(range, _)| range.first < to));
+        }
+        let mut scans = Vec::new();
+        while !ranges.is_empty() {
+            let length = run_length(shared, &image, &ranges, expire);
+            scans.push(Scan::new(shared, ranges.drain(..length).collect()));
+        }
+        Ok(scans)
+    }
+
+    /// Retention may have deleted the range with an offset since the caller chose it.
+    fn clamp_to_start(&self, image: &Image, offset: u64) -> u64 {
+        image.stream(self.id()).map_or(offset, |stream| stream.start.max(offset))
+    }
+}
+
+/// The number of ranges in the first run. A large range is a run by itself, so a small change next to it does not rewrite it.
+///
+/// Retention deletes a range by its newest record. If records `expire`, a run therefore spans at most half of its age.
+fn run_length(shared: &Shared, image: &Image, ranges: &[Located], expire: bool) -> usize {
+    let (limit, now_ms) = (shared.config.upload_bytes / RUNS_PER_UPLOAD, shared.clock.wall_ms());
+    let (mut oldest_ms, mut newest_ms, mut bytes) = (i64::MAX, i64::MIN, 0);
+    let fits = |(range, _): &&Located| {
+        let at_ms = time_ms(image, range);
+        (oldest_ms, newest_ms, bytes) = (oldest_ms.min(at_ms), newest_ms.max(at_ms), bytes + range.bytes);
+        bytes <= limit && (!expire || newest_ms.abs_diff(oldest_ms) <= newest_ms.abs_diff(now_ms) / 2)
+    };
+    ranges.iter().take(RANGES_PER_RUN).take_while(fits).count().max(1)
+}
+
 impl Scan {
-    pub(crate) fn new(shared: &Arc<Shared>, located: Vec<(CommittedRange, RangeLocation)>) -> Self {
-        let (ranges, places) = located.into_iter().unzip();
-        Self { shared: Arc::clone(shared), ranges, places, current: None }
+    fn new(shared: &Arc<Shared>, ranges: Vec<Located>) -> Self {
+        Self { shared: Arc::clone(shared), ranges, wanted: 0..u64::MAX, begun: 0, current: None }
     }
 
     /// First offset of the ranges.
     pub fn first(&self) -> u64 {
-        self.ranges[0].first
+        self.ranges[0].0.first
     }
 
     /// Offset after the last range.
     pub fn end(&self) -> u64 {
-        self.ranges[self.ranges.len() - 1].end
+        self.ranges[self.ranges.len() - 1].0.end
     }
 
-    /// The next batches, in order. `None` at the end.
+    /// The size of the batches of all ranges.
+    pub fn bytes(&self) -> u64 {
+        self.ranges.iter().map(|(range, _)| range.bytes).sum()
+    }
+
+    /// Makes [`next`](Self::next) skip the blocks that have none of these offsets.
+    pub fn restrict(&mut self, offsets: Range<u64>) {
+        self.wanted = offsets;
+    }
+
+    /// Makes [`next`](Self::next) start again with the first batch.
+    pub fn rewind(&mut self) {
+        (self.begun, self.current) = (0, None);
+    }
+
+    /// The next few MiB of batches, in order. `None` at the end.
     ///
     /// # Errors
-    /// An object cannot be read. [`ReadError::Missing`] also if its ranges were trimmed, or lie in another one by now.
+    /// An object cannot be read. [`ReadError::Missing`] also if its ranges were trimmed or replaced in the meantime.
     pub async fn next(&mut self) -> Result<Option<Vec<Batch>>, ReadError> {
         loop {
-            if let Some(Current { place, index, reads }) = &mut self.current
+            if let Some(Current { index, reads }) = &mut self.current
                 && let Some(blocks) = reads.pop_front()
             {
-                let run = read_run(&self.shared, place, index, blocks.clone()).await?;
+                let run =
+                    read_run(&self.shared, &self.ranges[self.begun - 1].1, index, blocks.clone()).await?;
                 let mut batches = Vec::new();
                 for number in blocks {
                     batches.extend(run.block(number)?.batches.iter().cloned());
                 }
                 return Ok(Some(batches));
             }
-            let Some(place) = self.places.pop_front() else { return Ok(None) };
-            let index = index(&self.shared, &place).await?;
-            let blocks: Vec<_> = index.blocks_of(place.stream.get()).collect();
-            let reads = reads(&index, &blocks).into();
-            self.current = Some(Current { place, index, reads });
+            let Some((range, place)) = self.ranges.get(self.begun) else { return Ok(None) };
+            let index = index(&self.shared, place).await?;
+            let blocks = index.blocks_of(range.stream.get()).filter(|number| {
+                let entry = &index.entries[*number];
+                entry.first < self.wanted.end && entry.end > self.wanted.start
+            });
+            let reads = requests(&index, blocks).into();
+            self.current = Some(Current { index, reads });
+            self.begun += 1;
         }
     }
+
+    /// Reads all batches of many scans into memory, and returns them for each scan. The index and the blocks of each object are read once.
+    ///
+    /// Damage affects only the scans that need the damaged part. The errors are those of [`next`](Self::next).
+    pub async fn read_together(scans: &[Scan]) -> Vec<Result<Vec<Batch>, ReadError>> {
+        let mut objects = BTreeMap::<ObjectId, Vec<Wanted<'_>>>::new();
+        for (number, scan) in scans.iter().enumerate() {
+            for (range, place) in &scan.ranges {
+                objects.entry(range.object).or_default().push(Wanted {
+                    scan: number,
+                    stream: range.stream,
+                    place,
+                });
+            }
+        }
+        let mut reads = Vec::new();
+        for wanted in objects.into_values() {
+            reads.push(Box::pin(read_object(&scans[0].shared, wanted)));
+        }
+        let mut reads = futures::stream::iter(reads).buffered(OBJECTS_IN_FLIGHT);
+        let mut results: Vec<Result<Vec<Batch>, ReadError>> = vec![Ok(Vec::new()); scans.len()];
+        while let Some(parts) = reads.next().await {
+            for (scan, part) in parts {
+                match (&mut results[scan], part) {
+                    (Ok(batches), Ok(part)) => batches.extend(part),
+                    (result @ Ok(_), Err(error)) => *result = Err(error),
+                    (Err(_), _) => {}
+                }
+            }
+        }
+        for batches in results.iter_mut().flatten() {
+            batches.sort_by_key(|batch| batch.first);
+        }
+        results
+    }
+}
+
+/// A range that a scan needs from an object.
+struct Wanted<'a> {
+    scan: usize,
+    stream: StreamId,
+    place: &'a RangeLocation,
+}
+
+/// Reads ranges of one object. Returns the batches of each block, or an error, together with the number of the scan.
+async fn read_object(
+    shared: &Arc<Shared>,
+    wanted: Vec<Wanted<'_>>,
+) -> Vec<(usize, Result<Vec<Batch>, ReadError>)> {
+    // The index entries from a manifest cover only one range.
+    let own_index = wanted[0].place.index.clone().filter(|_| wanted.len() == 1);
+    let place = &RangeLocation { index: own_index, ..wanted[0].place.clone() };
+    let index = match index(shared, place).await {
+        Ok(index) => index,
+        Err(error) => return wanted.iter().map(|range| (range.scan, Err(error.clone()))).collect(),
+    };
+    let (mut parts, mut scan_of_block) = (Vec::new(), BTreeMap::new());
+    for range in &wanted {
+        match holds(range.place, Arc::clone(&index)) {
+            Ok(_) => {
+                scan_of_block.extend(index.blocks_of(range.stream.get()).map(|block| (block, range.scan)));
+            }
+            Err(error) => parts.push((range.scan, Err(error))),
+        }
+    }
+    let (requests, mut failure) = (requests(&index, scan_of_block.keys().copied()), None::<ReadError>);
+    for blocks in requests {
+        let run = match &failure {
+            Some(error) => Err(error.clone()),
+            None => read_run(shared, place, &index, blocks.clone()).await,
+        };
+        failure = run.as_ref().err().cloned();
+        for (&number, &scan) in scan_of_block.range(blocks) {
+            let block = run.as_ref().map_err(Clone::clone).and_then(|run| run.block(number));
+            // A slice would keep the whole response in memory, including the blocks of other streams.
+            let copy = |batch: &Batch| Batch { payload: batch.payload.copied(), ..*batch };
+            parts.push((scan, block.map(|block| block.batches.iter().map(copy).collect())));
+        }
+        // Checksums take time, so other tasks get a turn.
+        tokio::task::yield_now().await;
+    }
+    parts
+}
+
+/// Groups ascending block numbers into ranged requests.
+fn requests(index: &ObjectIndex, blocks: impl Iterator<Item = usize>) -> Vec<Range<usize>> {
+    let end_of = |block: usize| index.entries[block].position + index.entries[block].size;
+    let mut requests = Vec::<Range<usize>>::new();
+    for block in blocks {
+        match requests.last_mut() {
+            Some(request)
+                if index.entries[block].position - end_of(request.end - 1) <= GAP_BYTES
+                    && end_of(block) - index.entries[request.start].position <= WIDEST_WINDOW =>
+            {
+                request.end = block + 1;
+            }
+            _ => requests.push(block..block + 1),
+        }
+    }
+    requests
 }

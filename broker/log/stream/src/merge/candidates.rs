@@ -188,6 +188,8 @@ impl Survey<'_> {
         // A manifest does not span the compacted offset, so that its summary tells whether it is dirty.
         let (compacted, dirty) =
             extents.split_at(extents.partition_point(|extent| extent.end() <= stream.compacted));
+        // Compaction judges a manifest by its newest record. A dirty manifest that keeps growing would never be old enough.
+        let dirty = if policy.uncompacted_span_ms.is_some() { &[] } else { dirty };
         let mut runs =
             [compacted, dirty].into_iter().flat_map(|part| part.split(|extent| !may_be_sealed(extent)));
         runs.find_map(|run| seal::choose(run, limits)).map(<[Extent]>::to_vec)

@@ -36,7 +36,7 @@ use self::pass::{Destination, PassError};
 use self::plan::{Plan, Planner};
 pub use self::policy::MergePolicy;
 pub(crate) use self::queue::MergeQueue;
-pub(crate) use self::run::{Run, next_run, run_length};
+pub(crate) use self::run::{Run, next_run};
 use self::vacuum::Vacuum;
 use crate::ReadError;
 use crate::manifest::seal::Sealing;

@@ -23,7 +23,7 @@ pub(crate) fn next_run(shared: &Shared, image: &Image, stream: StreamId, from: u
 
 /// How many of the first ranges may become one: they are adjacent, and span at most half of their age, so that no record is kept for more
 /// than 1.5 times its retention.
-pub(crate) fn run_length(shared: &Shared, image: &Image, ranges: &[CommittedRange]) -> usize {
+fn run_length(shared: &Shared, image: &Image, ranges: &[CommittedRange]) -> usize {
     let (limit, now_ms) = (shared.config.upload_bytes / RUNS_PER_UPLOAD, shared.clock.wall_ms());
     let (mut oldest, mut newest, mut bytes, mut end) = (i64::MAX, i64::MIN, 0, None);
     let fits = |range: &&CommittedRange| {

@@ -1,11 +1,11 @@
 use bytes::Bytes;
 
 use super::world::{Node, World};
-use crate::{Batch, Rewrite, Stream};
+use crate::{Batch, Rewrite, Scan, Stream};
 
 /// Reads everything, and writes batches of these bytes in its place. Not committed yet.
 async fn rewritten(stream: &Stream, payload: &'static [u8]) -> Rewrite {
-    let mut scan = stream.scan(0, u64::MAX).await.expect("readable").expect("there are ranges");
+    let mut scan = stream.scan(0, u64::MAX).await.expect("located").expect("there are ranges");
     let mut new = scan.rewrite().await.expect("begun");
     while let Some(batches) = scan.next().await.expect("readable") {
         for batch in batches {
@@ -59,6 +59,46 @@ async fn a_rewrite_takes_the_place_of_what_was_read_and_of_nothing_else() {
     let read = owner.read_from(0, 100).await.expect("readable");
     assert!(read.iter().all(|batch| *batch.payload == b"first"[..]) && read.len() == 3);
     assert_eq!(sums(&node), (1, 6, 15, 4));
-    assert!(owner.stream.scan(6, u64::MAX).await.expect("readable").is_none());
+    assert!(owner.stream.scan(6, u64::MAX).await.expect("located").is_none());
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_rewrite_replaces_only_the_runs_that_are_wanted_and_unchanged() {
+    let world = World::new(91).await;
+    let node = world.start().await;
+    let topic = node.create_topic("a", 4).await;
+    let mut owners = Vec::new();
+    for index in 0..4 {
+        owners.push(node.open(topic, index).await);
+    }
+    for _ in 0..3 {
+        for owner in &owners {
+            owner.write(2, 500).await;
+        }
+        node.streams.flush().await.expect("flushed");
+    }
+    // The requests span the blocks of the stream that is left out.
+    let streams = [0, 2, 3].map(|index: usize| &owners[index].stream);
+    let mut scans = Vec::new();
+    for stream in streams {
+        scans.extend(stream.scans(0, u64::MAX, false).await.expect("located"));
+    }
+    let read = Scan::read_together(&scans).await;
+    let mut new = node.streams.rewrite(0).await.expect("begun");
+    for (scan, batches) in scans.iter().zip(read) {
+        let batches = batches.expect("readable");
+        assert_eq!(batches.iter().map(|batch| batch.first).collect::<Vec<_>>(), [0, 2, 4]);
+        new.begin_range(scan);
+        for batch in batches {
+            new.add(Batch { payload: Bytes::from_static(b"new").into(), ..batch }).await.expect("written");
+        }
+    }
+    assert!(rewritten(streams[0], b"other").await.commit().await.expect("proposed"));
+    assert_eq!(new.commit_each(|range| range != 1).await.expect("proposed"), [false, false, true]);
+    let image = node.metadata.image();
+    let bytes: Vec<_> =
+        owners.iter().map(|owner| image.stream(owner.stream.id()).expect("exists").bytes).collect();
+    assert_eq!(bytes, [15, 1_500, 1_500, 9]);
     world.stop(node).await;
 }
