@@ -14,7 +14,7 @@ use crate::StreamsConfig;
 use crate::manifest::seal::{self, SealLimits};
 
 /// A plan looks at the oldest candidates of each stream, this many times `merge_from`, so its cost does not grow with the backlog.
-const LOOK_AHEAD: usize = 6;
+pub(super) const LOOK_AHEAD: usize = 6;
 
 /// The number of a stream's oldest extents among which ranges are sealed. Sealing brings later ones within reach.
 const EXTENTS_LOOKED_AT: usize = 16 * MAX_RANGES_PER_MANIFEST;

@@ -13,7 +13,7 @@ use aquifer_spool::{ParkError, Quota};
 use aquifer_types::ObjectId;
 use futures::future::{try_join, try_join_all};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
@@ -64,12 +64,13 @@ pub(super) async fn run(
         fence::ensure_ours(shared).await.map_err(PutError::Unchecked)?;
     }
     let sources = open_sources(shared, plan).await?;
+    let buffers = Semaphore::new(plan.classes + 1);
     let (mut senders, mut writers) = (Vec::new(), Vec::new());
     for (at, output) in plan.outputs.iter().enumerate() {
         let (sender, blocks) = mpsc::channel(QUEUED_BLOCKS);
         let runs = plan.runs.iter().filter(|run| run.output == at).collect();
         senders.push(sender);
-        writers.push(Writer { shared, output: *output, runs, blocks }.run(destination));
+        writers.push(Writer { shared, output: *output, runs, blocks, buffers: &buffers }.run(destination));
     }
     try_join(read(shared, plan, sources, senders), try_join_all(writers)).await.map(drop)
 }
@@ -147,6 +148,8 @@ struct Writer<'a> {
     output: Output,
     runs: Vec<&'a PlannedRun>,
     blocks: mpsc::Receiver<Option<Block>>,
+    /// An object for the spool is collected in memory. These permits stop the reader while the spool is slower than the reader.
+    buffers: &'a Semaphore,
 }
 
 impl Writer<'_> {
@@ -196,6 +199,7 @@ impl Writer<'_> {
         mut remaining: usize,
         quota: Quota,
     ) -> Result<WrittenObject, ParkError> {
+        let _buffer = self.buffers.acquire().await.expect("the semaphore is never closed");
         let (mut all, mut next) = (Vec::new(), Some(first));
         while let Some(Block { stream, kind, batches }) = next {
             all.extend(batches.into_iter().map(|batch| (kind, stream, batch)));

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aquifer_image::{CommittedRange, StreamKind};
 use aquifer_types::ObjectId;
 
-use super::candidates::{Candidate, Candidates, Group, Reason};
+use super::candidates::{Candidate, Candidates, Group, LOOK_AHEAD, Reason};
 use super::policy::Class;
 use crate::StreamsConfig;
 use crate::upload::STREAMS_PER_OBJECT;
@@ -18,6 +18,8 @@ use crate::upload::STREAMS_PER_OBJECT;
 const GROWTH: usize = 4;
 /// The number of classes of records that get objects of their own in one pass. Each open object takes memory.
 const MOST_CLASSES: usize = 6;
+/// The number of streams that a plan for the spool tries to follow. Each attempt visits all candidates.
+const STREAMS_TRIED: usize = 4;
 
 /// What one pass does.
 #[derive(Debug, Clone, PartialEq)]
@@ -25,6 +27,8 @@ pub(super) struct Plan {
     /// In the order of the object format, which is the order in which each source has them.
     pub(super) runs: Vec<PlannedRun>,
     pub(super) outputs: Vec<Output>,
+    /// The number of classes among the outputs. At most one output of each class is waiting for further runs at any time.
+    pub(super) classes: usize,
     /// The rate at which the sources were written, in bytes per second.
     pub(super) source_rate: f64,
     /// Whether further sources are due that did not fit into this pass.
@@ -64,8 +68,11 @@ impl<'a> Planner<'a> {
     /// The next pass, if one is due.
     pub(super) fn plan(&self) -> Option<Plan> {
         match self.reason {
-            Reason::SmallRanges | Reason::SmallObjects => self.plan_by_group(),
-            Reason::SpooledRanges => self.plan_by_stream(),
+            Reason::SmallRanges => self
+                .plan_by_group(self.candidates(), self.config.merge_from)
+                .or_else(|| self.plan_short_runs()),
+            Reason::SmallObjects => self.plan_by_group(self.candidates(), self.growth()),
+            Reason::SpooledRanges => self.plan_by_stream().or_else(|| self.plan_by_density()),
             Reason::Sparse(objects) => {
                 let runs = self.runs(objects);
                 (!runs.is_empty()).then(|| self.lay_out(runs, false))
@@ -73,45 +80,98 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Tries the groups in the order of their number of ranges. Ranges of other groups in the same sources are merged too, so that the
-    /// sources are read once and can be deleted.
-    fn plan_by_group(&self) -> Option<Plan> {
-        let mut groups = BTreeMap::<Group, (usize, BTreeMap<ObjectId, u64>)>::new();
-        for candidate in self.streams.iter().flat_map(|stream| &stream.ranges) {
-            let (ranges, sources) = groups.entry(candidate.group).or_default();
-            *ranges += 1;
-            *sources.entry(candidate.range.object).or_default() += candidate.range.bytes;
+    /// Merges the oldest candidates of crowded streams, although they are in fewer sources than usual. Such short runs are left at the end
+    /// of each period.
+    fn plan_short_runs(&self) -> Option<Plan> {
+        let crowded = self.streams.iter().filter(|stream| self.is_crowded(stream));
+        let oldest = crowded.flat_map(|stream| &stream.ranges[..stream.ranges.len() / 2]);
+        self.plan_by_group(oldest, self.growth())
+    }
+
+    /// Tries the groups of `candidates` in the order of their number of ranges. Other ranges in the same sources are merged too, so that
+    /// the sources are read once and can be deleted.
+    fn plan_by_group(
+        &self,
+        candidates: impl Iterator<Item = &'a Candidate>,
+        min_sources: usize,
+    ) -> Option<Plan> {
+        let mut groups = BTreeMap::<Group, Vec<&Candidate>>::new();
+        for candidate in candidates {
+            groups.entry(candidate.group).or_default().push(candidate);
         }
         let mut groups: Vec<_> = groups.into_iter().collect();
-        groups.sort_by_key(|(_, (ranges, _))| Reverse(*ranges));
-        groups.into_iter().find_map(|(group, (_, sources))| {
-            let sources = similar(sources, GROWTH.min(self.config.merge_from));
-            let (runs, is_behind) = self.capped_runs(&sources)?;
+        groups.sort_by_key(|(_, members)| Reverse(members.len()));
+        groups.into_iter().find_map(|(group, members)| {
+            let (runs, is_behind) = self.capped_runs(&self.growing_sources(group, &members), min_sources)?;
             let own: Vec<_> = runs.iter().copied().filter(|(_, run)| run[0].group == group).collect();
-            self.is_due(&own).then(|| self.lay_out(runs, is_behind))
+            self.is_due(&own, min_sources).then(|| self.lay_out(runs, is_behind))
         })
     }
 
-    /// Spooled objects stay small, so successive passes spread a stream's ranges over objects that are far apart. This plan follows the
-    /// stream that has the most ranges.
-    fn plan_by_stream(&self) -> Option<Plan> {
-        let longest = self.streams.iter().max_by_key(|stream| stream.ranges.len())?;
-        let sizes = longest.ranges.iter().map(|candidate| (candidate.range.object, candidate.range.bytes));
-        let sources = similar(sizes.collect(), (self.config.merge_from / 2).max(2));
-        let (runs, is_behind) = self.capped_runs(&sources)?;
-        (halves_ranges(&runs) && self.is_due(&runs)).then(|| self.lay_out(runs, is_behind))
+    /// The sources of a group that a merge would replace with much larger objects. The members are in the order of their streams.
+    fn growing_sources(&self, (class, _): Group, members: &[&Candidate]) -> BTreeSet<ObjectId> {
+        let streams = || members.chunk_by(|before, next| before.range.stream == next.range.stream);
+        let mut sources = sizes(members.iter().copied());
+        if class == Class::State {
+            // Objects of state stay small. One that is well filled with ranges that have no neighbors would only be copied.
+            let single = sizes(streams().filter(|ranges| ranges.len() == 1).map(|ranges| ranges[0]));
+            let filled = self.object_bytes(class) / GROWTH as u64;
+            sources.retain(|object, _| single.get(object).is_none_or(|bytes| *bytes < filled));
+        }
+        // Very many streams need several objects, each of which has only its share of the bytes.
+        similar(sources, self.growth() * streams().count().div_ceil(STREAMS_PER_OBJECT))
     }
 
-    fn min_sources(&self) -> usize {
-        match self.reason {
-            Reason::SmallObjects => GROWTH.min(self.config.merge_from),
-            _ => self.config.merge_from,
+    /// Spooled objects stay small, so successive passes spread a stream's ranges over objects that are far apart. This plan follows the
+    /// run of one stream, and prefers the streams that have the most ranges.
+    fn plan_by_stream(&self) -> Option<Plan> {
+        let merge_from = self.config.merge_from;
+        let mut streams: Vec<_> =
+            self.streams.iter().filter(|stream| stream.ranges.len() >= merge_from).collect();
+        streams.sort_by_key(|stream| Reverse(stream.ranges.len()));
+        let due_sources = |stream: &Candidates| {
+            let similar = similar(sizes(&stream.ranges), (merge_from / 2).max(2));
+            let sources = sources_of(&[longest_run(stream, &similar)?]);
+            let min_sources = if self.is_crowded(stream) { self.growth() } else { merge_from };
+            (sources.len() >= min_sources).then_some(sources)
+        };
+        let mut due = streams.into_iter().filter_map(due_sources).take(STREAMS_TRIED);
+        due.find_map(|sources| self.plan_in_spool(&sources, self.growth()))
+    }
+
+    /// Merges the spooled objects that have the most ranges, which are recent uploads. No single stream leads to a run of these if each
+    /// stream is in only some of them.
+    fn plan_by_density(&self) -> Option<Plan> {
+        let mut counts = BTreeMap::<ObjectId, usize>::new();
+        for candidate in self.candidates() {
+            *counts.entry(candidate.range.object).or_default() += 1;
         }
+        let most = *counts.values().max()?;
+        let dense = self.candidates().filter(|candidate| 2 * counts[&candidate.range.object] > most);
+        self.plan_in_spool(&similar(sizes(dense), self.growth()), self.config.merge_from)
+    }
+
+    fn plan_in_spool(&self, sources: &BTreeSet<ObjectId>, min_sources: usize) -> Option<Plan> {
+        let (runs, is_behind) = self.capped_runs(sources, min_sources)?;
+        (halves_ranges(&runs) && self.is_due(&runs, min_sources)).then(|| self.lay_out(runs, is_behind))
+    }
+
+    fn candidates(&self) -> impl Iterator<Item = &'a Candidate> + use<'a> {
+        self.streams.iter().flat_map(|stream| &stream.ranges)
+    }
+
+    fn growth(&self) -> usize {
+        GROWTH.min(self.config.merge_from)
+    }
+
+    /// Whether a stream has almost as many candidates as a plan looks at, so that they will soon hide its later ranges.
+    fn is_crowded(&self, stream: &Candidates) -> bool {
+        stream.ranges.len() >= (LOOK_AHEAD - 2) * self.config.merge_from
     }
 
     /// The runs within the oldest sources that one pass can read, and whether other sources remain.
-    fn capped_runs(&self, sources: &BTreeSet<ObjectId>) -> Option<(Vec<Run<'a>>, bool)> {
-        if sources.len() < self.min_sources() {
+    fn capped_runs(&self, sources: &BTreeSet<ObjectId>, min_sources: usize) -> Option<(Vec<Run<'a>>, bool)> {
+        if sources.len() < min_sources {
             return None;
         }
         // Sources that no run uses must not take the places of those that one does.
@@ -125,28 +185,18 @@ impl<'a> Planner<'a> {
 
     /// For each stream, its longest run of adjacent ranges within the sources. An object can hold only one range of a stream.
     fn runs(&self, sources: &BTreeSet<ObjectId>) -> Vec<Run<'a>> {
-        let longest = |stream: &'a Candidates| {
-            let is_read = |candidate: &Candidate| sources.contains(&candidate.range.object);
-            let adjacent = stream.ranges.chunk_by(|before, next| {
-                before.range.end == next.range.first
-                    && before.group == next.group
-                    && is_read(before) == is_read(next)
-            });
-            let runs = adjacent.filter(|run| is_read(&run[0])).map(|run| within(run, stream.range_bytes));
-            runs.min_by_key(|run| Reverse(run.len())).map(|run| (stream.kind, run))
-        };
-        self.streams.iter().filter_map(longest).collect()
+        self.streams.iter().filter_map(|stream| longest_run(stream, sources)).collect()
     }
 
     /// Whether there are enough runs, and merging them halves the number of ranges or of objects. Merging therefore always ends.
-    fn is_due(&self, runs: &[Run<'_>]) -> bool {
+    fn is_due(&self, runs: &[Run<'_>], min_sources: usize) -> bool {
         let Some((_, first)) = runs.first() else { return false };
         let sources = sources_of(runs).len();
         let bytes: u64 = runs.iter().map(|(_, run)| bytes(run)).sum();
         let outputs =
             bytes.div_ceil(self.object_bytes(first[0].group.0)) as usize + runs.len() / STREAMS_PER_OBJECT;
         let old_ms = self.now_ms.saturating_sub(self.config.merge_age.as_millis() as i64);
-        sources >= self.min_sources()
+        sources >= min_sources
             && (halves_ranges(runs) || sources >= 2 * outputs)
             && (self.reason != Reason::SmallObjects
                 || candidates(runs).any(|source| source.committed_ms <= old_ms))
@@ -184,8 +234,26 @@ impl<'a> Planner<'a> {
             PlannedRun { kind, ranges: run.iter().map(|candidate| candidate.range).collect(), output }
         };
         let planned = runs.iter().map(place).collect();
-        Plan { runs: planned, outputs, source_rate: source_rate(&runs), is_behind }
+        Plan { runs: planned, outputs, classes: totals.len(), source_rate: source_rate(&runs), is_behind }
     }
+}
+
+fn longest_run<'a>(stream: &'a Candidates, sources: &BTreeSet<ObjectId>) -> Option<Run<'a>> {
+    let is_read = |candidate: &Candidate| sources.contains(&candidate.range.object);
+    let adjacent = stream.ranges.chunk_by(|before, next| {
+        before.range.end == next.range.first && before.group == next.group && is_read(before) == is_read(next)
+    });
+    let runs = adjacent.filter(|run| is_read(&run[0])).map(|run| within(run, stream.range_bytes));
+    runs.min_by_key(|run| Reverse(run.len())).map(|run| (stream.kind, run))
+}
+
+/// The bytes of the candidates in each object.
+fn sizes<'a>(candidates: impl IntoIterator<Item = &'a Candidate>) -> BTreeMap<ObjectId, u64> {
+    let mut sizes = BTreeMap::new();
+    for candidate in candidates {
+        *sizes.entry(candidate.range.object).or_default() += candidate.range.bytes;
+    }
+    sizes
 }
 
 /// The largest set of the smallest sources that has at least `growth` times the bytes of its largest member.
@@ -258,3 +326,6 @@ fn sources_of(runs: &[Run<'_>]) -> BTreeSet<ObjectId> {
 fn bytes(run: &[Candidate]) -> u64 {
     run.iter().map(|candidate| candidate.range.bytes).sum()
 }
+
+#[cfg(test)]
+mod tests;
