@@ -62,13 +62,23 @@ impl Vacuum {
                 listed.take(shared.config.max_merge_sources()).collect()
             }
         };
+        let live_bytes = |object| match shared.metadata.image().object(object) {
+            Some(ObjectState::Committed { live_bytes, .. }) => *live_bytes,
+            _ => 0,
+        };
+        let objects = first_objects(objects, live_bytes, shared.config.merged_object_bytes);
         let (mut streams, mut manifests) = (BTreeSet::new(), BTreeMap::new());
         let reads = stream::iter(objects.clone()).map(|object| ranges_in(shared, object));
-        for read in reads.buffered(INDEX_READS_IN_FLIGHT).collect::<Vec<_>>().await {
+        let reads = reads.buffered(INDEX_READS_IN_FLIGHT).collect::<Vec<_>>().await;
+        for (object, read) in objects.iter().zip(reads) {
             let ranges = read.inspect_err(|error| unreadable.extend(lost_object(error)))?;
             let image = shared.metadata.image();
+            streams.extend(ranges.iter().map(|(stream, _)| *stream));
+            // Otherwise a manifest at these offsets lists only the ranges that have replaced the object's.
+            if !has_sealed_ranges(&image, *object) {
+                continue;
+            }
             for (stream, first) in ranges {
-                streams.insert(stream);
                 manifests.extend(
                     image.manifest_at(stream, first).map(|found| ((stream, found.summary.first), found)),
                 );
@@ -114,6 +124,22 @@ impl Vacuum {
     }
 }
 
+/// The first objects, up to the one with which their live bytes reach `limit`. Uploads are not merged during a pass, so a long pass would
+/// let the metadata grow.
+fn first_objects(
+    objects: BTreeSet<ObjectId>,
+    live_bytes: impl Fn(ObjectId) -> u64,
+    limit: u64,
+) -> BTreeSet<ObjectId> {
+    let mut total = 0;
+    let has_room = |object: &ObjectId| {
+        let before = total;
+        total += live_bytes(*object);
+        before < limit
+    };
+    objects.into_iter().take_while(has_room).collect()
+}
+
 /// How long an object stays sparse before it is rewritten. Most sparse objects are about to expire completely.
 fn delay(shared: &Shared) -> Duration {
     shared.config.leftover_interval / 2
@@ -155,4 +181,15 @@ async fn related(
         related.extend(following.iter().map(|(range, _)| range.object).filter(|object| due.contains(object)));
     }
     Ok(related)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_copies_about_one_merged_object_and_at_least_one_source() {
+        let count = |live_bytes| first_objects((0..64).map(ObjectId).collect(), |_| live_bytes, 1_000).len();
+        assert_eq!([count(1), count(200), count(5_000)], [64, 5, 1]);
+    }
 }
