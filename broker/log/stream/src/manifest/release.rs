@@ -12,7 +12,7 @@ use tracing::warn;
 use super::load::RANGES_PER_BATCH;
 use super::{batches, codec, load_all, propose_splits, splits, unseal_where};
 use crate::shared::{Shared, is_responsible};
-use crate::{Streams, TrimError};
+use crate::{Streams, TrimError, outage};
 
 /// Releases sealed ranges until the streams stop.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
@@ -20,9 +20,12 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
         loop {
             sleep(shared.config.sweep_interval).await;
             let mut next = (StreamId(0), 0);
-            while !shared.outage.is_on() {
+            loop {
                 let manifests = next_batch(&shared, &shared.metadata.image(), next);
                 let Some(last) = manifests.last() else { break };
+                if !is_store_readable(&shared).await {
+                    break;
+                }
                 next = (last.stream, last.summary.end);
                 let is_unneeded =
                     |range: &CommittedRange| range.end <= start_of(&shared.metadata.image(), range.stream);
@@ -34,6 +37,11 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
     };
     shared.stop.run_until_cancelled(releasing).await;
     Ok(())
+}
+
+/// Whether manifests can be read. A full store is unavailable for uploads, and only deletions can end that outage.
+async fn is_store_readable(shared: &Shared) -> bool {
+    !shared.outage.is_on() || outage::answers(&shared.store).await.is_ok()
 }
 
 /// The first offset that a stream needs. A deleted stream needs none.
@@ -74,7 +82,7 @@ impl Streams {
     /// Some streams were not trimmed. The call can be repeated.
     pub async fn trim_sealed(&self, expired: &[PartialExpiry]) -> Result<(), TrimError> {
         let Streams(shared) = self;
-        if self.outage().is_some() {
+        if expired.is_empty() || !is_store_readable(shared).await {
             return Ok(());
         }
         let manifests: Vec<_> = expired.iter().map(|expiry| expiry.manifest).collect();

@@ -54,7 +54,8 @@ impl MergePolicy {
     /// retention time, so that no record is kept for more than 1.5 times that time. Periods are aligned, so all streams have the same ones.
     pub(super) fn period(&self, time_ms: i64, is_compacted: bool, now_ms: i64) -> Period {
         let uncompacted_ms = self.uncompacted_span_ms.filter(|_| !is_compacted).unwrap_or(i64::MAX);
-        let span_ms = self.span_ms().min(uncompacted_ms).max(now_ms.saturating_sub(time_ms) / 2);
+        // Future times count by their distance too. Otherwise timestamps in a smaller unit would give each range a period of its own.
+        let span_ms = self.span_ms().min(uncompacted_ms).max((now_ms.abs_diff(time_ms) / 2).cast_signed());
         let scale = span_ms.max(1).ilog2();
         Period { scale, number: time_ms >> scale, is_compacted }
     }

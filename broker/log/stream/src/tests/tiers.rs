@@ -261,6 +261,39 @@ async fn a_lost_manifest_is_reported_and_does_not_stop_sealing() {
     assert_eq!(site.owners[0].read_from(8, 30_000).await.expect("later records are readable").len(), 24);
 }
 
+#[tokio::test(start_paused = true)]
+async fn sealed_ranges_are_released_while_the_store_is_full() {
+    let mut site = Site::new(320, Level::NEWEST).await;
+    site.passes(8).await;
+    site.store.set_faults(StoreFaults { full: true, ..StoreFaults::default() });
+    site.upload().await;
+    site.node.delete_topic(site.topics[0], site.world.clock.wall_ms()).await;
+    let (stream, retention) = (&site.owners[7].stream, Retention { ms: Some(0), bytes: None });
+    let expired = expiry(&site.image(), stream.id(), retention, 0, NOON_MS + 6).partial.expect("sealed");
+    site.node.streams.trim_sealed(&[expired]).await.expect("trimmed");
+    assert_eq!(stream.start(), 4);
+    stream.trim(32).await.expect("trimmed");
+    for _ in 0..2 {
+        site.world.hand.advance(4_000_000);
+        sleep(Duration::from_secs(25)).await;
+    }
+    assert!(site.node.streams.outage().is_some());
+    assert!(site.stored_bytes() < site.written_bytes() / 8, "{} bytes", site.stored_bytes());
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_with_timestamps_in_nanoseconds_are_merged() {
+    let site = Site::new(321, Level::NEWEST).await;
+    let owner = &site.owners[0];
+    for second in 0..UPLOADS_PER_PASS as i64 {
+        let lsn = owner.append_at(1, 100, (NOON_MS + 1_000 * second) * 1_000_000).expect("there is room");
+        owner.stream.durable(lsn).await.expect("the disk works");
+        site.node.streams.flush().await.expect("flushed");
+    }
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(site.image().ranges(owner.stream.id(), 0).count(), 1);
+}
+
 /// Partitions write at very different rates and with unordered timestamps. Kills, trims and store failures happen in between.
 #[tokio::test(start_paused = true)]
 async fn irregular_histories_lose_nothing_and_merging_comes_to_an_end() {
