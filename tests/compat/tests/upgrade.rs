@@ -1,10 +1,12 @@
-//! A cluster of the released binary is upgraded node by node, and can go back until its level is raised.
+//! A cluster of the released binary is upgraded node by node, and can go back until its level is raised. Its data is migrated
+//! while it serves clients.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, JavaTools, Script, Target, aquifer, released};
+use aquifer_compat::{Cluster, JavaTools, Script, Target, aquifer, http_get, released, run_script};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
@@ -13,11 +15,64 @@ const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
 /// The newest `aquifer.version` that the released binary supports.
 const RELEASED_LEVEL: u16 = 5;
 
+/// Options of both releases. With them, each part that `history.py` writes becomes an object.
+const OPTIONS: [&str; 2] = ["store.offload.bytes=1MiB", "store.delete.delay.ms=1000"];
+/// Options that only this release knows. The topic of `moves.py` has no size limit, so its ranges stay too small to be sealed.
+const MERGE_OPTIONS: [&str; 4] = [
+    "--set=store.merge.min.uploads=2",
+    "--set=store.merge.age.ms=1000",
+    "--set=store.merge.interval.ms=200",
+    "--set=store.seal.min.ranges=2",
+];
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The same command with another binary.
 fn with(binary: &Path, command: &Command) -> Command {
     let mut other = Command::new(binary);
-    other.args(command.get_args());
+    other.args(command.get_args().filter(|argument| !MERGE_OPTIONS.iter().any(|option| argument == option)));
+    if binary == aquifer() {
+        other.args(MERGE_OPTIONS);
+    }
     other
+}
+
+/// The files of the objects in a `file://` store that have at least 512 KiB.
+fn large_objects(store: &Path) -> Vec<PathBuf> {
+    let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
+    let files = entries(store.join("data")).flat_map(|folder| entries(folder.path()));
+    let large = files.filter(|file| file.metadata().is_ok_and(|file| file.len() >= 512 << 10));
+    large.map(|file| file.path()).collect()
+}
+
+/// The highest number of manifests that a node reports.
+async fn manifests(cluster: &Cluster) -> u64 {
+    let mut highest = 0;
+    for node in 1..=NODES {
+        let page = http_get(cluster.http_port(node), "/metrics").await.expect("the node responds");
+        let count =
+            page.lines().find_map(|line| line.strip_prefix("aquifer_metadata_manifests ")?.parse().ok());
+        highest = highest.max(count.expect("a broker exports the metric"));
+    }
+    highest
+}
+
+/// Waits until most of the old release's objects have been replaced by merged ones, and merged ranges have been sealed.
+async fn until_migrated(cluster: &Cluster, old_objects: &[PathBuf]) {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    loop {
+        let left = old_objects.iter().filter(|object| object.exists()).count();
+        let manifests = manifests(cluster).await;
+        if 2 * left < old_objects.len() && manifests > 0 {
+            return;
+        }
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "{left} of {} old objects remain, and there are {manifests} manifests:\n{}",
+            old_objects.len(),
+            cluster.logged("WARN")
+        );
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Stops a node and starts it with another binary, while clients go on.
@@ -70,8 +125,16 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     let (Some(old), Some(mut tools)) = (released(), JavaTools::start().await) else { return };
     let new = aquifer();
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start_from(&old, dir.path(), NODES, &[]).await;
+    let mut cluster = Cluster::start_from(&old, dir.path(), NODES, &OPTIONS).await;
     let bootstrap = cluster.bootstrap();
+    let history = async |action, result| {
+        run_script("history.py", &[action, &bootstrap, "history"], result, LIMIT).await.is_some()
+    };
+    if !history("write", "written").await {
+        return;
+    }
+    let old_objects = large_objects(&dir.path().join("cluster/store"));
+    assert!(old_objects.len() >= 4, "{old_objects:?}");
     let Some(mut clients) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
     else {
         return;
@@ -94,8 +157,10 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     replace(&mut cluster, 3, &new, &mut clients).await;
     tools.run(FEATURES, &[&raise[..], &["--dry-run"]].concat()).await.ok();
     assert_eq!(levels(&mut tools, &first).await.0, RELEASED_LEVEL, "a dry run changes nothing");
+    assert_eq!(manifests(&cluster).await, 0, "the released binary cannot read manifests");
     tools.run(FEATURES, &raise).await.ok();
     until_levels(&mut tools, &first, |finalized, _| finalized == newest).await;
+    until_migrated(&cluster, &old_objects).await;
     more(&mut clients).await;
 
     // Now there is no way back.
@@ -109,6 +174,7 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     assert!(refusals.iter().any(|refusal| said.contains(refusal)), "{said}");
     cluster.start_again(3, &command).await;
     more(&mut clients).await;
+    history("read", "verified").await;
     clients.tell("enough").await;
     clients.finish(LIMIT).await;
     cluster.stop().await;
