@@ -1,8 +1,8 @@
 """Moves topics.
 
 reassign.py BOOTSTRAP
-Told "TOPIC NODE": has that node lead all partitions, asked for with one request, and says "moved" once it does. Told
-"enough": ends.
+Told "TOPIC NODE": has that node lead all partitions, asked for with one request, and says "moved" once it does.
+"TOPIC,TOPIC NODE PARTITION" moves only that partition of each topic. Told "enough": ends.
 """
 
 import sys
@@ -17,15 +17,17 @@ LONGEST_S = 1_800
 admin = KafkaAdminClient(bootstrap_servers=sys.argv[1].split(","))
 
 
-def leaders(topic):
-    [told] = admin.describe_topics([topic])
-    return {one["partition_index"]: one["leader_id"] for one in told["partitions"]}
+def leaders(topics, partitions):
+    """The leader of each of these partitions, or of all partitions if none is given."""
+    return {TopicPartition(topic["name"], one["partition_index"]): one["leader_id"]
+            for topic in admin.describe_topics(topics.split(",")) for one in topic["partitions"]
+            if not partitions or str(one["partition_index"]) in partitions}
 
 
 while (word := told(LONGEST_S)) != "enough":
-    topic, node = word.split()
-    places = {TopicPartition(topic, index): [int(node)] for index in leaders(topic)}
+    topics, node, *partitions = word.split()
+    places = {place: [int(node)] for place in leaders(topics, partitions)}
     for place, refused in admin.alter_partition_reassignments(places).items():
         check(refused is None, place, refused)
-    until(lambda: set(leaders(topic).values()) == {int(node)}, f"{topic} goes to {node}")
+    until(lambda: set(leaders(topics, partitions).values()) == {int(node)}, f"the move of {topics} to node {node}")
     say("moved")

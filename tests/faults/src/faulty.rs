@@ -24,7 +24,7 @@ pub const NO_SPOOL: (&str, &str) = ("wal.spool.size", "0");
 const SPOOL_METRICS_AGE: Duration = Duration::from_secs(1);
 
 /// How often something that shall come is looked for.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// The store behind the proxy is away, until the proxy is healed.
 pub fn away(proxy: &Proxy) {

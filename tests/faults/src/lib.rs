@@ -25,6 +25,7 @@ mod load;
 mod network;
 mod scale;
 mod steady;
+mod stored_metadata;
 mod trio;
 mod write_log;
 

@@ -3,10 +3,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use aquifer_harness::{LIMIT, Node};
+use aquifer_image::Image;
 use aquifer_services::free_ports;
 use tokio::time::{Instant, sleep};
 
-use crate::{memory_mib, until_metric};
+use crate::{memory_mib, stored_metadata, until_metric};
 
 /// Pause between two looks.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -40,9 +41,14 @@ impl Trio {
             node
         });
         let mut trio = Self { nodes, up: [false; 3], peaks: [0; 3] };
-        trio.start_together([true; 3]).await;
-        trio.until_mirrored().await;
+        trio.start_all().await;
         trio
+    }
+
+    /// Starts all nodes, which must be down, and waits until each has three copies of its WAL.
+    pub async fn start_all(&mut self) {
+        self.start_together([true; 3]).await;
+        self.until_mirrored().await;
     }
 
     async fn start_together(&mut self, which: [bool; 3]) {
@@ -151,6 +157,15 @@ impl Trio {
         };
         let (up, [one, two, three]) = (std::mem::take(&mut self.up), &mut self.nodes);
         tokio::join!(stop(one, up[0]), stop(two, up[1]), stop(three, up[2]));
+    }
+
+    /// Reads the metadata from the nodes' disks.
+    ///
+    /// # Panics
+    /// If a node is running, or the metadata cannot be read.
+    pub async fn stored_metadata(&self) -> Image {
+        assert_eq!(self.up, [false; 3], "a running node locks its metadata");
+        stored_metadata::read(self.nodes.iter().map(|node| node.dir().join("metadata"))).await
     }
 
     /// Restarts those that run, with nothing in their spools.

@@ -201,7 +201,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("harness", &["services"]),
     ("compat", &["harness", "services"]),
     ("deploy", &["harness", "services"]),
-    ("faults", &["runtime", "harness", "services"]),
+    ("faults", &["runtime", "types", "image", "quorum", "harness", "services"]),
     (
         "bench",
         &[

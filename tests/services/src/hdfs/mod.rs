@@ -151,6 +151,24 @@ impl Hdfs {
         status.is_ok_and(|(status, _)| status == 200)
     }
 
+    /// The paths of all files below a directory; `None` if a directory cannot be listed.
+    pub async fn files(&self, directory: &str) -> Option<Vec<String>> {
+        let (mut files, mut directories) = (Vec::new(), vec![directory.to_owned()]);
+        while let Some(directory) = directories.pop() {
+            let listing = http::get(self.http_port, &format!("/webhdfs/v1{directory}?op=LISTSTATUS")).await;
+            let (_, listing) = listing.ok().filter(|(status, _)| *status == 200)?;
+            // The fields of an entry are sorted by name, so its type follows its name.
+            for entry in listing.split("\"pathSuffix\":\"").skip(1) {
+                let path = format!("{directory}/{}", entry.split('"').next()?);
+                match entry.contains("\"type\":\"DIRECTORY\"") {
+                    true => directories.push(path),
+                    false => files.push(path),
+                }
+            }
+        }
+        Some(files)
+    }
+
     /// Starts a DataNode again.
     ///
     /// # Errors
