@@ -128,7 +128,9 @@ impl Merger {
         // Sealing does not depend on the success of merges.
         let outcome = merged.clone().unwrap_or(Merged::Pass);
         let has_sealed = (self.has_changes || outcome == Merged::NothingLeft) && self.seal(outcome).await?;
-        if outcome == Merged::NothingLeft && !has_sealed {
+        // Spooled ranges become candidates when they are uploaded, which does not change their streams.
+        let has_spooled_objects = self.shared.metadata.image().backlog().next().is_some();
+        if outcome == Merged::NothingLeft && !has_sealed && !has_spooled_objects {
             let quiet = 2 * self.shared.config.merge_age;
             self.active.retain(|_, changed| changed.elapsed() < quiet);
         }
