@@ -96,6 +96,28 @@ async fn records_of_different_ages_share_a_range_only_if_they_do_not_expire() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn repeated_compactions_do_not_postpone_retention() {
+    let machine = Machine::new(101).await;
+    let node = machine.start().await;
+    let expiring =
+        [("cleanup.policy", "compact,delete"), ("retention.ms", "15000"), ("min.compaction.lag.ms", "5000")];
+    let partition = node.create("t", 1, &[&COMPACT[1..], &expiring[..]].concat()).await;
+    write(&partition, &[("once", Some("v")), ("often", Some("v"))]).await;
+    for second in 1..=22 {
+        node.streams.flush().await.unwrap();
+        machine.hand.advance(1_000);
+        node.partitions.apply_compaction().await;
+        node.partitions.apply_retention().await;
+        let mut builder = BatchBuilder::new(Compression::None);
+        let timestamp_ms = START_MS + second * 1_000;
+        builder.push(NewRecord { timestamp_ms, key: Some(b"often"), value: Some(b"v"), headers: &[] });
+        produce(&partition, builder.build()).await.unwrap();
+    }
+    assert!(node.partitions.compaction_stats().records_removed > 0);
+    assert!(partition.log_start_offset() > 0, "the first record has outlived 1.5 times its retention");
+}
+
 #[tokio::test]
 async fn a_large_range_is_rewritten_once_its_losses_add_up_even_after_a_restart() {
     let (machine, value) = (machine_with_small_uploads(96).await, "v".repeat(90));

@@ -102,14 +102,17 @@ impl Stream {
 
 /// The number of ranges in the first run. A large range is a run by itself, so a small change next to it does not rewrite it.
 ///
-/// Retention deletes a range by its newest record. If records `expire`, a run therefore spans at most half of its age.
+/// Retention deletes a range by its newest record. If records `expire`, a run therefore lies within one period that is at most half as
+/// long as its age. The time of a range's oldest record is unknown, so periods are aligned, as those of merges are. Otherwise each
+/// compaction could add slightly newer records to the same range, and the range would never expire.
 fn run_length(shared: &Shared, image: &Image, ranges: &[Located], expire: bool) -> usize {
     let (limit, now_ms) = (shared.config.upload_bytes / RUNS_PER_UPLOAD, shared.clock.wall_ms());
     let (mut oldest_ms, mut newest_ms, mut bytes) = (i64::MAX, i64::MIN, 0);
     let fits = |(range, _): &&Located| {
         let at_ms = time_ms(image, range);
         (oldest_ms, newest_ms, bytes) = (oldest_ms.min(at_ms), newest_ms.max(at_ms), bytes + range.bytes);
-        bytes <= limit && (!expire || newest_ms.abs_diff(oldest_ms) <= newest_ms.abs_diff(now_ms) / 2)
+        let scale = (newest_ms.abs_diff(now_ms) / 2).max(1).ilog2();
+        bytes <= limit && (!expire || (oldest_ms >> scale) == (newest_ms >> scale))
     };
     ranges.iter().take(RANGES_PER_RUN).take_while(fits).count().max(1)
 }
