@@ -173,6 +173,17 @@ impl StreamInner {
 
     /// The payload of the newest committed entry of the meta stream.
     pub(crate) async fn load_checkpoint(&self, meta: StreamId) -> Result<Option<Bytes>, ReadError> {
+        for _ in 1..LOOKS {
+            match self.read_checkpoint(meta).await {
+                // A merge has moved the checkpoint meanwhile.
+                Err(ReadError::Missing { key, .. }) if !self.is_needed(&key) => {}
+                result => return result,
+            }
+        }
+        self.read_checkpoint(meta).await
+    }
+
+    async fn read_checkpoint(&self, meta: StreamId) -> Result<Option<Bytes>, ReadError> {
         let image = self.shared.metadata.image();
         let Some(range) = image.last_range(meta) else { return Ok(None) };
         let hole = ReadError::Hole { stream: meta, offset: range.first, start: range.first, end: range.end };
