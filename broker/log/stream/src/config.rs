@@ -72,7 +72,8 @@ options! {
         /// written only once if they are deleted earlier.
         pub merge_age: Duration =
             ours("store.merge.age.ms", Kind::Int { min: 1_000, max: 86_400_000 }).default("1800000"),
-        /// How often the broker checks for objects to merge and ranges to seal.
+        /// How often the broker checks for objects to merge and ranges to seal. Merging cannot be disabled, because the metadata
+        /// would grow with every upload.
         pub merge_interval: Duration =
             ours("store.merge.interval.ms", Kind::Int { min: 100, max: 3_600_000 }).default("10000"),
         /// The minimum rate of a merge in bytes per second. Above this rate, a merge runs twice as fast as its records were written,
@@ -80,7 +81,8 @@ options! {
         pub min_merge_rate: u64 =
             ours("store.merge.min.bytes.per.second", Kind::Bytes { min: MIB, max: i64::MAX }).default("32MiB"),
         /// When a partition has this many merged ranges, they are moved from the metadata to a manifest in the object store.
-        /// Requires `aquifer.version` 7.
+        /// Ranges in objects below an eighth of `store.merge.object.bytes` wait for further merges instead, for up to a day. Requires
+        /// `aquifer.version` 7.
         pub seal_from: usize = ours("store.seal.min.ranges", Kind::Int { min: 2, max: 4_096 }).default("16"),
     } and {
         /// When a record counts as durable. With [`Durability::Store`] producers wait for the upload, so `upload_age` should be
