@@ -15,15 +15,16 @@ from topics import create_topics
 
 ACTION, BOOTSTRAP, TOPIC = sys.argv[1:4]
 PARTS, RECORDS_PER_PART, RECORD_BYTES = 14, 11, 100_000
-# Retention deletes nothing. The limit makes merged ranges end at 4 MiB, and ranges of half that size can be sealed.
+# Retention deletes nothing. The limit makes merged ranges end at 4 MiB,
+# and ranges of half that size can be sealed.
 CONFIG = {"retention.bytes": str(16 << 20)}
 
 
-def value(offset):
+def value(offset: int) -> bytes:
     return random.Random(offset).randbytes(RECORD_BYTES)
 
 
-def write():
+def write() -> None:
     create_topics(BOOTSTRAP, 1, TOPIC, config=CONFIG)
     producer = Producer({"bootstrap.servers": BOOTSTRAP, "enable.idempotence": True})
     for part in range(PARTS):
@@ -35,13 +36,24 @@ def write():
     say("written")
 
 
-def read():
-    consumer = Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": "unused", "enable.auto.commit": False,
-                         "auto.offset.reset": "error", "check.crcs": True})
+def read() -> None:
+    consumer = Consumer(
+        {
+            "bootstrap.servers": BOOTSTRAP,
+            "group.id": "unused",
+            "enable.auto.commit": False,
+            "auto.offset.reset": "error",
+            "check.crcs": True,
+        }
+    )
     consumer.assign([TopicPartition(TOPIC, 0, 0)])
-    for offset, message in zip(range(PARTS * RECORDS_PER_PART), messages(consumer)):
+    for offset, message in zip(range(PARTS * RECORDS_PER_PART), messages(consumer), strict=False):
         check(message.error() is None, message.error())
-        check((message.offset(), message.value()) == (offset, value(offset)), "the record differs at offset", offset)
+        check(
+            (message.offset(), message.value()) == (offset, value(offset)),
+            "the record differs at offset",
+            offset,
+        )
     say("verified")
 
 

@@ -13,12 +13,16 @@ Prints "begins", and then produces continuously. Each command is answered with "
 The producer is idempotent, so record N of a partition has offset N.
 """
 
+from __future__ import annotations
+
 import random
 import sys
 import threading
 import time
+from collections.abc import Sequence
+from functools import partial
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from talk import check, messages, say, told, until
@@ -38,7 +42,8 @@ PARTITIONS = 3
 RECORD_BYTES = 5_000
 # Each partition receives one record per interval.
 INTERVAL_S = 0.05
-# In the compacted topic, a record at an even offset is superseded after this many offsets. The other records have unique keys.
+# In the compacted topic, a record at an even offset is superseded after this many offsets.
+# The other records have unique keys.
 KEY_PERIOD = 20
 SAMPLE_RECORDS = 100
 PADDING = random.Random(1).randbytes(2 * RECORD_BYTES)
@@ -50,46 +55,53 @@ finished = threading.Event()
 producing = threading.Lock()
 
 
-def now_ms():
+def now_ms() -> int:
     return int(time.time() * 1_000)
 
 
 class Log:
     """The expected content of one partition."""
 
-    def __init__(self, topic, partition):
+    def __init__(self, topic: str, partition: int) -> None:
         self.topic, self.partition = topic, partition
         self.timestamps = []
         self.acknowledged = 0
         self.trimmed_to = 0
 
-    def __str__(self):
+    def __str__(self) -> str:
         return f"{self.topic}-{self.partition}"
 
-    def at(self, offset):
+    def at(self, offset: int) -> TopicPartition:
         return TopicPartition(self.topic, self.partition, offset)
 
-    def record(self, offset):
+    def record(self, offset: int) -> tuple[bytes, bytes, int]:
         key = f"unique-{offset}" if offset % 2 else f"repeated-{offset % KEY_PERIOD}"
-        value = f"{self}@{offset}".encode() + PADDING[offset % RECORD_BYTES:][:RECORD_BYTES]
+        value = f"{self}@{offset}".encode() + PADDING[offset % RECORD_BYTES :][:RECORD_BYTES]
         return key.encode(), value, self.timestamps[offset]
 
-    def send(self):
+    def send(self) -> None:
         # Timestamps are not monotonic.
         self.timestamps.append(now_ms() - chance.randrange(300))
         key, value, timestamp = self.record(len(self.timestamps) - 1)
-        producer.produce(self.topic, value, key, self.partition, on_delivery=self.delivered, timestamp=timestamp)
+        producer.produce(
+            self.topic, value, key, self.partition, on_delivery=self.delivered, timestamp=timestamp
+        )
 
-    def delivered(self, error, message):
+    def delivered(self, error: KafkaError | None, message: Message) -> None:
         if error is not None or message.offset() not in (None, self.acknowledged):
             errors.append((str(self), self.acknowledged, message.offset(), error))
         self.acknowledged += 1
 
-    def start(self):
+    def start(self) -> int:
         """Returns the log start offset, after checking that the topic's policy allows it."""
         start, _ = when_served(lambda: lookups.get_watermark_offsets(self.at(0), timeout=60))
         if self.topic == "timed":
-            check(max(self.timestamps[:start], default=0) <= now_ms() - RETENTION_MS, self, "expired early:", start)
+            check(
+                max(self.timestamps[:start], default=0) <= now_ms() - RETENTION_MS,
+                self,
+                "expired early:",
+                start,
+            )
         elif self.topic == "sized":
             # Keys and batch headers count toward the size too.
             retained = (len(self.timestamps) - start) * (RECORD_BYTES + 150)
@@ -98,14 +110,14 @@ class Log:
             check(start == self.trimmed_to, self, "starts at", start, "instead of", self.trimmed_to)
         return start
 
-    def required(self, first, end):
+    def required(self, first: int, end: int) -> Sequence[int]:
         """The offsets in a range that neither retention nor compaction may have removed so far."""
         if self.topic == "compacted":
             return [at for at in range(first, end) if at % 2 or at + KEY_PERIOD >= len(self.timestamps)]
         return range(max(first, self.start()), end)
 
 
-def produce():
+def produce() -> None:
     while not finished.wait(INTERVAL_S):
         with producing:
             for log in logs:
@@ -113,13 +125,15 @@ def produce():
             producer.poll(0)
 
 
-def flush():
+def flush() -> None:
     check(producer.flush(120) == 0, "some records were not acknowledged")
 
 
-def read(ranges):
-    """Compares a range of offsets of each log with what was produced. Returns the offsets that were found."""
-    consumer = Consumer(CONSUMER | {"auto.offset.reset": "earliest", "enable.partition.eof": True, "check.crcs": True})
+def read(ranges: dict[Log, tuple[int, int]]) -> dict[Log, list[int]]:
+    """Compares a range of offsets of each log with what was produced. Returns the offsets found."""
+    consumer = Consumer(
+        CONSUMER | {"auto.offset.reset": "earliest", "enable.partition.eof": True, "check.crcs": True}
+    )
     consumer.assign([log.at(first) for log, (first, _) in ranges.items()])
     unread = {(log.topic, log.partition): log for log in ranges}
     found = {log: [] for log in ranges}
@@ -130,7 +144,12 @@ def read(ranges):
         if message.error() is None:
             offset = message.offset()
             check(not found[log] or found[log][-1] < offset, log, "repeats offset", offset)
-            check((message.key(), message.value(), message.timestamp()[1]) == log.record(offset), log, "differs at", offset)
+            check(
+                (message.key(), message.value(), message.timestamp()[1]) == log.record(offset),
+                log,
+                "differs at",
+                offset,
+            )
             found[log].append(offset)
         else:
             check(message.error().name() == "_PARTITION_EOF", log, message.error())
@@ -146,7 +165,7 @@ def read(ranges):
     return found
 
 
-def look_up_by_time(log):
+def look_up_by_time(log: Log) -> None:
     start, end = log.start(), log.acknowledged
     if start >= end:
         return
@@ -154,29 +173,37 @@ def look_up_by_time(log):
     [answer] = when_served(lambda: lookups.offsets_for_times([log.at(time_ms)], timeout=60))
     check(answer.error is None, log, answer.error)
     if answer.offset >= 0:
-        check(answer.offset >= start and log.timestamps[answer.offset] >= time_ms, log, time_ms, "gave", answer.offset)
+        check(
+            answer.offset >= start and log.timestamps[answer.offset] >= time_ms,
+            log,
+            time_ms,
+            "gave",
+            answer.offset,
+        )
         end = answer.offset
     skipped = [offset for offset in log.required(start, end) if log.timestamps[offset] >= time_ms]
     check(not skipped, log, "the lookup of", time_ms, "gave", answer.offset, "instead of", skipped[:1])
 
 
-def run(count):
+def run(count: str) -> None:
     goals = {log: log.acknowledged + int(count) for log in logs}
-    until(lambda: errors or all(log.acknowledged >= goal for log, goal in goals.items()),
-          lambda: f"acknowledgements of {[str(log) for log, goal in goals.items() if log.acknowledged < goal]}")
+    until(
+        lambda: errors or all(log.acknowledged >= goal for log, goal in goals.items()),
+        lambda: f"acknowledgements of {[str(log) for log, goal in goals.items() if log.acknowledged < goal]}",
+    )
 
 
-def trim():
-    def delete_records(place):
+def trim() -> None:
+    def delete_records(place: TopicPartition) -> object:
         return admin.delete_records([place])[place].result(60)
 
     for log in logs:
         if log.topic == "trimmed":
             log.trimmed_to = (log.trimmed_to + log.acknowledged) // 2
-            when_served(lambda: delete_records(log.at(log.trimmed_to)))
+            when_served(partial(delete_records, log.at(log.trimmed_to)))
 
 
-def delete(name):
+def delete(name: str) -> None:
     topics = {log.topic for log in logs if name in ("all", log.topic)}
     with producing:
         flush()
@@ -185,7 +212,7 @@ def delete(name):
         future.result(60)
 
 
-def sample():
+def sample() -> None:
     ranges = {}
     for log in logs:
         look_up_by_time(log)
@@ -196,7 +223,7 @@ def sample():
     read(ranges)
 
 
-def finish():
+def finish() -> None:
     limited = [log for log in logs if log.topic in ("timed", "sized")]
     until(lambda: all(log.start() > 0 for log in limited), "retention deletes records")
     finished.set()
@@ -208,7 +235,7 @@ def finish():
         admin.incremental_alter_configs([resource])[resource].result(60)
 
 
-def verify():
+def verify() -> int:
     found = read({log: (log.start(), log.acknowledged) for log in logs})
     for log in logs * 3:
         look_up_by_time(log)
@@ -217,7 +244,12 @@ def verify():
     return sum(map(len, found.values()))
 
 
-CLIENT = {"bootstrap.servers": BOOTSTRAP, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "log_level": 2}
+CLIENT = {
+    "bootstrap.servers": BOOTSTRAP,
+    "reconnect.backoff.ms": 20,
+    "reconnect.backoff.max.ms": 200,
+    "log_level": 2,
+}
 CONSUMER = CLIENT | {"group.id": "unused", "enable.auto.commit": False, "allow.auto.create.topics": False}
 COMMANDS = {command.__name__: command for command in (run, trim, delete, sample, finish, verify)}
 
