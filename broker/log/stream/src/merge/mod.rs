@@ -26,6 +26,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_image::{Image, Level, ObjectState, Stream};
+use aquifer_runtime::in_place;
 use aquifer_spool::Quota;
 use aquifer_types::{ObjectId, StreamId, TopicId};
 use tokio::time::{Instant, sleep};
@@ -212,7 +213,9 @@ impl Merger {
             }
             tokio::task::yield_now().await;
         }
-        Planner { streams: &candidates, config: survey.config, reason, now_ms: survey.now_ms }.plan()
+        let planner = Planner { streams: &candidates, config: survey.config, reason, now_ms: survey.now_ms };
+        // A plan for thousands of streams takes long enough to delay the acknowledgements on this thread.
+        if streams.len() > STREAMS_PER_YIELD { in_place(|| planner.plan()) } else { planner.plan() }
     }
 
     async fn execute(&mut self, plan: &Plan, destination: Destination) -> Result<Merged, String> {
