@@ -27,5 +27,6 @@ consumer.assign([TopicPartition("order", 0, 0)])
 for number in range(count):
     message = consumer.poll(30)
     check(message is not None and message.error() is None, "nothing comes after", number)
+    check(message.offset() == number, "offset", message.offset(), "was read instead of", number)
     check(int(message.value()[:8]) == number, "record", int(message.value()[:8]), "comes where", number, "should")
 say("in order")
