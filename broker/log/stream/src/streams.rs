@@ -232,6 +232,8 @@ impl Streams {
             if let Some(reservation) = self.try_reserve(batches, bytes) {
                 return reservation;
             }
+            // An idle uploader may be able to trim the WAL.
+            self.0.signals.wake.notify_one();
             // The disk and the mirrors do not signal that they have more space.
             let _ = timeout(SPACE_INTERVAL, space).await;
         }

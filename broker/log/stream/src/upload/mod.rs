@@ -78,6 +78,8 @@ pub(crate) struct Uploader {
     /// Resolves when the last job that was started has committed.
     turn: Option<oneshot::Receiver<()>>,
     trims: TrimQueue,
+    /// The LSN up to which trims have been scheduled.
+    trim_point: u64,
     old_segments: Option<OldSegments>,
     /// Since when there are bytes that belong to no upload.
     waiting_since: Option<Instant>,
@@ -97,6 +99,7 @@ impl Uploader {
             in_flight: FuturesOrdered::new(),
             turn: None,
             trims: TrimQueue::default(),
+            trim_point: 0,
             old_segments,
             waiting_since: None,
             not_before: Instant::now(),
@@ -131,6 +134,7 @@ impl Uploader {
         self.update_trim_point(0);
         loop {
             let now = Instant::now();
+            self.trim_without_upload();
             self.check_wal(now);
             self.start_queued();
             if self.is_stuck(now) {
@@ -336,9 +340,23 @@ impl Uploader {
         }
     }
 
+    /// Advances the trim point of a nearly full WAL that has nothing to upload. Its records may belong to streams that have been
+    /// deleted, and no upload would follow, because the WAL rejects new records.
+    fn trim_without_upload(&mut self) {
+        let shared = &self.shared;
+        let is_idle = self.queued.is_empty()
+            && self.in_flight.is_empty()
+            && shared.gauges.uncut_bytes.load(Ordering::Relaxed) == 0;
+        let usual_bytes = shared.config.uploads_in_flight as u64 * shared.config.upload_bytes;
+        if is_idle && oldest_needed(shared) > self.trim_point && !shared.wal.has_room(usual_bytes) {
+            self.update_trim_point(0);
+        }
+    }
+
     /// Schedules the trim of offloaded records, and releases segments that are fully offloaded.
     fn update_trim_point(&mut self, bytes: u64) {
         let floor = oldest_needed(&self.shared);
+        self.trim_point = floor;
         self.trims.push(floor, bytes, Instant::now() + self.shared.config.retain_after_offload);
         let old = self.old_segments.take_if(|old| old.end_lsn <= floor).map(|old| old.segments);
         let done: Vec<_> = self.shared.segments.take_closed(floor).chain(old.into_iter().flatten()).collect();
