@@ -21,6 +21,8 @@ mod liveness;
 mod mirrors;
 mod placement;
 mod rebalance;
+mod report;
+mod status;
 mod stopping;
 
 pub use balance::{MAX_MOVES_PER_ROUND, balance};
@@ -30,4 +32,6 @@ pub use liveness::Liveness;
 pub use mirrors::{MIRROR_SLOTS, may_mirror, mirror_brokers, mirrors, mirrors_at_least, racks, successors};
 pub use placement::{PlaceError, place};
 pub use rebalance::Rebalance;
+pub use report::{LoadReport, Usage, Vitals};
+pub use status::*;
 pub use stopping::{Hazard, Voters, stop_hazards};

@@ -21,6 +21,7 @@
 
 mod apply;
 mod backlog;
+mod balancing;
 mod check;
 mod codec;
 mod command;
@@ -40,6 +41,7 @@ mod security;
 mod snapshot;
 mod supported;
 
+pub use balancing::Symptom;
 pub use check::Violation;
 pub use codec::{DecodeError, decode_command, decode_snapshot, encode_command, encode_snapshot};
 pub use command::*;
