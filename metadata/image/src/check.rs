@@ -180,6 +180,9 @@ impl Image {
 
     /// Epochs and segment ids are indexes of entries that were applied.
     fn check_brokers_and_segments(&self) -> Result<(), Violation> {
+        for node in self.degraded.keys() {
+            ensure!(self.brokers.contains_key(node), "unknown broker {node} is marked as degraded");
+        }
         for (&node, broker) in &self.brokers {
             ensure!(broker.node == node, "broker {node} is stored under another broker's id");
             ensure!(

@@ -61,8 +61,10 @@ impl Level {
     pub const GENERATIONS: Self = Self(6);
     /// Manifests, compact snapshots and commands, and the other formats that large clusters need.
     pub const SCALE: Self = Self(7);
+    /// The pause of balancing, marks on degraded brokers, and unpinning of partitions.
+    pub const BALANCING: Self = Self(8);
     /// The last one above: what new clusters begin with.
-    pub const NEWEST: Self = Self::SCALE;
+    pub const NEWEST: Self = Self::BALANCING;
 }
 
 impl Command {
@@ -113,6 +115,7 @@ impl Command {
             Self::ParkObject(_) | Self::DropCopies(_) | Self::MarkStored(_) => Level::SPOOL,
             Self::ReserveGeneration(_) | Self::ConfirmGeneration(_) => Level::GENERATIONS,
             Self::SealRanges(_) | Self::UnsealRanges(_) => Level::SCALE,
+            Self::PauseBalancing(_) | Self::MarkDegraded(_) | Self::UnpinPartitions(_) => Level::BALANCING,
         }
     }
 
@@ -287,5 +290,10 @@ impl Broker {
     /// The levels of features that the broker's release supports.
     pub fn supported(&self) -> Supported {
         Supported::registered(&self.endpoints)
+    }
+
+    /// Whether the broker's release supports a level of `aquifer.version`, regardless of the level in force.
+    pub fn supports(&self, level: Level) -> bool {
+        *self.supported().levels(AQUIFER_VERSION).end() >= level.0
     }
 }

@@ -8,6 +8,7 @@ use aquifer_types::{
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use crate::balancing::Symptom;
 use crate::command::ConfigResource;
 use crate::diff::{PartitionChange, TopicChange, partition_changes, topic_changes};
 use crate::entities::{
@@ -27,7 +28,7 @@ pub type Configs = OrdMap<String, String>;
 pub struct Changed {
     /// Topics, partitions, leaders, leader epochs and topic configs.
     pub topics: LogIndex,
-    /// Brokers and their endpoints.
+    /// Brokers, their endpoints, and which of them are degraded.
     pub brokers: LogIndex,
     /// Configs of brokers and groups.
     pub configs: LogIndex,
@@ -60,6 +61,9 @@ pub struct Image {
     pub(crate) brokers: OrdMap<NodeId, Arc<Broker>>,
     /// Nodes that were forgotten for good: refused until they are resumed.
     pub(crate) decommissioned: OrdSet<NodeId>,
+    /// Only registered brokers have a mark.
+    pub(crate) degraded: OrdMap<NodeId, Symptom>,
+    pub(crate) balancing_paused: bool,
     pub(crate) topics: OrdMap<TopicId, Arc<Topic>>,
     pub(crate) partitions: OrdMap<(TopicId, i32), Partition>,
     /// Replicas as a user assigned them, of partitions where one did.

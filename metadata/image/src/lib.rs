@@ -41,7 +41,7 @@ mod security;
 mod snapshot;
 mod supported;
 
-pub use balancing::Symptom;
+pub use balancing::{DEFAULT_WEIGHT, MAX_WEIGHT, Symptom};
 pub use check::Violation;
 pub use codec::{DecodeError, decode_command, decode_snapshot, encode_command, encode_snapshot};
 pub use command::*;
@@ -55,7 +55,7 @@ pub use generations::{ConfirmGeneration, Generation, Generations, ReserveGenerat
 pub use image::{Changed, Configs, Image};
 pub use limits::*;
 pub use manifests::{Extent, Head, Manifest, ManifestBlock, Summary};
-pub use names::{INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, check_topic_name};
+pub use names::{INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, check_topic_name, is_internal};
 pub use rejection::Rejection;
 pub use security::{Acl, AclFilter, DelegationToken, Named, QuotaEntity, ScramKeys, Security};
 pub use supported::Supported;

@@ -10,6 +10,11 @@ pub const MAX_TOPIC_NAME_LEN: usize = 249;
 /// Topics that brokers write themselves.
 pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
+/// Whether a topic is one of the [`INTERNAL_TOPICS`].
+pub fn is_internal(topic_name: &str) -> bool {
+    INTERNAL_TOPICS.contains(&topic_name)
+}
+
 /// A text that cannot name a topic.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[error("topic name `{name}` is illegal: {reason}")]

@@ -79,4 +79,9 @@ pub enum Outcome {
         /// Users of whom something was to be removed that is not there: nothing of them has changed.
         unknown: Vec<String>,
     },
+    /// The partitions have no manual assignment.
+    PartitionsUnpinned {
+        /// The number of partitions that had one before the command.
+        count: u64,
+    },
 }

@@ -7,6 +7,7 @@ use aquifer_types::{ClusterId, LogIndex, NodeId, ObjectId, SegmentId, StoreId, S
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use crate::balancing::Symptom;
 use crate::command::ConfigResource;
 use crate::entities::{
     Broker, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic, is_default,
@@ -38,6 +39,10 @@ pub(crate) struct SnapshotWritten<'a> {
     brokers: &'a OrdMap<NodeId, Arc<Broker>>,
     #[serde(skip_serializing_if = "OrdSet::is_empty")]
     decommissioned: &'a OrdSet<NodeId>,
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    degraded: &'a OrdMap<NodeId, Symptom>,
+    #[serde(skip_serializing_if = "is_default")]
+    balancing_paused: bool,
     topics: &'a OrdMap<TopicId, Arc<Topic>>,
     partitions: &'a OrdMap<(TopicId, i32), Partition>,
     assigned: &'a OrdMap<(TopicId, i32), Arc<[NodeId]>>,
@@ -77,6 +82,10 @@ pub(crate) struct SnapshotRead {
     brokers: OrdMap<NodeId, Arc<Broker>>,
     #[serde(default)]
     decommissioned: OrdSet<NodeId>,
+    #[serde(default)]
+    degraded: OrdMap<NodeId, Symptom>,
+    #[serde(default)]
+    balancing_paused: bool,
     topics: OrdMap<TopicId, Arc<Topic>>,
     partitions: OrdMap<(TopicId, i32), Partition>,
     #[serde(default)]
@@ -111,6 +120,8 @@ impl<'a> SnapshotWritten<'a> {
             next_producer: image.next_producer,
             brokers: &image.brokers,
             decommissioned: &image.decommissioned,
+            degraded: &image.degraded,
+            balancing_paused: image.balancing_paused,
             topics: &image.topics,
             partitions: &image.partitions,
             assigned: &image.assigned,
@@ -150,6 +161,8 @@ impl SnapshotRead {
             next_producer: self.next_producer,
             brokers: self.brokers,
             decommissioned: self.decommissioned,
+            degraded: self.degraded,
+            balancing_paused: self.balancing_paused,
             topics: self.topics,
             partitions: self.partitions,
             assigned: self.assigned,

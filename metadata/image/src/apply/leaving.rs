@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aquifer_types::{Counted, NodeId, TopicId};
 
+use super::balancing::set_mark;
 use super::moves::cancel;
 use super::{check_epoch, left_by, spool};
 use crate::command::{ConfigResource, DrainBroker, Outcome, ResumeBroker, StopBroker, UnregisterBroker};
@@ -57,6 +58,7 @@ pub(super) fn resume(image: &mut Image, command: &ResumeBroker) -> Result<Outcom
         None if was_forgotten => {}
         None => return Err(Rejection::UnknownBroker { node }),
     }
+    set_mark(image, node, None);
     Ok(Outcome::Done)
 }
 
@@ -107,6 +109,7 @@ pub(crate) fn left_of(image: &Image, node: NodeId) -> Vec<String> {
 
 fn forget(image: &mut Image, node: NodeId) {
     image.brokers.remove(&node);
+    image.degraded.remove(&node);
     image.changed.brokers = image.applied;
     let own: Vec<_> = image.segments_of(node).map(|segment| segment.id).collect();
     for id in own {

@@ -3,6 +3,7 @@
 //! Each command is first checked against the image, then carried out without a way to fail: so a refused
 //! one changes nothing.
 
+mod balancing;
 mod features;
 mod generations;
 mod leaving;
@@ -83,6 +84,12 @@ impl Image {
             Command::MarkStored(command) => spool::mark_stored(self, command),
             Command::ReserveGeneration(command) => generations::reserve(self, command),
             Command::ConfirmGeneration(command) => generations::confirm(self, command),
+            Command::PauseBalancing(command) => {
+                self.balancing_paused = command.paused;
+                Ok(Outcome::Done)
+            }
+            Command::MarkDegraded(command) => balancing::mark_degraded(self, command),
+            Command::UnpinPartitions(command) => balancing::unpin(self, command),
         }
     }
 

@@ -5,6 +5,7 @@ use aquifer_types::{BrokerEpoch, ClusterId, DiskId, LogIndex, NodeId, ObjectId, 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+mod balancing;
 mod features;
 mod manifests;
 mod merges;
@@ -14,6 +15,7 @@ mod security;
 mod spool;
 mod takeover;
 
+pub use self::balancing::*;
 pub use self::features::*;
 pub use self::manifests::*;
 pub use self::merges::*;
@@ -22,6 +24,7 @@ pub use self::objects::*;
 pub use self::security::*;
 pub use self::spool::*;
 pub use self::takeover::*;
+use crate::balancing::DEFAULT_WEIGHT;
 use crate::entities::{Endpoint, SegmentMember};
 use crate::features::newest_levels;
 use crate::generations::{ConfirmGeneration, ReserveGeneration};
@@ -55,7 +58,7 @@ pub enum Command {
     StopBroker(StopBroker),
     /// Takes a broker out of service until it is resumed, or for good.
     DrainBroker(DrainBroker),
-    /// Takes back [`Command::DrainBroker`] and [`Command::UnregisterBroker`].
+    /// Takes back [`Command::DrainBroker`] and [`Command::UnregisterBroker`], and removes the mark of [`Command::MarkDegraded`].
     ResumeBroker(ResumeBroker),
     /// Forgets a node of which nothing is left; it does not come back by itself.
     UnregisterBroker(UnregisterBroker),
@@ -115,6 +118,12 @@ pub enum Command {
     SealRanges(SealRanges),
     /// Moves ranges from manifests back into the image, and releases those that are no longer needed.
     UnsealRanges(UnsealRanges),
+    /// Pauses or resumes automatic balancing.
+    PauseBalancing(PauseBalancing),
+    /// Marks a broker as degraded, or removes the mark.
+    MarkDegraded(MarkDegraded),
+    /// Removes the manual assignments of partitions, so that they are balanced automatically again.
+    UnpinPartitions(UnpinPartitions),
 }
 
 /// See [`Command::Bootstrap`].
@@ -163,6 +172,15 @@ impl RegisterBroker {
     /// A process that cannot answer clients yet: none are sent to it, and nothing new is given to it. It registers again when it can.
     pub fn starting(mut self) -> Self {
         self.endpoints.push(Endpoint::starting());
+        self
+    }
+
+    /// Sets the broker's [weight](crate::Broker::weight). The default weight adds nothing to the registration.
+    pub fn with_weight(mut self, weight: u16) -> Self {
+        self.endpoints.retain(|endpoint| endpoint.listener != Endpoint::WEIGHT);
+        if weight != DEFAULT_WEIGHT {
+            self.endpoints.push(Endpoint::weight(weight));
+        }
         self
     }
 }
@@ -486,4 +504,7 @@ into_command!(
     ConfirmGeneration,
     SealRanges,
     UnsealRanges,
+    PauseBalancing,
+    MarkDegraded,
+    UnpinPartitions,
 );
