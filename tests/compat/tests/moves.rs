@@ -1,0 +1,33 @@
+//! Partitions move under seven client libraries that have their default settings.
+//!
+//! With `--no-capture` the test prints each client's pauses. `AQUIFER_MOVES` sets the number of moves.
+
+use std::time::Duration;
+
+use aquifer_compat::{Cluster, Target, run_script};
+use aquifer_services::{Artifact, or_skip};
+
+/// One move to each broker.
+const MOVES: u32 = 3;
+/// The time limit for the start of the clients, and for each move.
+const STEP_LIMIT: Duration = Duration::from_secs(180);
+
+#[tokio::test]
+#[expect(clippy::print_stderr, reason = "the table is the source of the figures in the manual")]
+async fn moves_cause_no_loss_no_failed_write_and_no_rebalance_with_default_client_settings() {
+    if Target::chosen().skip_if_kafka() {
+        return;
+    }
+    let Some(installed) = or_skip(Artifact::Matrix.find()) else { return };
+    let moves = std::env::var("AQUIFER_MOVES")
+        .map_or(MOVES, |moves| moves.parse().expect("AQUIFER_MOVES is a number"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let cluster = Cluster::start(dir.path(), 3).await;
+    cluster.until_copies(3).await;
+    let arguments = [installed.display().to_string(), cluster.bootstrap(), moves.to_string()];
+    let arguments = arguments.each_ref().map(String::as_str);
+    if let Some(table) = run_script("moves_felt.py", &arguments, "|", STEP_LIMIT * (moves + 1)).await {
+        eprintln!("{}", table.join("\n"));
+    }
+    cluster.stop().await;
+}
