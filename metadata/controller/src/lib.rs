@@ -17,6 +17,7 @@
 mod balance;
 mod duties;
 mod evacuation;
+mod health;
 mod liveness;
 mod mirrors;
 mod placement;
@@ -28,6 +29,7 @@ mod stopping;
 pub use balance::{MAX_MOVES_PER_ROUND, balance};
 pub use duties::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search, next_due_ms};
 pub use evacuation::evacuate;
+pub use health::Health;
 pub use liveness::Liveness;
 pub use mirrors::{MIRROR_SLOTS, may_mirror, mirror_brokers, mirrors, mirrors_at_least, racks, successors};
 pub use placement::{PlaceError, place};

@@ -1,0 +1,247 @@
+//! Detection of degraded brokers, by comparing each broker's vitals with those of its peers.
+//!
+//! A broker is a *suspect* while one of its vitals has been both bad in absolute terms and several times worse than the median of
+//! its peers for about 15 s. Only reports that arrived are evidence, because a missing report may be the controller's own fault.
+
+mod samples;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use aquifer_image::{Broker, Image, MarkDegraded, Symptom};
+use aquifer_types::{BrokerEpoch, NodeId};
+
+use self::samples::{Samples, WINDOW_MS, median};
+use crate::{BrokerVitals, LoadReport};
+
+/// The limits from which a broker is a suspect.
+const SUSPECT: Limits = Limits { disk_us: 25_000.0, stalled_fraction: 0.03, times_peers: 4.0 };
+/// The limits below which a degraded broker recovers. They are lower, so that a broker near a limit does not flap.
+const RECOVERED: Limits = Limits { disk_us: 20_000.0, stalled_fraction: 0.02, times_peers: 3.0 };
+/// The number of healthy brokers that must remain in service.
+const MIN_HEALTHY_PEERS: usize = 2;
+/// One in this many brokers may be marked, and always at least one.
+const BROKERS_PER_MARK: usize = 5;
+/// The time between two marks, in which the other brokers show how they cope with the additional load.
+const MARK_INTERVAL_MS: u64 = 30_000;
+/// How long a broker's newest report remains valid.
+const FRESH_MS: u64 = 10_000;
+
+/// A broker is overloaded if it writes at least this many bytes per second, and [`OVERLOAD_TIMES_PEERS`] times as much as its peers.
+const OVERLOAD_BYTES_PER_SECOND: f64 = 1e6;
+const OVERLOAD_TIMES_PEERS: f64 = 3.0;
+/// How long the load balancer has to relieve an overloaded suspect.
+const OVERLOAD_GRACE_MS: u64 = 120_000;
+
+/// How long the vitals must be normal before a first mark is cleared.
+const RECOVERY_MS: u64 = 30_000;
+const MAX_RECOVERY_MS: u64 = 3_600_000;
+/// A new mark is a relapse if it comes within this time, or within the previous recovery time if that is longer.
+const RELAPSE_MS: u64 = 600_000;
+
+/// The active controller's record of the brokers' health. Times are milliseconds of a monotonic clock.
+///
+/// A new controller starts with an empty record, and adopts the marks that it finds in the image.
+#[derive(Debug, Clone, Default)]
+pub struct Health {
+    brokers: BTreeMap<NodeId, BrokerHealth>,
+    observed_ms: u64,
+    last_mark_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct BrokerHealth {
+    /// The process that the samples describe.
+    epoch: Option<BrokerEpoch>,
+    in_service: bool,
+    samples: Samples,
+    /// The mark in the image at the last observation.
+    mark: Option<Symptom>,
+    /// The symptom of a suspect, and the time at which it became a suspect.
+    suspect: Option<(Symptom, u64)>,
+    overloaded_ms: Option<u64>,
+    /// How long the vitals of a marked broker have been normal.
+    normal_ms: u64,
+    /// The value of `normal_ms` at which the mark is cleared.
+    recovery_ms: u64,
+    cleared_ms: Option<u64>,
+}
+
+/// A vital is bad if it reaches both its absolute limit and a multiple of the peers' median.
+struct Limits {
+    disk_us: f64,
+    stalled_fraction: f64,
+    times_peers: f64,
+}
+
+impl Health {
+    /// Records one round of reports. Brokers that did not respond are missing from `reports`.
+    pub fn observe(&mut self, image: &Image, reports: &BTreeMap<NodeId, LoadReport>, now_ms: u64) {
+        self.observed_ms = now_ms;
+        self.brokers.retain(|node, _| image.broker(*node).is_some());
+        let mut reported = Vec::new();
+        for broker in image.brokers() {
+            let health = self.brokers.entry(broker.node).or_default();
+            let mark = image.degraded(broker.node);
+            if mark.is_some() && health.mark.is_none() {
+                self.last_mark_ms = Some(now_ms);
+            }
+            health.follow_image(broker, mark, now_ms);
+            health.samples.expire(now_ms);
+            if let Some(report) = reports.get(&broker.node).filter(|_| broker.serves())
+                && health.samples.push(report, now_ms)
+            {
+                reported.push((broker.node, report.interval_ms));
+            }
+        }
+        for broker in image.brokers() {
+            self.update_suspicion(broker.node);
+        }
+        for (node, interval_ms) in reported {
+            self.update_recovery(node, interval_ms);
+        }
+    }
+
+    /// The one mark that should be set or cleared now.
+    pub fn verdict(&self, image: &Image, now_ms: u64) -> Option<MarkDegraded> {
+        // A mark that changed after the last observation invalidates the evidence.
+        if self.brokers.iter().any(|(node, health)| health.mark != image.degraded(*node)) {
+            return None;
+        }
+        let current = || {
+            self.brokers.iter().filter(|(node, health)| {
+                health.is_fresh(now_ms) && image.broker(**node).map(|broker| broker.epoch) == health.epoch
+            })
+        };
+        let recovered = current().find(|(_, health)| health.has_recovered());
+        if let Some((&node, _)) = recovered {
+            return Some(MarkDegraded { node, symptom: None });
+        }
+        let marked = self.brokers.values().filter(|health| health.mark.is_some()).count();
+        let in_service = image.brokers().filter(|broker| broker.takes_more()).count();
+        let candidates = || {
+            current().filter(|(node, health)| {
+                health.mark.is_none() && image.broker(**node).is_some_and(Broker::takes_more)
+            })
+        };
+        if marked >= (in_service / BROKERS_PER_MARK).max(1)
+            || self.last_mark_ms.is_some_and(|at_ms| now_ms < at_ms + MARK_INTERVAL_MS)
+            || candidates().filter(|(_, health)| health.suspect.is_none()).count() < MIN_HEALTHY_PEERS
+            || self.all_slow()
+        {
+            return None;
+        }
+        let due = candidates().filter_map(|(&node, health)| {
+            let (symptom, since_ms) = health.suspect?;
+            let overloaded = health.overloaded_ms.is_some_and(|at_ms| now_ms < at_ms + WINDOW_MS);
+            (!overloaded || now_ms >= since_ms + OVERLOAD_GRACE_MS).then_some((since_ms, node, symptom))
+        });
+        due.min().map(|(_, node, symptom)| MarkDegraded { node, symptom: Some(symptom) })
+    }
+
+    /// A broker's vitals over the last 20 s, unless it has not reported recently.
+    pub fn vitals(&self, node: NodeId) -> Option<BrokerVitals> {
+        let samples = &self.brokers.get(&node).filter(|health| health.is_fresh(self.observed_ms))?.samples;
+        Some(BrokerVitals {
+            disk_latency_ms: samples.disk_us().map(|micros| micros / 1e3),
+            stalled_fraction: samples.stalled_fraction(WINDOW_MS).unwrap_or(0.0),
+        })
+    }
+
+    /// Whether more than half of the brokers in service, and at least two, are slow in absolute terms. No broker is marked then.
+    pub fn all_slow(&self) -> bool {
+        let reporting =
+            || self.brokers.values().filter(|health| health.in_service && health.is_fresh(self.observed_ms));
+        let slow = reporting().filter(|health| {
+            health.samples.disk_us().is_some_and(|micros| micros >= SUSPECT.disk_us)
+                || health.samples.stalls_repeatedly(SUSPECT.stalled_fraction)
+        });
+        slow.count() > (reporting().count() / 2).max(1)
+    }
+
+    /// The median of a measurement among the unmarked brokers in service, apart from `node`.
+    fn peer_median(&self, node: NodeId, measure: impl Fn(&Samples) -> Option<f64>) -> Option<f64> {
+        let peers = self.brokers.iter().filter(|(peer, health)| {
+            **peer != node && health.in_service && health.mark.is_none() && health.is_fresh(self.observed_ms)
+        });
+        median(peers.filter_map(|(_, health)| measure(&health.samples)))
+    }
+
+    /// Stalls are checked first, because a paused process also measures long disk writes.
+    fn symptom(&self, node: NodeId, samples: &Samples) -> Option<Symptom> {
+        if let Some((fraction, span_ms)) = samples.sustained_stalls()
+            && let Some(peers) = self.peer_median(node, |peer| peer.stalled_fraction(span_ms))
+            && fraction >= SUSPECT.stalled_fraction.max(peers * SUSPECT.times_peers)
+        {
+            return Some(Symptom::Stalls);
+        }
+        let is_slow = samples.has_sustained_disk_latency(SUSPECT.disk_us)
+            && samples
+                .has_sustained_disk_latency(self.peer_median(node, Samples::disk_us)? * SUSPECT.times_peers);
+        is_slow.then_some(Symptom::SlowDisk)
+    }
+
+    fn update_suspicion(&mut self, node: NodeId) {
+        let now_ms = self.observed_ms;
+        let Some(health) = self.brokers.get(&node) else { return };
+        let symptom = self.symptom(node, &health.samples);
+        let overloaded = health.samples.write_rate().is_some_and(|rate| {
+            rate >= OVERLOAD_BYTES_PER_SECOND
+                && rate >= self.peer_median(node, Samples::write_rate).unwrap_or(0.0) * OVERLOAD_TIMES_PEERS
+        });
+        let Some(health) = self.brokers.get_mut(&node) else { return };
+        let since_ms = health.suspect.map_or(now_ms, |(_, since_ms)| since_ms);
+        health.suspect = symptom.map(|symptom| (symptom, since_ms));
+        if overloaded {
+            health.overloaded_ms = Some(now_ms);
+        }
+    }
+
+    /// Counts a marked broker's newest report towards its recovery. An isolated hiccup does not restart the recovery.
+    fn update_recovery(&mut self, node: NodeId, interval_ms: u64) {
+        let Some(BrokerHealth { samples, mark: Some(mark), .. }) = self.brokers.get(&node) else { return };
+        let limit =
+            |absolute: f64, peers: Option<f64>| absolute.max(peers.unwrap_or(0.0) * RECOVERED.times_peers);
+        let disk_limit = limit(RECOVERED.disk_us, self.peer_median(node, Samples::disk_us));
+        let peer_stalls = self.peer_median(node, |peer| peer.stalled_fraction(WINDOW_MS));
+        let stall_limit = limit(RECOVERED.stalled_fraction, peer_stalls);
+        let is_bad = samples.disk_is_slow_again(disk_limit)
+            || (samples.has_just_stalled() && samples.stalls_repeatedly(stall_limit));
+        let is_measured = *mark != Symptom::SlowDisk || samples.disk_us().is_some();
+        let Some(health) = self.brokers.get_mut(&node) else { return };
+        if is_bad {
+            health.normal_ms = 0;
+        } else if is_measured {
+            health.normal_ms += interval_ms;
+        }
+    }
+}
+
+impl BrokerHealth {
+    /// Discards the evidence that a restart or a changed mark has outdated.
+    fn follow_image(&mut self, broker: &Broker, mark: Option<Symptom>, now_ms: u64) {
+        self.in_service = broker.takes_more();
+        let was_cleared = self.mark.is_some() && mark.is_none();
+        if was_cleared || self.epoch != Some(broker.epoch) {
+            (self.samples, self.suspect, self.normal_ms) = (Samples::default(), None, 0);
+        }
+        if was_cleared {
+            self.cleared_ms = Some(now_ms);
+        } else if self.mark.is_none() && mark.is_some() {
+            let relapsed =
+                self.cleared_ms.is_some_and(|at_ms| now_ms < at_ms + RELAPSE_MS.max(self.recovery_ms));
+            self.recovery_ms =
+                if relapsed { (self.recovery_ms * 2).min(MAX_RECOVERY_MS) } else { RECOVERY_MS };
+        }
+        (self.epoch, self.mark) = (Some(broker.epoch), mark);
+    }
+
+    fn is_fresh(&self, now_ms: u64) -> bool {
+        self.samples.newest_ms().is_some_and(|at_ms| now_ms <= at_ms + FRESH_MS)
+    }
+
+    fn has_recovered(&self) -> bool {
+        self.mark.is_some() && self.normal_ms >= self.recovery_ms
+    }
+}
