@@ -7,8 +7,8 @@ use crate::{DiskError, FileEntry, sys};
 
 /// Held with `flock` as long as the disk is open.
 const LOCK: &str = "lock";
-/// Where the probe writes; ours to replace at any time.
-pub(crate) const PROBE: &str = "probe";
+/// The file for writes that only measure the disk. [`open`](crate::open) removes it, and the listing of a real directory omits it.
+pub const PROBE: &str = "probe";
 
 /// A directory of the real filesystem, locked for this process.
 #[derive(Debug)]

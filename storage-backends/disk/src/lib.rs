@@ -26,6 +26,7 @@ mod threads;
 mod uring;
 
 pub use buffer::{AlignedBuf, BufferPool};
+pub use directory::PROBE as PROBE_FILE;
 pub use disk::{BlockFile, Disk, FileEntry, Pending};
 pub use error::{DeviceFailure, DiskError};
 pub use info::{BlockDevice, DeviceInfo, SyncStrategy};

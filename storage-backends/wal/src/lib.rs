@@ -55,4 +55,4 @@ pub use roll::Frozen;
 pub use rolling::{RollEvent, RollStep, Rolling};
 pub use store::{CopyOf, MirrorCopy, MirrorError, MirrorStore, MirrorStoreConfig, Progress};
 pub use tail::{SealedTail, Undecided, choose, records};
-pub use wal::{Usage, Wal};
+pub use wal::{DiskWrites, Usage, Wal};

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use aquifer_runtime::{CancellationToken, Times};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::frame::{FRAGMENT, MAX_FRAME};
 use crate::ring::RESERVE;
@@ -55,6 +56,8 @@ pub(crate) struct Shared<T> {
     /// How long frames took until they were synced, and until they were committed.
     pub(crate) sync_times: Times,
     pub(crate) commit_times: Times,
+    /// When the oldest unfinished write to the local disk was issued.
+    pub(crate) writing_since: Mutex<Option<Instant>>,
     dead: OnceLock<WalDead>,
     /// Cancelled when the writer has ended.
     pub(crate) ended: CancellationToken,
@@ -131,6 +134,7 @@ impl<T> Shared<T> {
             short_of_room: AtomicBool::new(false),
             sync_times: Times::default(),
             commit_times: Times::default(),
+            writing_since: Mutex::new(None),
             dead: OnceLock::new(),
             ended: CancellationToken::new(),
             control,

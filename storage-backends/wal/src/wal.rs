@@ -1,7 +1,9 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use aquifer_runtime::{Histogram, Times};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use crate::roll::Command;
 use crate::shared::Shared;
@@ -17,6 +19,17 @@ impl<T> Clone for Wal<T> {
     fn clone(&self) -> Self {
         Self { shared: self.shared.clone() }
     }
+}
+
+/// The durable writes to the local disk since the log was started. Mirrors have no influence on these values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskWrites {
+    /// The number of finished writes.
+    pub count: u64,
+    /// The sum of their durations.
+    pub total: Duration,
+    /// When the oldest unfinished write was issued.
+    pub pending_since: Option<Instant>,
 }
 
 /// How full the log is.
@@ -123,6 +136,16 @@ impl<T: Send + 'static> Wal<T> {
     /// How long frames took until they were synced to the local disk, and until they were committed.
     pub fn write_times(&self) -> [Histogram; 2] {
         [&self.shared.sync_times, &self.shared.commit_times].map(Times::histogram)
+    }
+
+    /// The writes to the local disk, including unfinished ones.
+    pub fn disk_writes(&self) -> DiskWrites {
+        let synced = self.shared.sync_times.histogram();
+        DiskWrites {
+            count: synced.count(),
+            total: Duration::from_secs_f64(synced.total_seconds),
+            pending_since: *self.shared.writing_since.lock(),
+        }
     }
 
     /// Freezes the present segment: nothing is committed in it any more. This is the first half of a segment roll. The segment is then

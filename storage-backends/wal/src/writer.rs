@@ -169,6 +169,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             self.try_roll();
             self.issue();
             self.shared.set_awaits_commit(self.frozen || !self.in_flight.is_empty());
+            *self.shared.writing_since.lock() = self.oldest_write().map(|flight| flight.issued);
             let disk_deadline = self.disk_deadline();
             if disk_deadline.is_some_and(|at| at <= Instant::now()) {
                 self.shared.die(format!(

@@ -97,6 +97,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "lifecycle",
         &[
             "client",
+            "controller",
             "coordinator",
             "disk",
             "groups",

@@ -28,6 +28,7 @@ use crate::shared::Shared;
 use crate::state::{AppendPlan, BatchPosition, State};
 use crate::ticket::CommitTicket;
 use crate::traffic::Counters;
+use crate::usage::UsageCounters;
 use crate::verification::{Admitted, VerificationGuard};
 use crate::watch::Watchers;
 
@@ -116,6 +117,7 @@ pub struct Partition {
     pub(crate) shared: Arc<Shared>,
     /// Of its topic.
     traffic: Arc<Counters>,
+    usage: Arc<UsageCounters>,
     stream: Stream,
     state: Mutex<State>,
     watchers: Watchers,
@@ -151,6 +153,7 @@ impl Partition {
         let watchers = Watchers::new(state.open_transactions().iter().copied());
         let traffic = shared.traffic.of(id.topic_id, &shared.lead.image());
         let partition = Arc::new(Self {
+            usage: UsageCounters::new(id.topic_id, id.index),
             id,
             shared,
             traffic,
@@ -280,6 +283,7 @@ impl Partition {
         match &appended {
             Ok(new) if !new.duplicate => {
                 self.traffic.wrote((new.last_offset - new.base_offset + 1).unsigned_abs(), bytes);
+                self.shared.used.wrote(&self.usage, bytes);
             }
             Err(error) if error.is_passing() && request.origin == Origin::Client => {
                 self.refused_at(Instant::now());
@@ -292,6 +296,7 @@ impl Partition {
     /// What was read is on its way to a client.
     pub fn sent(&self, read: &ReadResult) {
         self.traffic.sent(read.record_count, read.bytes);
+        self.shared.used.sent(&self.usage, read.bytes, read.from_store);
     }
 
     /// A client's batch was refused before it came here, though nothing was wrong with it: those that were sent behind it leave no gap.

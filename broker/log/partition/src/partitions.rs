@@ -27,6 +27,7 @@ use crate::recent_rejections::RecentRejections;
 use crate::replay::ReplayInput;
 use crate::shared::Shared;
 use crate::traffic::{Topics, Traffic};
+use crate::usage::{PartitionUsage, UsedPartitions};
 use crate::verification::{VerificationClock, VerificationGuard};
 
 /// Partitions whose checkpoints are read from the store at once, when a node starts or takes over many.
@@ -146,6 +147,7 @@ impl Partitions {
             decompressors,
             verification_clock,
             traffic,
+            used: UsedPartitions::default(),
             compaction_schedule: Schedule::default(),
         });
         let inner = Arc::new(Inner {
@@ -291,6 +293,11 @@ impl Partitions {
     /// What went in and out of each topic through this node since it started, and of all together, deleted ones too.
     pub fn traffic(&self) -> (HashMap<TopicId, Traffic>, Traffic) {
         self.0.shared.traffic.now()
+    }
+
+    /// The work for each partition that was used since the previous call, ordered by topic id and index.
+    pub fn take_usage(&self) -> Vec<PartitionUsage> {
+        self.0.shared.used.take()
     }
 
     /// What compaction has done, and what it cannot do.

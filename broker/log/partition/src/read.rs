@@ -69,6 +69,8 @@ pub struct ReadResult {
     pub bytes: usize,
     /// Whether more could be read behind them now: a limit ended them, or what had to be fetched from the store.
     pub more: bool,
+    /// Whether the records were older than the log cache, and came from the block cache, a spool or the object store.
+    pub from_store: bool,
 }
 
 impl Partition {
@@ -115,9 +117,9 @@ impl Partition {
         if request.read_committed {
             return Box::pin(self.read_committed(result, &read)).await;
         }
-        let batches =
+        let (batches, from_store) =
             self.read_records(&read).await.map_err(|error| self.read_error(error, request.offset))?;
-        self.finish_read(result, &read, batches, None)
+        self.finish_read(ReadResult { from_store, ..result }, &read, batches, None)
     }
 
     /// Reads batches together with the aborted transactions among them.
@@ -126,27 +128,33 @@ impl Partition {
         // The transactions at the first offset are read concurrently, so that their chunk is usually cached when the batches arrive.
         let (batches, _) =
             futures::future::join(self.read_records(read), self.aborted(offset, offset + 1)).await;
-        let batches = batches.map_err(|error| self.read_error(error, offset))?;
+        let (batches, from_store) = batches.map_err(|error| self.read_error(error, offset))?;
         let aborted = match batches.last() {
             Some(last) => Some(self.aborted(offset, kafka_offset(last.end)).await?),
             None => None,
         };
-        self.finish_read(result, read, batches, aborted)
+        self.finish_read(ReadResult { from_store, ..result }, read, batches, aborted)
     }
 
     /// Reads from the first record at or after the offset, however far away that is. See [`crate::gaps`].
-    async fn read_records(&self, read: &StreamRead) -> Result<Vec<Batch>, StreamReadError> {
+    ///
+    /// Also returns the value of [`ReadResult::from_store`].
+    async fn read_records(&self, read: &StreamRead) -> Result<(Vec<Batch>, bool), StreamReadError> {
         let mut offset = self.stream().skip_empty_ranges(read.offset);
         while offset < read.limit {
-            let mut batches = self.stream().read(&StreamRead { offset, ..*read }).await?;
-            let Some(end) = batches.last().map(|last| last.end) else { return Ok(batches) };
+            let read = StreamRead { offset, ..*read };
+            let (mut batches, from_store) = match self.stream().read_cached(&read) {
+                Some(cached) => (cached?, false),
+                None => (self.stream().read(&read).await?, true),
+            };
+            let Some(end) = batches.last().map(|last| last.end) else { return Ok((batches, false)) };
             remove_fillers(&mut batches, offset);
             if !batches.is_empty() {
-                return Ok(batches);
+                return Ok((batches, from_store));
             }
             offset = self.stream().skip_empty_ranges(end);
         }
-        Ok(Box::pin(self.read_final_gap(read)).await)
+        Ok((Box::pin(self.read_final_gap(read)).await, false))
     }
 
     /// The response to a read that has no record before its limit.

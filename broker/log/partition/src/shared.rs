@@ -6,6 +6,7 @@ use aquifer_runtime::Clock;
 use crate::compaction::Schedule;
 use crate::lead::LeadershipCheck;
 use crate::traffic::Topics;
+use crate::usage::UsedPartitions;
 use crate::verification::VerificationClock;
 
 /// One for all partitions.
@@ -20,5 +21,6 @@ pub(crate) struct Shared {
     pub(crate) decompressors: Decompressors,
     pub(crate) verification_clock: VerificationClock,
     pub(crate) traffic: Topics,
+    pub(crate) used: UsedPartitions,
     pub(crate) compaction_schedule: Schedule,
 }

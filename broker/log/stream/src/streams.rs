@@ -346,6 +346,11 @@ impl Streams {
         self.0.wal.write_times()
     }
 
+    /// The WAL's writes to this broker's own disk.
+    pub fn wal_disk_writes(&self) -> aquifer_wal::DiskWrites {
+        self.0.wal.disk_writes()
+    }
+
     /// Why the last upload failed, if it did.
     pub fn store_refusal(&self) -> Option<StoreError> {
         self.0.store.refusal()

@@ -9,6 +9,7 @@
 
 mod config;
 mod host;
+mod load_meter;
 mod mirrors;
 mod progress;
 pub mod quorum;
@@ -18,6 +19,7 @@ mod tasks;
 
 pub use config::{BrokerConfig, SpoolSettings, WalMode};
 pub use host::{Directory, Host, Opened};
+pub use load_meter::LoadMeter;
 pub use progress::logging_waits;
 pub use start::{Broker, BrokerDeps, OpenBroker, open_broker};
 pub use stop::{Layers, Stop};

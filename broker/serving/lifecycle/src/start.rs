@@ -35,6 +35,7 @@ use uuid::Uuid;
 
 use crate::config::{BrokerConfig, WalMode};
 use crate::host::{Directory, Host, Opened, identity};
+use crate::load_meter::LoadMeter;
 use crate::mirrors::Mirror;
 use crate::progress::logging_waits;
 use crate::tasks::Tasks;
@@ -82,6 +83,8 @@ pub struct Broker {
     pub groups: Groups,
     /// The transaction coordinator.
     pub transactions: Transactions,
+    /// Measures the broker's load and health for the active controller.
+    pub load_meter: LoadMeter,
     pub(crate) mirror: Option<Mirror>,
     /// A standalone node sends no heartbeats.
     pub(crate) heartbeats: Option<TaskGroup>,
@@ -149,6 +152,7 @@ struct Registered {
     joined: Joined,
     store: Store,
     spool: Option<SpoolFiles>,
+    disk: Arc<dyn Disk>,
     disk_id: DiskId,
     epoch: BrokerEpoch,
     heartbeats: Option<TaskGroup>,
@@ -158,6 +162,7 @@ struct Registered {
 struct Writable {
     joined: Joined,
     store: Store,
+    disk: Arc<dyn Disk>,
     epoch: BrokerEpoch,
     heartbeats: Option<TaskGroup>,
     takeovers: Option<Takeovers<PeerCopies>>,
@@ -232,14 +237,14 @@ impl<H: Host> Start<'_, H> {
             None => {
                 // An earlier process may have run in another mode, and acknowledged the records of the segments that it listed.
                 let disposable = metadata.image().segments_of(config.node).next().is_none();
-                self.open_wal(&joined, disk, disk_id, disposable).await?
+                self.open_wal(&joined, disk.clone(), disk_id, disposable).await?
             }
         };
-        Ok(Registered { joined, store, spool, disk_id, epoch, heartbeats, wal })
+        Ok(Registered { joined, store, spool, disk, disk_id, epoch, heartbeats, wal })
     }
 
     async fn open_streams(&self, registered: Registered) -> Result<Writable> {
-        let Registered { joined, store, spool, disk_id, epoch, heartbeats, wal } = registered;
+        let Registered { joined, store, spool, disk, disk_id, epoch, heartbeats, wal } = registered;
         let BrokerDeps { config, clock, port, tasks, .. } = self.deps;
         let (node, metadata) = (config.node, &joined.metadata);
         aquifer_stream::accept_store_state(&config.streams, &store, metadata, (node, epoch)).await;
@@ -285,13 +290,14 @@ impl<H: Host> Start<'_, H> {
             streams.give_up(LostSpool::Own, aquifer_partition::filler).await?;
         }
         self.host.opened(Opened::Streams(&streams));
-        Ok(Writable { joined, store, epoch, heartbeats, takeovers, streams })
+        Ok(Writable { joined, store, disk, epoch, heartbeats, takeovers, streams })
     }
 
     async fn open_partitions(&self, writable: Writable) -> Broker {
         let Writable {
             joined: Joined { metadata, mirror, .. },
             store,
+            disk,
             epoch,
             heartbeats,
             takeovers,
@@ -318,6 +324,10 @@ impl<H: Host> Start<'_, H> {
         let transactions =
             Transactions::start(config.transactions.clone(), parts, groups.clone(), port, &tasks.serving);
         logging_waits("its partitions to open", String::new, until_open(&partitions)).await;
+        let load_meter = LoadMeter::new(partitions.clone(), streams.clone());
+        if port.is_some() {
+            load_meter.watch_vitals(disk, &tasks.serving);
+        }
         Broker {
             node,
             epoch,
@@ -328,6 +338,7 @@ impl<H: Host> Start<'_, H> {
             partitions,
             groups,
             transactions,
+            load_meter,
             mirror,
             heartbeats,
         }

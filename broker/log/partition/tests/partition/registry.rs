@@ -55,6 +55,9 @@ async fn what_goes_in_and_out_is_counted_by_topic() {
     assert_eq!((topics[&id].written_records, topics[&id].read_records), (3, 3));
     assert_eq!((topics[&id].written_bytes, topics[&id].read_bytes), (read.bytes as u64, read.bytes as u64));
     assert_eq!(total, topics[&id]);
+    let [used] = node.partitions.take_usage()[..] else { panic!("one partition was used") };
+    assert_eq!((used.topic, used.index, used.requests, used.store_bytes), (id, 0, 3, 0));
+    assert_eq!((used.written_bytes, used.read_bytes), (total.written_bytes, total.read_bytes));
 
     node.delete(id, 0).await;
     for name in ["u", "v"] {
@@ -64,4 +67,23 @@ async fn what_goes_in_and_out_is_counted_by_topic() {
     let (topics, total) = node.partitions.traffic();
     assert_eq!((topics.len(), topics.contains_key(&id)), (2, false), "deleted topics are forgotten");
     assert_eq!(total.written_records, 5, "and still counted in all");
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_that_miss_the_log_cache_count_as_store_bytes() {
+    let machine = Machine::new(42).await;
+    let node = machine.start().await;
+    produce(&*node.create("t", 1, &[]).await, batch(&["old"])).await.unwrap();
+    node.streams.flush().await.unwrap();
+    machine.kill(node).await;
+    let node = machine.start().await;
+    let partition = node.get("t");
+    produce(&partition, batch(&["new"])).await.unwrap();
+    for (offset, read_committed) in [(0, false), (0, true), (1, false), (1, true)] {
+        let read =
+            partition.read(&ReadRequest { read_committed, ..ReadRequest::new(offset, 1) }).await.unwrap();
+        partition.sent(&read);
+        let [used] = node.partitions.take_usage()[..] else { panic!("one partition was used") };
+        assert_eq!(used.store_bytes, if offset == 0 { read.bytes as u64 } else { 0 }, "offset {offset}");
+    }
 }
