@@ -203,8 +203,16 @@ impl Node {
     /// # Panics
     /// If the binary does not run.
     pub async fn node_command(&self, words: &[&str]) -> String {
+        self.admin_command("node", words).await
+    }
+
+    /// Runs `aquifer GROUP WORDS` with this node's configuration, and returns both outputs.
+    ///
+    /// # Panics
+    /// If the binary does not run.
+    pub async fn admin_command(&self, group: &str, words: &[&str]) -> String {
         let mut command = tokio::process::Command::new(artifacts::aquifer());
-        command.arg("node").args(words).arg("--config").arg(self.properties());
+        command.arg(group).args(words).arg("--config").arg(self.properties()).kill_on_drop(true);
         let output = command.output().await.expect("the binary runs");
         String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
     }
@@ -263,6 +271,22 @@ impl Node {
     /// If it does not run.
     pub fn kill(&mut self) {
         self.process.take().expect("the node runs").kill();
+    }
+
+    /// Pauses the process with `SIGSTOP`.
+    ///
+    /// # Panics
+    /// If it does not run.
+    pub fn freeze(&self) {
+        self.process.as_ref().expect("the node runs").freeze().expect("the signal is sent");
+    }
+
+    /// Resumes the process with `SIGCONT`.
+    ///
+    /// # Panics
+    /// If it does not run.
+    pub fn thaw(&self) {
+        self.process.as_ref().expect("the node runs").thaw().expect("the signal is sent");
     }
 
     /// Its process id.
