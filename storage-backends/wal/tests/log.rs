@@ -284,3 +284,20 @@ async fn a_file_is_written_again_only_when_a_frame_that_tells_of_the_trim_is_dur
     }
     assert!(looked >= 3, "{looked}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn finished_and_hanging_disk_writes_are_reported() {
+    let mut machine = Machine::new(3);
+    let (_, node) = machine.start().await;
+    let before = node.wal.disk_writes();
+    node.write(0, 10).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let idle = node.wal.disk_writes();
+    assert!(idle.count > before.count && idle.pending_since.is_none(), "{idle:?}");
+    machine.disk.set_latency_ms(1 << 30);
+    node.append(1, 10);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let hanging = node.wal.disk_writes();
+    assert_eq!(hanging.count, idle.count);
+    assert_eq!(hanging.pending_since.map(|since| since.elapsed()), Some(Duration::from_secs(5)));
+}
