@@ -109,7 +109,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The metadata lists {{ $value | humanize }} offset ranges. Every node needs more memory and starts more slowly."
-          action: "Raise aquifer.version to 7, and check that merging keeps up. See the section Merge backlog and metadata size in docs/operate.md."
+          action: "Raise aquifer.version to 7 or higher, and check that merging keeps up. See the section Merge backlog and metadata size in docs/operate.md."
 
       - alert: AquiferCopiesMissing
         expr: aquifer_wal_copies == 0

@@ -52,7 +52,7 @@ impl Image {
 
 impl Endpoint {
     /// The listener name of the pseudo-endpoint whose port is the broker's weight. Older releases keep unknown endpoints but drop
-    /// unknown fields, so this form gives equal images on all releases. No real listener has a colon in its name.
+    /// unknown fields, so this form gives equal images on all releases.
     pub(crate) const WEIGHT: &str = "weight:";
 
     pub(crate) fn weight(weight: u16) -> Self {

@@ -46,6 +46,9 @@ enum Wish {
     Unregister { node: u32 },
     Move { topic: Index, to: Option<u32>, replicas: Vec<u32> },
     HandOver { node: u32, off: u64 },
+    Pause { paused: bool },
+    Mark { node: u32, degraded: bool },
+    Unpin { topic: Index, partitions: Vec<i32> },
     TakeOver { owner: u32, object: Index, parts: Vec<Part>, off: u64, leader: u32 },
 }
 
@@ -124,6 +127,9 @@ fn wish() -> impl Strategy<Value = Wish> {
         2 => node().prop_map(|node| Wish::Unregister { node }),
         3 => (any::<Index>(), option::weighted(0.8, node()), vec(node(), 0..3))
             .prop_map(|(topic, to, replicas)| Wish::Move { topic, to, replicas }),
+        1 => any::<bool>().prop_map(|paused| Wish::Pause { paused }),
+        1 => (node(), any::<bool>()).prop_map(|(node, degraded)| Wish::Mark { node, degraded }),
+        1 => (any::<Index>(), vec(0..4_i32, 0..3)).prop_map(|(topic, partitions)| Wish::Unpin { topic, partitions }),
         3 => (node(), (0..20_u64).prop_map(|off| off / 19))
             .prop_map(|(node, off)| Wish::HandOver { node, off }),
         4 => (node(), any::<Index>(), vec(a_part(), 0..3), 0..2_u64, node())
@@ -341,6 +347,13 @@ impl Run {
                     replicas: Option::clone(&replicas),
                 };
                 MovePartitions { moves: self.image.partitions_of(topic).map(one).collect() }.into()
+            }
+            Wish::Pause { paused } => PauseBalancing { paused: *paused }.into(),
+            Wish::Mark { node, degraded } => {
+                MarkDegraded { node: NodeId(*node), symptom: degraded.then_some(Symptom::Stalls) }.into()
+            }
+            Wish::Unpin { topic: index, partitions } => {
+                UnpinPartitions { topic: topic(index)?, partitions: partitions.clone() }.into()
             }
             Wish::HandOver { node, off } => {
                 let node = NodeId(*node);

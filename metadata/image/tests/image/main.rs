@@ -1,5 +1,6 @@
 //! The image through its public door: each file one subject.
 
+mod balancing;
 mod brokers;
 mod features;
 mod fixture;
