@@ -13,6 +13,8 @@ aquifer:
       ansible_host: 192.0.2.13
       aquifer_node_id: 3
       aquifer_host_options: { broker.rack: room-c }
+      # For a host with twice the capacity of the others:
+      # aquifer_broker_weight: 200
   vars:
     ansible_user: admin
     # A path on the control host. To install a package instead, set `aquifer_package: PATH.deb`.

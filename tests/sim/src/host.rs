@@ -97,6 +97,7 @@ impl SimulatedHost<'_> {
         BrokerConfig {
             node: machine.node,
             rack: machine.rack.clone(),
+            weight: aquifer_image::DEFAULT_WEIGHT,
             endpoints: vec![client_endpoint(machine)],
             heartbeat_interval: HEARTBEAT_INTERVAL,
             mode: machine.wal_mode,

@@ -39,6 +39,7 @@ impl Machine<'_> {
         BrokerConfig {
             node: settings.node,
             rack: settings.rack.clone(),
+            weight: settings.weight,
             endpoints,
             heartbeat_interval: settings.cluster.heartbeat,
             mode: storage.mode,

@@ -18,6 +18,8 @@ pub struct BrokerConfig {
     pub node: NodeId,
     /// `broker.rack`
     pub rack: Option<String>,
+    /// `broker.weight`
+    pub weight: u16,
     /// The advertised addresses of the client listeners.
     pub endpoints: Vec<Endpoint>,
     /// `broker.heartbeat.interval.ms`

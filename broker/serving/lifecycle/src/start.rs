@@ -354,6 +354,7 @@ impl<H: Host> Start<'_, H> {
     fn registration(&self, endpoints: Vec<Endpoint>) -> RegisterBroker {
         let BrokerDeps { config, incarnation, .. } = self.deps;
         RegisterBroker::new(config.node, *incarnation, endpoints, config.rack.clone())
+            .with_weight(config.weight)
     }
 
     /// On a standalone node, a failed proposal is an error. In a cluster it is retried, because the other controllers may still be

@@ -53,6 +53,8 @@ pub struct Settings {
     pub cluster_id: Option<ClusterId>,
     /// `broker.rack`
     pub rack: Option<String>,
+    /// `broker.weight`
+    pub weight: u16,
     /// `metadata.dir`
     pub metadata_dir: PathBuf,
     /// The HTTP port.
@@ -158,6 +160,7 @@ fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
         cluster: cluster?,
         cluster_id: cluster_id?,
         rack: options.rack,
+        weight: options.weight,
         metadata_dir: metadata_dir?,
         http: http?,
         listeners: listeners?,

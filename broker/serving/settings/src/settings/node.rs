@@ -19,6 +19,10 @@ options! {
         pub(super) cluster_id: Option<String> = ours("cluster.id", Kind::Text),
         /// The rack, room or host group of this broker, as reported to clients.
         pub(super) rack: Option<String> = kafka("broker.rack", Kind::Text),
+        /// The capacity of this broker relative to the other brokers. Automatic balancing gives each broker a share of the load in
+        /// proportion to its weight: a broker with 200 receives twice the load of a broker with 100. A change requires a restart.
+        pub(super) weight: u16 =
+            ours("broker.weight", Kind::Int { min: 1, max: aquifer_image::MAX_WEIGHT as i64 }).default("100"),
         /// Addresses of the controllers' internal ports, each as `host:port`. Use the same list on every node. A controller with an
         /// empty `metadata.dir` creates or joins the cluster only after it has queried all of them. If the list is empty, the node
         /// forms a single-node cluster.

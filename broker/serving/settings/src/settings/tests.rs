@@ -38,6 +38,15 @@ fn an_error_names_option_value_place_and_remedy() {
 }
 
 #[test]
+fn the_weight_has_the_default_and_the_limits_of_the_image() {
+    assert_eq!(settings(&[]).expect("valid").weight, aquifer_image::DEFAULT_WEIGHT);
+    assert_eq!(settings(&["broker.weight=10000"]).expect("valid").weight, aquifer_image::MAX_WEIGHT);
+    for invalid in ["broker.weight=0", "broker.weight=10001", "broker.weight=1.5"] {
+        assert!(error(&[invalid]).contains("a whole number from 1 to 10000"), "{invalid}");
+    }
+}
+
+#[test]
 fn a_missing_option_says_what_to_give() {
     let error = of(&LEAST[1..]).expect_err("refused").to_string();
     assert_eq!(error, "option 'node.id' is required: set a unique number for this node, such as node.id=1");

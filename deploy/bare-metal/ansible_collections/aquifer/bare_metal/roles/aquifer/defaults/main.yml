@@ -2,6 +2,7 @@
 # Defaults of the inventory variables, which meta/argument_specs.yml describes. aquifer_node_id has no default.
 aquifer_address: "{{ ansible_host | default(inventory_hostname) }}"
 aquifer_process_roles: broker,controller
+aquifer_broker_weight: 100
 aquifer_kafka_port: 9092
 aquifer_internal_port: 9093
 aquifer_listeners:

@@ -22,6 +22,12 @@ argument_specs:
         type: str
         choices: ["broker,controller", broker, controller]
         default: broker,controller
+      aquifer_broker_weight:
+        description: >-
+          The capacity of this broker relative to the other brokers (C(broker.weight)), from 1 to 10000. Automatic balancing gives
+          a broker with 200 twice the load of a broker with 100.
+        type: int
+        default: 100
       aquifer_kafka_port:
         description: The port of the default C(PLAINTEXT) listener. It is not used if C(aquifer_listeners) is set.
         type: int

@@ -15,7 +15,10 @@ aquifer_controllers: >-
   :{{- hostvars[host].aquifer_internal_port | default(9093) -}}
   {%- endfor -%}
 aquifer_protocols: "{{ aquifer_listeners | map(attribute='protocol') | list }}"
-aquifer_derived_options: "{{ aquifer_plain_options | combine(aquifer_tls_options, aquifer_trust_options, aquifer_sasl_options) }}"
+aquifer_derived_options: >-
+  {{ aquifer_plain_options | combine(aquifer_weight_options, aquifer_tls_options, aquifer_trust_options, aquifer_sasl_options) }}
+# The default is not written, because releases before 0.3.0 refuse to start with this option.
+aquifer_weight_options: "{{ {'broker.weight': aquifer_broker_weight | int} if aquifer_broker_weight | int != 100 else {} }}"
 aquifer_plain_options:
   node.id: "{{ aquifer_node_id }}"
   process.roles: "{{ aquifer_process_roles }}"
@@ -62,6 +65,8 @@ aquifer_inventory_faults:
     say: "aquifer_node_id must be unique for each host; the ids are {{ aquifer_node_ids | join(', ') }}"
   - when: "{{ not aquifer_controllers or aquifer_controllers.split(',') | length > 5 }}"
     say: "1, 3 or 5 hosts must be controllers (aquifer_process_roles); the controllers are {{ aquifer_controllers or 'none' }}"
+  - when: "{{ aquifer_broker_weight | int < 1 or aquifer_broker_weight | int > 10000 }}"
+    say: "aquifer_broker_weight must be a whole number from 1 to 10000; it is '{{ aquifer_broker_weight }}'"
   - when: "{{ aquifer_is_broker and aquifer_listeners | length == 0 }}"
     say: "aquifer_listeners must name at least one listener for clients"
   - when: "{{ aquifer_keystore | length > 0 and aquifer_keystore is not ansible.builtin.file }}"
