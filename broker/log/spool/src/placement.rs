@@ -9,12 +9,13 @@ use aquifer_types::{NodeId, ObjectId};
 pub(crate) const COPIES: usize = 3;
 
 /// The brokers that may get another copy of an object that `holders` have, the best first: racks without a copy, then in an order that
-/// depends on the object, so that all spools fill evenly. Stopping brokers come last.
+/// depends on the object, so that all spools fill evenly. Stopping brokers come last. A degraded broker precedes a healthy one only if
+/// no healthy broker offers its rack.
 pub(crate) fn targets(image: &Image, node: NodeId, object: ObjectId, holders: &[NodeId]) -> Vec<NodeId> {
     let mut others: Vec<_> = aquifer_controller::mirror_brokers(image, node)
         .filter(|broker| !holders.contains(&broker.node))
         .collect();
-    others.sort_by_key(|broker| weight(object, broker.node));
+    others.sort_by_key(|broker| (image.degraded(broker.node).is_some(), weight(object, broker.node)));
     let sound = holders.iter().filter_map(|holder| image.broker(*holder)).filter(|broker| stays(broker));
     let mut racks: BTreeSet<_> = sound.filter_map(|broker| broker.rack.as_ref()).collect();
     let mut ranked = Vec::new();
@@ -51,6 +52,8 @@ fn stays(broker: &Broker) -> bool {
 
 /// The brokers that should have an object's excerpt, in as many racks as there are. All brokers find the same ones, and few change when a
 /// broker comes or goes. Empty on a node without an internal port.
+///
+/// Degraded brokers are not avoided. Otherwise each mark, and each removal of one, would move excerpts between brokers.
 pub(crate) fn keepers(image: &Image, object: ObjectId) -> Vec<NodeId> {
     let mut able: Vec<_> =
         image.brokers().filter(|broker| stays(broker) && broker.mirror_disk.is_some()).collect();
@@ -81,7 +84,8 @@ pub(crate) fn sources(image: &Image, node: NodeId, object: ObjectId) -> Vec<Node
 #[cfg(test)]
 pub(crate) mod tests {
     use aquifer_image::{
-        Bootstrap, Command, Endpoint, FenceBroker, OfferMirror, RegisterBroker, SecurityProtocol,
+        Bootstrap, Command, Endpoint, FenceBroker, MarkDegraded, OfferMirror, RegisterBroker,
+        SecurityProtocol, Symptom,
     };
     use aquifer_types::{ClusterId, DiskId};
     use uuid::Uuid;
@@ -139,6 +143,20 @@ pub(crate) mod tests {
             for node in (3..=6).map(NodeId) {
                 let held = all.iter().filter(|holders| holders.contains(&node)).count();
                 assert!((200..350).contains(&held), "{racks:?}: broker {node} holds {held}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_degraded_broker_gets_copies_only_for_its_rack_and_keeps_its_excerpts() {
+        let cases = [(["a"; 4], 2), (["a", "b", "c", "c"], 2), (["a", "a", "a", "b"], 0)];
+        for (racks, position) in cases {
+            let (healthy, node) = (cluster(&racks), NodeId(4));
+            let mut image = healthy.clone();
+            apply(&mut image, MarkDegraded { node, symptom: Some(Symptom::SlowDisk) });
+            for object in (1..=50).map(ObjectId) {
+                assert_eq!(targets(&image, NodeId(1), object, &[NodeId(1)])[position], node, "{racks:?}");
+                assert_eq!(keepers(&image, object), keepers(&healthy, object));
             }
         }
     }
