@@ -21,9 +21,14 @@ pub(crate) struct FailedMirrors(BTreeMap<NodeId, BrokerEpoch>);
 impl FailedMirrors {
     /// Forgets earlier failures if the segment that has just ended was stable.
     pub(crate) fn segment_ended(&mut self, lasted: Duration, has_commits: bool) {
-        if lasted >= if has_commits { STABLE_WITH_COMMITS } else { STABLE_WHEN_IDLE } {
+        if !self.is_recovering(lasted, has_commits) {
             self.0.clear();
         }
+    }
+
+    /// Whether mirrors have failed, and the segment that followed is not stable yet.
+    pub(crate) fn is_recovering(&self, lasted: Duration, has_commits: bool) -> bool {
+        !self.0.is_empty() && lasted < if has_commits { STABLE_WITH_COMMITS } else { STABLE_WHEN_IDLE }
     }
 
     /// Adds failures, and returns all mirrors to avoid. A broker that has restarted since its failure is not among them.

@@ -43,6 +43,7 @@ mod lost;
 mod manifest;
 mod marker;
 mod merge;
+mod mirror_replacement;
 mod mirroring;
 mod open;
 mod outage;

@@ -4,24 +4,29 @@
 //!   a mirror is lost or slow, or more mirrors or racks are available ──> freeze ─> choose ─> RollSegment ─> resume with new links
 //! ```
 //!
-//! One task performs the rolls. [`Rolling`], which is pure, decides each step.
+//! One task performs the rolls. [`Rolling`], which is pure, decides each step. The active controller can also request a roll that
+//! [replaces one mirror](crate::mirror_replacement).
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{Image, Outcome, RollSegment, SegmentMember};
 use aquifer_runtime::Backoff;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
-use aquifer_wal::{Ensemble, Lsn, Member, Mirror, MirrorAcks, MirrorHealth, RollEvent, RollStep, Rolling};
+use aquifer_wal::{
+    Ensemble, Lsn, Member, Mirror, MirrorAcks, MirrorHealth, RollEvent, RollStep, Rolling, Usage,
+};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 use crate::failed_mirrors::FailedMirrors;
+use crate::mirror_replacement::{FailedReplacements, Replacement};
 use crate::roll_backoff::{self, Cause};
 use crate::shared::Shared;
 
@@ -185,6 +190,9 @@ pub(crate) struct Roller {
     /// Since when a segment in more racks has been possible.
     spread_since: Option<Instant>,
     failed: FailedMirrors,
+    /// The mirror that joined, if a requested replacement began the present segment.
+    joined: Option<NodeId>,
+    failed_replacements: FailedReplacements,
 }
 
 /// How another segment would be better than the present one.
@@ -226,6 +234,8 @@ impl Roller {
             offered_racks: 0,
             spread_since: None,
             failed: FailedMirrors::default(),
+            joined: None,
+            failed_replacements: FailedReplacements::default(),
         }
     }
 
@@ -238,7 +248,10 @@ impl Roller {
     async fn work(&mut self) -> Result<(), SegmentFenced> {
         let mut health = self.shared.wal.mirror_health();
         let mut images = self.shared.metadata.changes();
+        let mut replacements = self.shared.signals.replacement.subscribe();
+        let mut request = *replacements.borrow_and_update();
         loop {
+            let requested = request.take();
             let present = health.borrow_and_update().clone();
             let image = images.borrow_and_update().clone();
             let may_roll_at = self.may_roll_at(&present, &image);
@@ -248,7 +261,11 @@ impl Roller {
                     true => 0,
                     false => self.grow_retries.saturating_add(1),
                 };
-                match self.roll(without).await? {
+                let has_failed = |joined: &NodeId| without.iter().any(|member| member.node == joined.get());
+                if let Some(joined) = self.joined.filter(has_failed) {
+                    self.failed_replacements.add(&image, joined, self.began);
+                }
+                match self.roll(without, None).await? {
                     Log::Alive => continue,
                     Log::Ended => return Ok(()),
                 }
@@ -256,7 +273,14 @@ impl Roller {
             let grow_at = self.next_growth(&image).filter(|_| !delayed);
             if grow_at.is_some_and(|at| at <= Instant::now()) {
                 self.failed = FailedMirrors::default();
-                match self.roll(Vec::new()).await? {
+                match self.roll(Vec::new(), None).await? {
+                    Log::Alive => continue,
+                    Log::Ended => return Ok(()),
+                }
+            }
+            if let Some(replacement) = requested {
+                let is_settled = !delayed && grow_at.is_none();
+                match self.replace(replacement, is_settled, &present, &image).await? {
                     Log::Alive => continue,
                     Log::Ended => return Ok(()),
                 }
@@ -269,14 +293,59 @@ impl Roller {
                 () = changed(&mut images) => {}
                 () = sleep_until(grow_at.unwrap_or(self.grow_at)), if grow_at.is_some() => {}
                 () = sleep_until(may_roll_at), if delayed => {}
+                Ok(()) = replacements.changed() => request = *replacements.borrow_and_update(),
             }
         }
     }
 
-    /// When the log may roll: at once if something was committed in the present segment, otherwise after the backoff.
+    /// Replaces one mirror, or ignores the request. `is_settled` is false while another roll is delayed or planned.
+    async fn replace(
+        &mut self,
+        replacement: Replacement,
+        is_settled: bool,
+        health: &MirrorHealth,
+        image: &Image,
+    ) -> Result<Log, SegmentFenced> {
+        let Replacement { segment, leaving, joining } = replacement;
+        let (shared, usage) = (&self.shared, self.shared.wal.usage());
+        let has_commits = self.rolled_at != Some(usage.committed);
+        let members = if segment.get() != self.rolling.segment() || shared.closed.load(Ordering::Acquire) {
+            Err("the segment is not open, or the broker is stopping")
+        } else if !is_settled
+            || !health.is_well()
+            || self.failed.is_recovering(self.began.elapsed(), has_commits)
+        {
+            Err("the log is recovering from a mirror failure, or is about to roll")
+        } else if shared.segments.has_closed() || usage.files_percent >= Usage::THROTTLE_PERCENT {
+            Err("earlier records are still waiting for their upload")
+        } else if self.failed_replacements.contains(image, joining) {
+            Err("the joining broker failed after a recent replacement")
+        } else {
+            replacement.members(image, shared.node, self.members.iter().map(|member| NodeId(member.node)))
+        };
+        let members = match members {
+            Ok(members) => members,
+            Err(reason) => {
+                debug!(%segment, %leaving, %joining, reason, "ignored a request to replace a WAL mirror");
+                return Ok(Log::Alive);
+            }
+        };
+        info!(%segment, %leaving, %joining, "replacing a WAL mirror to balance the mirrors");
+        // Without this, the next check for more racks could undo the controller's choice.
+        let best = self.mirroring.pick(image, shared.node, &[]);
+        self.offered_racks = best.map_or(0, |best| racks(image, shared.node, &best));
+        self.available = available(image, shared.node);
+        let log = self.roll(Vec::new(), Some(members.iter().map(member).collect())).await?;
+        // The closed segment has not failed, even if it was idle.
+        (self.joined, self.retries) = (Some(joining), 0);
+        Ok(log)
+    }
+
+    /// When the log may roll: immediately if something was committed in the present segment, otherwise after the backoff. A segment that
+    /// a replacement began has no backoff, because the previous mirrors are known to work.
     fn may_roll_at(&self, health: &MirrorHealth, image: &Image) -> Instant {
         let usage = self.shared.wal.usage();
-        if self.rolled_at != Some(usage.committed) {
+        if self.rolled_at != Some(usage.committed) || self.joined.is_some() {
             return self.began;
         }
         let lost = !health.lost.is_empty() || self.members.iter().any(|member| is_retired(image, member));
@@ -344,7 +413,13 @@ impl Roller {
         (is_untried && found > racks(image, owner, &present)).then_some(Growth::Racks)
     }
 
-    async fn roll(&mut self, without: Vec<Member>) -> Result<Log, SegmentFenced> {
+    /// Rolls to the `planned` members if all of them are still in service once the log is frozen. Otherwise chooses the members.
+    async fn roll(
+        &mut self,
+        without: Vec<Member>,
+        mut planned: Option<Vec<Member>>,
+    ) -> Result<Log, SegmentFenced> {
+        self.joined = None;
         let mut step = self.rolling.on(RollEvent::Wanted(without));
         loop {
             let event = match step {
@@ -356,7 +431,13 @@ impl Roller {
                     self.count(frozen.end);
                     RollEvent::Frozen(frozen.end)
                 }
-                RollStep::Choose { without } => RollEvent::Chosen(self.choose(&without).await),
+                RollStep::Choose { without } => {
+                    let image = self.shared.metadata.image();
+                    match planned.take().filter(|members| !members.iter().any(|it| is_retired(&image, it))) {
+                        Some(members) => RollEvent::Chosen(Some(members)),
+                        None => RollEvent::Chosen(self.choose(&without).await),
+                    }
+                }
                 RollStep::Ask { segment, end, members } => {
                     self.ask(SegmentId(segment), end.0, &members).await
                 }

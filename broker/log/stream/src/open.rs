@@ -164,6 +164,7 @@ impl Streams {
                 upload_rate: Mutex::default(),
                 flush_asked: AtomicU64::new(0),
                 flush_done: watch::Sender::new(Ok(0)),
+                replacement: watch::Sender::new(None),
             },
             gauges: Gauges::default(),
             #[cfg(test)]

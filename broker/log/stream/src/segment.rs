@@ -67,6 +67,11 @@ impl Segments {
         self.rolls.load(Ordering::Relaxed)
     }
 
+    /// Whether a closed segment still has records that are not offloaded.
+    pub(crate) fn has_closed(&self) -> bool {
+        !self.listed.lock().closed.is_empty()
+    }
+
     /// Removes and gives the closed segments that end at or before `floor`, below which nothing is needed.
     pub(crate) fn take_closed(&self, floor: u64) -> impl Iterator<Item = (SegmentId, u64)> + use<> {
         let mut listed = self.listed.lock();

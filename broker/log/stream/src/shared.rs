@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use crate::cold::ColdReader;
 use crate::fence::Fence;
 use crate::merge::MergeQueue;
+use crate::mirror_replacement::Replacement;
 use crate::outage::Outage;
 use crate::readiness::Stall;
 use crate::segment::Segments;
@@ -74,7 +75,7 @@ pub(crate) struct Shared {
     pub(crate) faults: crate::tests::Faults,
 }
 
-/// Signals from and to the uploader.
+/// Signals from and to the uploader, and to the task that rolls segments.
 #[derive(Debug)]
 pub(crate) struct Signals {
     /// Wakes the uploader.
@@ -89,6 +90,8 @@ pub(crate) struct Signals {
     pub(crate) flush_asked: AtomicU64,
     /// Number of flushes that are done. An error once the uploader has ended.
     pub(crate) flush_done: watch::Sender<Result<u64, String>>,
+    /// The latest request to replace a mirror.
+    pub(crate) replacement: watch::Sender<Option<Replacement>>,
 }
 
 impl Signals {

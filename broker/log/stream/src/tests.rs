@@ -8,6 +8,7 @@ mod faults;
 mod history;
 mod kills;
 mod merging;
+mod mirror_replacement;
 mod mirrored;
 mod outages;
 mod pressure;
