@@ -121,8 +121,7 @@ fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_
         return;
     };
     if partition.leader != Some(inner.config.node) {
-        inner.close(key);
-        inner.streams.release(partition.data);
+        inner.release(key, partition);
         return;
     }
     if let Some(open) = inner.opened(key) {
@@ -131,8 +130,11 @@ fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_
             return;
         }
         // It went away and came back between two images, and another broker wrote to it meanwhile.
-        inner.close(key);
-        inner.streams.release(partition.data);
+        inner.release(key, partition);
+    }
+    if let Some(former) = change.old.and_then(|old| old.leader).filter(|former| *former != inner.config.node)
+    {
+        inner.streams.arrived_from(partition.data, former);
     }
     let topic = image.topic(change.topic).expect("the image keeps partitions and topics together");
     if is_fresh(image, partition) {
@@ -202,6 +204,10 @@ async fn open_until_done(weak: Weak<Inner>, key: (TopicId, i32)) {
 async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> {
     let permit = inner.opening.acquire().await.expect("never closed");
     let Some(metadata) = inner.metadata.image().partition(key.0, key.1).copied() else { return Ok(()) };
+    // The stream of a partition that another broker leads would be outdated when the partition returns.
+    if metadata.leader != Some(inner.config.node) {
+        return Err(OpenError::Stale);
+    }
     let stream = inner.streams.stream(metadata.data, metadata.meta);
     let stream = stream.map_err(|error| OpenError::Stream(error.to_string()))?;
     let mut loading = pin!(ReplayInput::load(&stream, &inner.shared));

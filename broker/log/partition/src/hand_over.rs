@@ -16,10 +16,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aquifer_client::Effect;
-use aquifer_image::{HandOver, HandedOver, Image, MovePartition, MovePartitions, Outcome};
+use aquifer_image::{HandOver, HandedOver, Image, Leaving, MovePartition, MovePartitions, Outcome};
 use aquifer_runtime::{Backoff, OnEnd};
-use aquifer_stream::ShutdownError;
-use aquifer_types::{LogIndex, TopicId};
+use aquifer_stream::{ShutdownError, Stream};
+use aquifer_types::{LogIndex, NodeId, TopicId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
@@ -85,6 +85,8 @@ async fn run(weak: Weak<Inner>) {
     loop {
         let Some(inner) = weak.upgrade() else { return };
         let seen = changes.borrow_and_update().changed();
+        let node = inner.config.node;
+        let was_leaving = leaving(&inner.metadata.image(), node);
         let next = inner.round(&mut held, &mut patience).await;
         drop(inner);
         match next {
@@ -93,7 +95,13 @@ async fn run(weak: Weak<Inner>) {
                 sleep(pause).await;
             }
             NextStep::Retry => {
-                sleep(backoff.next_delay()).await;
+                // A shutdown cannot wait for the end of a pause that earlier moves have made long.
+                let has_changed = changes.wait_for(|image| leaving(image, node) != was_leaving);
+                match timeout(backoff.next_delay(), has_changed).await {
+                    Ok(Ok(_)) => backoff.reset(),
+                    Ok(Err(_)) => return,
+                    Err(_) => {}
+                }
             }
             NextStep::Change => {
                 backoff.reset();
@@ -109,6 +117,11 @@ async fn run(weak: Weak<Inner>) {
     }
 }
 
+/// Whether the broker is being drained, decommissioned or shut down.
+fn leaving(image: &Image, node: NodeId) -> Option<Leaving> {
+    image.broker(node)?.leaving
+}
+
 impl Inner {
     /// Hands over what is asked for now.
     async fn round(&self, held: &mut PendingHandovers, patience: &mut Duration) -> NextStep {
@@ -121,20 +134,36 @@ impl Inner {
             return if held.is_empty() { NextStep::Change } else { NextStep::Round(PAUSE) };
         }
         if held.is_empty() {
-            if !asked.keys().any(|key| self.opened(*key).is_some()) {
+            let requested: Vec<_> = asked.keys().filter_map(|key| self.opened(*key)).collect();
+            if requested.is_empty() {
                 return NextStep::Round(OPENING_PAUSE);
             }
+            // With their checkpoints in this flush, partitions that receive no more records need no upload while they are held.
+            requested.into_iter().for_each(|partition| partition.stream().want_checkpoint(u64::MAX));
             // The bulk goes while appends go on.
-            if self.flush_until_quick(patience).await.is_err() {
+            let Ok(took) = self.flush_until_quick(patience).await else {
                 // The uploader has stopped, and the node with it.
                 return NextStep::Retry;
-            }
+            };
             // What is asked for may have changed meanwhile.
             let open = self.asked().into_iter().filter_map(|(key, at)| Some((key, at, self.opened(key)?)));
-            let open: Vec<_> = open.take(ROUND).collect();
+            let mut open: Vec<_> = open.collect();
             if open.is_empty() {
                 return NextStep::Round(Duration::ZERO);
             }
+            // The final upload would probably be as slow, and producers would wait in vain. A leaving broker has to try anyway.
+            if took > HOLD_LIMIT && leaving(&self.metadata.image(), self.config.node).is_none() {
+                let partitions = open.len();
+                open.retain(|(_, _, partition)| partition.stream().is_ready_for_handover());
+                if open.is_empty() {
+                    warn!(
+                        reason = format!("an upload to the object store took longer than {HOLD_LIMIT:?}"),
+                        partitions, "could not hand over partitions yet; this broker continues to serve them"
+                    );
+                    return NextStep::Retry;
+                }
+            }
+            open.truncate(ROUND);
             self.holding.store(true, Ordering::Relaxed);
             for (key, asked_at, partition) in open {
                 partition.hold();
@@ -187,8 +216,8 @@ impl Inner {
         image.moving().filter_map(asked).collect()
     }
 
-    /// Flushes once, and again as long as that gets quicker and there is `patience` left.
-    async fn flush_until_quick(&self, patience: &mut Duration) -> Result<(), ShutdownError> {
+    /// Flushes once, and again as long as that gets quicker and there is `patience` left. Returns the duration of the last flush.
+    async fn flush_until_quick(&self, patience: &mut Duration) -> Result<Duration, ShutdownError> {
         let mut before = Duration::MAX;
         loop {
             let began = Instant::now();
@@ -196,7 +225,7 @@ impl Inner {
             let took = began.elapsed();
             *patience = patience.saturating_sub(took);
             if took <= QUICK_FLUSH || took >= before || patience.is_zero() {
-                return Ok(());
+                return Ok(took);
             }
             before = took;
         }
@@ -204,8 +233,16 @@ impl Inner {
 
     /// Uploads the remaining records of the held partitions, and their checkpoints, so that the next leaders replay nothing.
     async fn flush_rest(&self, held: &PendingHandovers) -> Result<(), String> {
-        held.values().for_each(|holding| holding.partition.stream().want_checkpoint(u64::MAX));
-        self.streams.flush().await.map_err(|error| error.to_string())?;
+        let streams = || held.values().map(|holding| holding.partition.stream());
+        if !streams().all(Stream::is_ready_for_handover) {
+            streams().for_each(|stream| stream.want_checkpoint(u64::MAX));
+            self.streams.flush().await.map_err(|error| error.to_string())?;
+        }
+        // No upload of these partitions may outlive the handover, because they may return to this broker before its commit.
+        let uploading = streams().filter(|stream| stream.suspend_renewals()).count();
+        if uploading > 0 {
+            self.streams.flush().await.map_err(|error| error.to_string())?;
+        }
         for PendingHandover { partition, .. } in held.values() {
             partition.settled().await.map_err(|error| error.to_string())?;
         }

@@ -504,6 +504,7 @@ impl Partition {
 
     /// Takes appends again, unless the partition was closed meanwhile.
     pub(crate) fn resume(&self) {
+        self.stream.resume_renewals();
         self.state().resume();
         self.held.send_replace(false);
     }

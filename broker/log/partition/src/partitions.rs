@@ -464,12 +464,32 @@ impl Inner {
         }
     }
 
-    /// This node does not lead the partition any more.
+    /// Closes a partition that was deleted.
     pub(crate) fn close(&self, key: Key) {
         let removed = self.set(&mut self.slots_mut(), key, None);
         if let Some(Slot::Open(partition)) = &removed {
             partition.close();
         }
+        if removed.is_some() {
+            self.tick();
+        }
+    }
+
+    /// Closes a partition and releases its stream, unless it was opened under a later leader epoch than that of `metadata`.
+    ///
+    /// A request opens an empty partition as soon as the newest image allows it, while the follower may still be applying an earlier
+    /// image. The lock keeps the follower from discarding the records of such a request.
+    pub(crate) fn release(&self, key: Key, metadata: &PartitionMetadata) {
+        let mut slots = self.slots_mut();
+        if let Some(Slot::Open(open)) = slots.get(&key) {
+            if open.leader_epoch() > metadata.leader_epoch.get() {
+                return;
+            }
+            open.close();
+        }
+        let removed = self.set(&mut slots, key, None);
+        self.streams.release(metadata.data);
+        drop(slots);
         if removed.is_some() {
             self.tick();
         }

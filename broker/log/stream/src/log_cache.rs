@@ -25,8 +25,23 @@ struct Entry {
 
 impl Entry {
     fn charge(&self) -> u64 {
-        self.batch.payload.len() as u64 + ENTRY_BYTES
+        charge(&self.batch)
     }
+}
+
+/// The memory that a cached batch takes.
+pub(crate) fn charge(batch: &Batch) -> u64 {
+    batch.payload.len() as u64 + ENTRY_BYTES
+}
+
+/// The first batch, and as many of the following ones as fit into `max_bytes` together with it.
+pub(crate) fn take_bytes<'a>(batches: impl Iterator<Item = &'a Batch>, max_bytes: usize) -> Vec<Batch> {
+    let mut bytes = 0;
+    let fitting = batches.enumerate().take_while(|(number, batch)| {
+        bytes += batch.payload.len();
+        *number == 0 || bytes <= max_bytes
+    });
+    fitting.map(|(_, batch)| batch.clone()).collect()
 }
 
 /// The cached batches of one stream.
@@ -131,6 +146,12 @@ impl LogCache {
     pub(crate) fn batches_from(&self, offset: u64) -> Option<impl Iterator<Item = &Batch>> {
         (offset >= self.first())
             .then(|| self.entries.range(self.position(offset)..).map(|entry| &entry.batch))
+    }
+
+    /// About `max_bytes` of the offloaded batches that end after `offset`.
+    pub(crate) fn offloaded_from(&self, offset: u64, max_bytes: usize) -> Vec<Batch> {
+        let batches = self.entries.range(self.position(offset)..).map(|entry| &entry.batch);
+        take_bytes(batches.take_while(|batch| batch.end <= self.offloaded), max_bytes)
     }
 
     /// All batches that are not offloaded, also those that are being uploaded.

@@ -20,6 +20,7 @@ use crate::cold::ColdReader;
 use crate::fence::{self, Fence};
 use crate::marker::{StoreCheck, until_answered_or_missed};
 use crate::mirroring::{self, Mirroring, Roller};
+use crate::moved_tails::MovedTails;
 use crate::outage::Outage;
 use crate::recovery::{self, Gaps, Tails};
 use crate::segment::Segments;
@@ -149,6 +150,7 @@ impl Streams {
             cluster,
             segments: Segments::new(segment, members.len() + 1),
             merging: merge::MergeQueue::default(),
+            moved_tails: MovedTails::default(),
             stall: Mutex::default(),
             closed: AtomicBool::new(false),
             fence: Fence::new(),

@@ -100,6 +100,7 @@ impl Stream {
     /// Removes the uploaded batches before an offset from the log cache, so that readers get the rewritten batches.
     pub fn evict_cached(&self, to: u64) {
         self.0.forget(to);
+        self.0.shared.moved_tails.forget(self.id(), to);
     }
 }
 

@@ -20,6 +20,7 @@ use crate::cold::ColdReader;
 use crate::fence::Fence;
 use crate::merge::MergeQueue;
 use crate::mirror_replacement::Replacement;
+use crate::moved_tails::MovedTails;
 use crate::outage::Outage;
 use crate::readiness::Stall;
 use crate::segment::Segments;
@@ -56,6 +57,7 @@ pub(crate) struct Shared {
     pub(crate) stall: Mutex<Stall>,
     pub(crate) cold: ColdReader,
     pub(crate) merging: MergeQueue,
+    pub(crate) moved_tails: MovedTails,
     /// Refuses appends.
     pub(crate) closed: AtomicBool,
     /// Whether the store is known to be this cluster's current one.

@@ -1,5 +1,6 @@
 mod coverage;
 mod cut;
+mod hand_over;
 mod owner;
 
 use std::fmt;
@@ -15,6 +16,7 @@ use tokio::sync::Notify;
 
 use self::coverage::Coverage;
 pub(crate) use self::cut::Cut;
+use self::hand_over::Renewals;
 pub use self::owner::{CheckpointReply, CheckpointRequest, NewCheckpoint, StreamOwner};
 
 use crate::cold::ReadAhead;
@@ -63,6 +65,7 @@ struct Log {
     /// The next offset of the meta stream.
     meta_next: u64,
     coverage: Coverage,
+    renewals: Renewals,
 }
 
 impl fmt::Debug for StreamInner {
@@ -86,6 +89,7 @@ impl StreamInner {
                 dirty: false,
                 meta_next: 0,
                 coverage: Coverage::new(None, end),
+                renewals: Renewals::Allowed,
             }),
             committed: AtomicU64::new(end),
             start: AtomicU64::new(start),
@@ -489,7 +493,8 @@ impl Stream {
         self.0.read_cached(request)
     }
 
-    /// Reads batches in order, from the one that contains the offset on: from memory if they are there, otherwise from the object store.
+    /// Reads batches in order, from the one that contains the offset on: from memory if they are there, shortly after a handover
+    /// from the memory of the former leader, and otherwise from the object store.
     /// May give fewer batches than asked for. Gives none only at the committed end, at `request.limit`, or if the first batch is too large
     /// and `min_one_batch` is off.
     ///

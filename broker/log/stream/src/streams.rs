@@ -61,7 +61,7 @@ pub struct StreamStats {
     pub wal_rolls: u64,
     /// For how long a commit has been due without one happening; 0 while writes are acknowledged.
     pub wal_stalled_seconds: u64,
-    /// Memory of the log caches.
+    /// Memory of the log caches, including the tails that are retained after handovers.
     pub tail_cache_bytes: u64,
     /// Memory of the block cache.
     pub block_cache_bytes: u64,
@@ -142,10 +142,14 @@ impl Streams {
         }
     }
 
-    /// Frees the memory of a stream that another broker leads now. This broker uploads nothing more of it.
+    /// Closes a stream that another broker leads now. This broker uploads nothing more of it, and keeps its newest batches in memory only
+    /// briefly, for the next leader.
     pub fn release(&self, data: StreamId) {
-        let stream = self.0.streams.lock().remove(&data);
+        let stream = self.0.streams.lock().get(&data).cloned();
         if let Some(stream) = stream {
+            // The next leader finds the batches at any moment, either in the stream or among the retained tails.
+            self.0.retain_tail(&stream);
+            self.0.streams.lock().remove(&data);
             let bytes = Stream(Arc::clone(&stream)).tail_bytes();
             // With the store's durability these records were not acknowledged.
             if bytes > 0 && self.0.config.durability == Durability::Wal {
@@ -368,7 +372,7 @@ impl Streams {
             wal_copies: u64::try_from(shared.segments.copies()).unwrap_or(0),
             wal_rolls: shared.segments.rolls(),
             wal_stalled_seconds: shared.stall.lock().duration.as_secs(),
-            tail_cache_bytes: read(&gauges.tail_cache_bytes),
+            tail_cache_bytes: read(&gauges.tail_cache_bytes) + shared.moved_tails.bytes(),
             block_cache_bytes,
             index_cache_bytes,
             objects_committed: read(&gauges.objects_committed),

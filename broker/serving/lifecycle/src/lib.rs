@@ -15,6 +15,7 @@ mod progress;
 pub mod quorum;
 mod start;
 mod stop;
+mod tails;
 mod tasks;
 
 pub use config::{BrokerConfig, SpoolSettings, WalMode};

@@ -26,6 +26,7 @@ pub fn channels() -> impl Iterator<Item = Channel> {
         .chain([HEARTBEAT])
         .chain(aquifer_mirror::CHANNELS)
         .chain(aquifer_spool::CHANNELS)
+        .chain([crate::tails::MOVED_TAIL])
         .chain(aquifer_groups::CHANNELS)
         .chain(aquifer_transactions::CHANNELS)
 }

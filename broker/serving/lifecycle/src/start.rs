@@ -289,6 +289,9 @@ impl<H: Host> Start<'_, H> {
         if config.streams.accept_blank_wal {
             streams.give_up(LostSpool::Own, aquifer_partition::filler).await?;
         }
+        if let Some(port) = port {
+            crate::tails::exchange(&streams, port);
+        }
         self.host.opened(Opened::Streams(&streams));
         Ok(Writable { joined, store, disk, epoch, heartbeats, takeovers, streams })
     }

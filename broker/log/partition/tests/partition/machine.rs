@@ -9,7 +9,7 @@ use aquifer_image::{
     AlterConfigs, ConfigResource, CreateTopic, DeleteTopic, Endpoint, OfferMirror, Outcome, RegisterBroker,
     SecurityProtocol,
 };
-use aquifer_objects::{Store, StoreOptions};
+use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
 use aquifer_partition::{Partition, Partitions, PartitionsConfig, describe};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Random, SimulatedClock, TaskGroup};
@@ -69,6 +69,15 @@ impl Machine {
         let upload_age = Duration::from_millis(20);
         let streams = StreamsConfig { durability: Durability::Store, upload_age, ..StreamsConfig::default() };
         Self { streams, ..Self::new(seed).await }
+    }
+
+    /// The same as [`new`](Self::new), with a store that counts its requests and can be made slow.
+    pub(crate) async fn with_simulated_store(seed: u64) -> (Self, SimulatedStore) {
+        let machine = Self::new(seed).await;
+        let simulated = SimulatedStore::new(seed, StoreFaults::default(), machine.clock.clone());
+        let (store, _) =
+            simulated.attach(&StoreOptions::default(), machine.clock.clone(), Random::seeded(seed));
+        (Self { store, ..machine }, simulated)
     }
 
     /// Starts a process, which recovers what an earlier one left.

@@ -16,6 +16,7 @@ mod histories;
 mod idle;
 mod long_polls;
 mod machine;
+mod moved_tails;
 mod moves;
 mod offsets;
 mod registry;

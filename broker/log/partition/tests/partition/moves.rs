@@ -1,14 +1,16 @@
 //! A partition goes to another broker while it is written: nothing lost, nothing twice, epochs and producers with it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_image::{FenceBroker, MovePartition, MovePartitions};
+use aquifer_objects::{SimulatedStore, StoreLatency};
 use aquifer_partition::{AppendError, LookupError, Partition};
 use aquifer_types::NodeId;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::batches::{consume, numbered, produce, request};
+use crate::batches::{batch, consume, numbered, produce, request};
 use crate::machine::{Machine, NODE, Node, OTHER, PATIENCE};
 
 /// Asks for a move of the partition.
@@ -127,4 +129,80 @@ async fn what_a_broker_moved_away_is_not_missed_when_it_restarts() {
     assert_eq!(stays.high_watermark(), 1);
     let elsewhere = again.partitions.get_by_name("moved", 0).unwrap_err();
     assert!(matches!(elsewhere, LookupError::NotLeader { leader: Some(OTHER), .. }), "{elsewhere}");
+}
+
+/// The duration of an upload in the tests with a slow store.
+const PUT: Duration = Duration::from_secs(2);
+
+/// Two brokers with a slow store, and a partition on the first one.
+async fn with_slow_store(seed: u64) -> (Node, Node, Arc<Partition>, SimulatedStore) {
+    let (machine, store) = Machine::with_simulated_store(seed).await;
+    let first = machine.start().await;
+    let second = machine.join(&first, &SimulatedDisk::new(seed + 1, SimulatedFaults::default())).await;
+    let partition = first.create("t", 1, &[]).await;
+    store.set_latency(StoreLatency { get: Duration::ZERO, put: PUT });
+    (first, second, partition, store)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_checkpoint_upload_does_not_outlive_a_move_away_and_back() {
+    let (first, second, partition, _) = with_slow_store(77).await;
+    ask(&first, &partition, Some(OTHER)).await;
+    let mut sequence = 0;
+    while produce(&partition, numbered(7, 0, sequence, &["x"])).await.is_ok() {
+        sequence += 1;
+        sleep(PUT / 10).await;
+    }
+    assert!(partition.is_held());
+    // This upload begins during the final upload of the handover, and ends after it.
+    let metadata = *first.metadata.image().partition(partition.id().topic_id, 0).unwrap();
+    first.streams.stream(metadata.data, metadata.meta).unwrap().renew_checkpoint();
+    let away = served(&second, "t").await;
+    ask(&first, &away, Some(NODE)).await;
+    timeout(PATIENCE, async {
+        while !away.is_closed() {
+            sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await
+    .unwrap();
+    let back = served(&first, "t").await;
+    produce(&back, numbered(7, 0, sequence, &["x"])).await.unwrap();
+    first.streams.stream(metadata.data, metadata.meta).unwrap().renew_checkpoint();
+    first.streams.flush().await.expect("the quorum accepts the uploads of the reopened partition");
+    assert_eq!(back.offloaded_end_offset(), i64::from(sequence) + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_partition_is_not_held_for_the_uploads_of_other_partitions() {
+    let (first, second, quiet, _) = with_slow_store(79).await;
+    let busy = first.create("busy", 1, &[]).await;
+    produce(&quiet, numbered(7, 0, 0, &["x"])).await.unwrap();
+    ask(&first, &quiet, Some(OTHER)).await;
+    let (step, mut held) = (Duration::from_millis(50), Duration::ZERO);
+    let moving = async {
+        while !quiet.is_closed() {
+            produce(&busy, batch(&["x"])).await.unwrap();
+            held += if quiet.is_held() { step } else { Duration::ZERO };
+            sleep(step).await;
+        }
+    };
+    timeout(PATIENCE, moving).await.unwrap();
+    assert!(held < PUT / 4, "held for {held:?}");
+    let retry = produce(&*served(&second, "t").await, numbered(7, 0, 0, &["x"])).await;
+    assert!(retry.unwrap().duplicate);
+}
+
+#[tokio::test(start_paused = true)]
+async fn producers_are_not_held_while_uploads_are_too_slow_for_a_handover() {
+    let (first, second, partition, store) = with_slow_store(81).await;
+    store.set_latency(StoreLatency { get: Duration::ZERO, put: 3 * PUT });
+    produce(&partition, batch(&["x"])).await.unwrap();
+    ask(&first, &partition, Some(OTHER)).await;
+    for _ in 0..60 {
+        produce(&partition, batch(&["x"])).await.expect("the partition is not held");
+        sleep(Duration::from_millis(500)).await;
+    }
+    store.set_latency(StoreLatency::default());
+    assert_eq!(served(&second, "t").await.high_watermark(), 61);
 }

@@ -24,8 +24,11 @@ const LOOKS: usize = 3;
 const RANGES_AHEAD: usize = 16;
 
 impl StreamInner {
-    /// Reads from objects; falls back to the log cache if the offset is there after all.
+    /// Reads from the former leader or from objects; falls back to the log cache if the offset is there after all.
     pub(crate) async fn read_cold(self: &Arc<Self>, request: &ReadRequest) -> Result<Vec<Batch>, ReadError> {
+        if let Some(batches) = self.read_from_former_leader(request).await {
+            return Ok(batches);
+        }
         let mut missing = None;
         for _ in 0..LOOKS {
             // The image has the range of every evicted batch, as batches are evicted only after their commit was applied here.

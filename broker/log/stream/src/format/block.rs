@@ -131,6 +131,17 @@ impl OpenBlock {
     }
 }
 
+/// Encodes contiguous batches of a data stream as one block outside of an object. There must be at least one batch.
+pub(crate) fn encode_block(stream: u64, batches: Vec<Batch>) -> Bytes {
+    let mut open = OpenBlock::new(stream, StreamKind::Data);
+    batches.into_iter().for_each(|batch| open.push(batch));
+    let Sealed { head, batches, size, .. } = open.seal();
+    let mut bytes = BytesMut::with_capacity(size as usize);
+    bytes.put_slice(&head);
+    batches.iter().for_each(|batch| bytes.put_slice(&batch.payload));
+    bytes.freeze()
+}
+
 struct Header {
     kind: StreamKind,
     stream: u64,

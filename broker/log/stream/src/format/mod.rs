@@ -27,6 +27,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use block::encode_block;
 pub use block::{Block, BlockDamage};
 pub use index::{FOOTER_BYTES, Footer, IndexDamage, IndexEntry, ObjectIndex};
 pub use writer::{Finished, ObjectWriter, Origin, WrittenRange};

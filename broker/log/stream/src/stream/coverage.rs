@@ -1,6 +1,7 @@
 //! Tracks which batches of a stream are covered by a checkpoint, and requests checkpoints that must not be deferred.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -44,7 +45,10 @@ impl Coverage {
 impl StreamInner {
     /// Adds a checkpoint to the next upload, even if the stream has no new batches.
     pub(crate) fn renew_with_next_upload(self: &Arc<Self>) {
-        self.shared.renewing.lock().insert(self.data, Arc::clone(self));
+        // A released stream must not replace the entry of its successor, which exists if the partition has returned.
+        if !self.removed.load(Ordering::Acquire) {
+            self.shared.renewing.lock().insert(self.data, Arc::clone(self));
+        }
     }
 
     /// Makes the next upload cover the batches before `offset` with a checkpoint. Returns whether some of these batches were uploaded

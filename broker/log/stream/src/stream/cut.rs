@@ -7,6 +7,7 @@ use std::time::Duration;
 use aquifer_types::StreamId;
 
 use super::coverage::Coverage;
+use super::hand_over::Renewals;
 use super::{CheckpointReply, CheckpointRequest, Log, NewCheckpoint, StreamInner};
 use crate::Batch;
 
@@ -80,6 +81,10 @@ impl StreamInner {
             let mut log = self.log.lock();
             let nothing_new = end == log.cache.cut_end() && !renew;
             if self.removed.load(Ordering::Acquire) || end < log.cache.cut_end() || nothing_new {
+                return None;
+            }
+            if end == log.cache.cut_end() && log.renewals != Renewals::Allowed {
+                log.renewals = Renewals::Suspended { has_skipped: true };
                 return None;
             }
             match reply {
