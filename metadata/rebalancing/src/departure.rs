@@ -1,12 +1,14 @@
 //! Leaving the others with everything that this broker led, before it stops.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{Broker, Image, Leaving, Rejection, StopBroker};
 use aquifer_runtime::CancellationToken;
 use aquifer_types::{BrokerEpoch, NodeId};
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
 /// How long the controllers may take to hear that this broker stops.
@@ -20,6 +22,40 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(60);
 const TOGETHER_LIMIT: Duration = Duration::from_secs(30);
 /// How long it answers on, so that clients hear from it who leads now.
 const FAREWELL: Duration = Duration::from_secs(1);
+/// How long after the last forwarded request the broker assumes that its clients have found the new leaders.
+const FORWARDING_SILENCE: Duration = Duration::from_secs(3);
+/// How long the broker stays at most to forward requests. It covers clients that refresh their metadata on a short timer.
+const FORWARDING_LIMIT: Duration = Duration::from_secs(20);
+
+/// When a broker last forwarded records for a client that could lose them if the broker stopped. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct ForwardingActivity(Arc<watch::Sender<Option<Instant>>>);
+
+impl ForwardingActivity {
+    /// Records that such records are being forwarded now.
+    pub fn note(&self) {
+        self.0.send_replace(Some(Instant::now()));
+    }
+
+    /// When the forwarding counts as finished, unless it already does.
+    fn active_until(&self) -> Option<Instant> {
+        self.0.borrow().map(|at| at + FORWARDING_SILENCE).filter(|until| Instant::now() < *until)
+    }
+
+    /// Waits until the clients have switched to the new leaders, for a limited time. `failed` ends the wait.
+    pub async fn until_finished(&self, failed: &CancellationToken) {
+        if self.active_until().is_none() {
+            return;
+        }
+        info!(limit = ?FORWARDING_LIMIT, "forwarding produce requests until their clients have found the new leaders");
+        let finished = async {
+            while let Some(until) = self.active_until() {
+                sleep_until(until).await;
+            }
+        };
+        failed.run_until_cancelled(timeout(FORWARDING_LIMIT, finished)).await;
+    }
+}
 
 /// Has others lead what `node` leads, still serving; returns when it leads nothing, or will not be rid of more. `failed` ends
 /// the wait. False if the controllers did not answer: without them nothing can be handed over or offloaded.

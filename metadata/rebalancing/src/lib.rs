@@ -14,4 +14,4 @@ mod active;
 mod departure;
 
 pub use active::{HandoverCheck, start, voters};
-pub use departure::{depart, until_others_have_stopped};
+pub use departure::{ForwardingActivity, depart, until_others_have_stopped};

@@ -13,6 +13,7 @@ mod console;
 mod console_port;
 mod disk_id;
 pub mod file_modes;
+mod forwarding;
 mod health;
 mod host;
 mod http;

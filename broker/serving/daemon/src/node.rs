@@ -22,7 +22,7 @@ use crate::listeners::{Bound, bind_http};
 use crate::log_levels::LogLevels;
 use crate::metrics::{BrokerLayers, Certificate, Page};
 use crate::self_check::SelfCheck;
-use crate::{BuildInfo, http, lag, port};
+use crate::{BuildInfo, forwarding, http, lag, port};
 
 /// A running node.
 pub struct Node {
@@ -182,9 +182,14 @@ async fn start_broker(
         audit: server.audit,
         readers: server.readers,
         health: Some(Arc::new(server.check)),
+        forwarder: deps.port.as_ref().map(|port| forwarding::forwarder(port, broker.forwarding.clone())),
     };
     let apis = ApiTable::core().with(GROUP_APIS, broker.groups.clone());
-    Ok((broker, Server::start(settings.server.clone(), apis, listeners, services, serving)))
+    let server = Server::start(settings.server.clone(), apis, listeners, services, serving);
+    if let Some(port) = &deps.port {
+        forwarding::serve(port, server.clone());
+    }
+    Ok((broker, server))
 }
 
 /// Authorizes by the cluster's ACLs if an authorizer is configured, and allows everything otherwise.

@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use crate::admin;
 use crate::console::{HISTORY, LAGS};
+use crate::forwarding::FORWARDING;
 use crate::internal_certificate;
 use crate::lag;
 
@@ -35,7 +36,8 @@ pub(crate) async fn open(
     }
     let bound = transport.local_address()?;
     let (host, port) = internal.advertised.clone().unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
-    let channels: Vec<_> = quorum::channels().chain([admin::ADMIN, HISTORY, LAGS, lag::ENDS]).collect();
+    let channels: Vec<_> =
+        quorum::channels().chain([admin::ADMIN, HISTORY, LAGS, lag::ENDS, FORWARDING]).collect();
     let peers = Peers::new(node, instance(incarnation), &channels, Arc::new(transport), tasks);
     let listener = Listener::start(&peers);
     let security = match internal.security {

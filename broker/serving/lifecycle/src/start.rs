@@ -23,6 +23,7 @@ use aquifer_image::{Endpoint, OfferMirror, Outcome, RegisterBroker};
 use aquifer_mirror::{Links, OwnCopies, PeerCopies, Takeovers};
 use aquifer_objects::Store;
 use aquifer_partition::Partitions;
+use aquifer_rebalancing::ForwardingActivity;
 use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
 use aquifer_spool::{Spool, SpoolFiles, SpoolParts};
 use aquifer_stream::{LostSpool, Mirroring, Recoverer, Streams, StreamsParts};
@@ -85,6 +86,8 @@ pub struct Broker {
     pub transactions: Transactions,
     /// Measures the broker's load and health for the active controller.
     pub load_meter: LoadMeter,
+    /// The Kafka server reports forwarded requests here, and a graceful shutdown waits for them to cease.
+    pub forwarding: ForwardingActivity,
     pub(crate) mirror: Option<Mirror>,
     /// A standalone node sends no heartbeats.
     pub(crate) heartbeats: Option<TaskGroup>,
@@ -342,6 +345,7 @@ impl<H: Host> Start<'_, H> {
             groups,
             transactions,
             load_meter,
+            forwarding: ForwardingActivity::default(),
             mirror,
             heartbeats,
         }

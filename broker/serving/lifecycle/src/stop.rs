@@ -98,6 +98,9 @@ impl Layers {
             self.stop_immediately().await;
             return Ok(broker.streams.all_offloaded()?);
         }
+        if let Some(broker) = &self.broker {
+            broker.forwarding.until_finished(storing.stopping()).await;
+        }
         if let Err(left) = serving.shutdown(STOP_LIMIT).await {
             warn!(left, "aborted requests that did not finish in time");
         }

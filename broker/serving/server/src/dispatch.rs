@@ -107,6 +107,9 @@ pub enum FatalRequestError {
     /// The protocol requires closing the connection, as after a failed Produce with acks=0.
     #[error("{0}")]
     Close(String),
+    /// The client follows a moved partition more smoothly after a closed connection than after an error.
+    #[error("the client fetched a partition that has moved to another broker")]
+    LeaderMoved,
 }
 
 /// One request, with everything that its handler needs.

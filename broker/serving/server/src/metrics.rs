@@ -27,6 +27,9 @@ pub struct Metrics {
     pub(crate) sent_bytes: Counter,
     pub(crate) produced_bytes: Counter,
     pub(crate) fetched_bytes: Counter,
+    pub(crate) held_requests: Counter,
+    pub(crate) forwarded_batches: Counter,
+    pub(crate) forwarding_failures: Counter,
     /// Request latencies of each API.
     answers: Vec<(&'static ApiSpec, Times)>,
 }
@@ -147,6 +150,21 @@ impl Metrics {
                 &self.produced_bytes,
             ),
             counter("aquifer_server_fetched_bytes_total", "Bytes of records fetched.", &self.fetched_bytes),
+            counter(
+                "aquifer_server_held_requests_total",
+                "Requests that waited because they reached a partition's new leader before it had opened the partition.",
+                &self.held_requests,
+            ),
+            counter(
+                "aquifer_server_forwarded_batches_total",
+                "Produced batches that this broker forwarded to the new leader of a moved partition, and that the leader appended.",
+                &self.forwarded_batches,
+            ),
+            counter(
+                "aquifer_server_forwarding_failures_total",
+                "Produced batches of moving partitions that did not reach the leader in time, or whose outcome is unknown.",
+                &self.forwarding_failures,
+            ),
         ]
     }
 }

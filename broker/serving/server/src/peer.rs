@@ -6,6 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_sasl::{Identity, Principal, Proof};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::moves::ForwardQueue;
+use crate::moves::arrival::FetchHold;
 
 /// The client at the time of a request. It never changes: after a login, the connection gives later requests a new one.
 #[derive(Debug)]
@@ -35,6 +40,9 @@ pub(crate) struct Activity {
     fetches: AtomicBool,
     /// Thread time that is not charged to a quota yet, in nanoseconds. Measured only while a request quota exists.
     work_ns: AtomicU64,
+    negotiated_versions: AtomicBool,
+    fetch_hold: Mutex<FetchHold>,
+    forward_queue: ForwardQueue,
 }
 
 impl Peer {
@@ -106,6 +114,26 @@ impl Peer {
     /// Records that the client sent a Fetch request.
     pub(crate) fn fetching(&self) {
         self.activity.fetches.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that the client sent an ApiVersions request.
+    pub(crate) fn negotiating_versions(&self) {
+        self.activity.negotiated_versions.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the client ever sent an ApiVersions request on this connection.
+    pub(crate) fn has_negotiated_versions(&self) -> bool {
+        self.activity.negotiated_versions.load(Ordering::Relaxed)
+    }
+
+    /// See [`FetchHold::update`].
+    pub(crate) fn hold_fetch(&self, has_early: bool) -> Option<Instant> {
+        self.activity.fetch_hold.lock().update(has_early)
+    }
+
+    /// The connection's batches for partitions that are moving or have moved.
+    pub(crate) fn forward_queue(&self) -> &ForwardQueue {
+        &self.activity.forward_queue
     }
 }
 

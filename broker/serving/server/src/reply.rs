@@ -20,6 +20,13 @@ pub struct Reply {
     pub(crate) pause: Duration,
 }
 
+impl Reply {
+    /// Sends nothing. It keeps the place and the memory of a request that has no response until the request is complete.
+    pub(crate) fn none() -> Self {
+        Self { parts: Vec::new(), bytes: 0, claims: Default::default(), pause: Duration::ZERO }
+    }
+}
+
 /// Collects a reply; what is written by reference is never copied.
 #[derive(Debug)]
 pub(crate) struct ReplyBuilder {

@@ -15,6 +15,7 @@ use aquifer_partition::Partitions;
 use aquifer_partition::config::ConfigSources;
 use aquifer_runtime::{Clock, OnEnd, Pool, Random, TaskGroup};
 use aquifer_transactions::Transactions;
+use bytes::Bytes;
 use futures::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
@@ -30,11 +31,13 @@ use crate::connection::{self, ConnectionError};
 use crate::control::{Decommissioner, Loggers};
 use crate::dispatch::FatalRequestError;
 use crate::handlers::metadata::AllTopicsCache;
+use crate::handlers::produce::forwarded;
 use crate::health::HealthCheck;
 use crate::keystores::Keystores;
 use crate::listener::{self, Listener, NewConnection, Open};
 use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
+use crate::moves::{ForwardError, Forwarder, MoveHistory, codec};
 use crate::quotas::Quotas;
 use crate::sessions::FetchSessions;
 use crate::slabs::Slabs;
@@ -68,6 +71,8 @@ pub struct Services {
     pub readers: Pool,
     /// Checks this node for `aquifer cluster status` and the console.
     pub health: Option<Arc<dyn HealthCheck>>,
+    /// Carries produced batches to the new leaders of moved partitions. A standalone node has none.
+    pub forwarder: Option<Arc<dyn Forwarder>>,
 }
 
 /// The Kafka server of a node. Cheap to clone.
@@ -77,7 +82,6 @@ pub struct Server(Arc<Inner>);
 struct Inner {
     context: Arc<Context>,
     open: Arc<Open>,
-    tasks: TaskGroup,
 }
 
 /// What every handler can reach.
@@ -101,6 +105,8 @@ pub(crate) struct Context {
     pub(crate) keystores: Keystores,
     /// Steps of logins that are worked on.
     pub(crate) logins: Semaphore,
+    pub(crate) moves: Arc<MoveHistory>,
+    pub(crate) tasks: TaskGroup,
 }
 
 impl Context {
@@ -141,6 +147,9 @@ impl Server {
         let images = services.metadata.changes();
         tasks.spawn("quotas", OnEnd::Continue, quotas.clone().follow(images, tasks.stopping().child_token()));
         let tokens = Tokens::new(&config.tokens);
+        let moves = Arc::new(MoveHistory::new(config.node, services.metadata.image()));
+        let following = moves.clone().follow(services.metadata.changes(), tasks.stopping().child_token());
+        tasks.spawn("partition moves", OnEnd::Continue, following);
         let context = Context {
             config,
             services,
@@ -157,8 +166,10 @@ impl Server {
             tokens,
             keystores: Keystores::default(),
             logins: Semaphore::new(LOGINS_AT_ONCE),
+            moves,
+            tasks: tasks.clone(),
         };
-        let (context, tasks) = (Arc::new(context), tasks.clone());
+        let context = Arc::new(context);
         if context.tokens.secret().is_some() {
             let (context, stopping) = (context.clone(), tasks.stopping().child_token());
             tasks.spawn("delegation tokens", OnEnd::Continue, async move {
@@ -166,7 +177,7 @@ impl Server {
                 Ok::<(), std::convert::Infallible>(())
             });
         }
-        let server = Self(Arc::new(Inner { context, open: Arc::default(), tasks }));
+        let server = Self(Arc::new(Inner { context, open: Arc::default() }));
         for listener in listeners {
             server.listen(listener);
         }
@@ -178,8 +189,8 @@ impl Server {
         if let Some(tls) = &listener.tls {
             let Context { keystores, services, config, .. } = &*self.0.context;
             keystores.register(&listener.name, tls, &services.metadata, config.node);
-            let (current, stopping) = (tls.clone().keep_current(), self.0.tasks.stopping().child_token());
-            self.0.tasks.spawn("tls certificates", OnEnd::Continue, async move {
+            let (current, stopping) = (tls.clone().keep_current(), self.tasks().stopping().child_token());
+            self.tasks().spawn("tls certificates", OnEnd::Continue, async move {
                 tokio::select! {
                     () = current => {}
                     () = stopping.cancelled() => {}
@@ -188,7 +199,7 @@ impl Server {
             });
         }
         let accepting = listener::accept(self.clone(), listener);
-        self.0.tasks.spawn("kafka listener", OnEnd::StopGroup, accepting);
+        self.tasks().spawn("kafka listener", OnEnd::StopGroup, accepting);
     }
 
     /// Serves one byte stream as a connection of `listener`, whose clients need not log in.
@@ -231,13 +242,13 @@ impl Server {
         metrics.connections.add(1);
         let context = inner.context.clone();
         // A token of its own: polling it for each request must not meet other connections at one lock.
-        let stopping = inner.tasks.stopping().child_token();
+        let stopping = self.tasks().stopping().child_token();
         let pause = context.quotas.connect(ip);
         let slot = counted.slot.take();
         if !pause.is_zero() {
             return self.turn_away(ip, pause, (opening, counted));
         }
-        inner.tasks.spawn("kafka connection", OnEnd::Continue, async move {
+        self.tasks().spawn("kafka connection", OnEnd::Continue, async move {
             let _counted = counted;
             let served = connection::serve(context.clone(), incoming.clone(), slot, opening, stopping);
             let activity = incoming.activity.clone();
@@ -259,10 +270,10 @@ impl Server {
     /// Keeps a connection waiting that is one too many for the quota of its address, and closes it: who tries again at once gains nothing.
     fn turn_away(&self, ip: IpAddr, pause: Duration, connection: impl Send + 'static) {
         let context = self.0.context.clone();
-        let stopping = self.0.tasks.stopping().child_token();
+        let stopping = self.tasks().stopping().child_token();
         context.metrics.throttled_connections.add(1);
         debug!(peer = %ip, "rejecting a new connection: the address exceeded its connection_creation_rate quota");
-        self.0.tasks.spawn("throttled connection", OnEnd::Continue, async move {
+        self.tasks().spawn("throttled connection", OnEnd::Continue, async move {
             stopping.run_until_cancelled(sleep(pause)).await;
             drop(connection);
             context.metrics.connections_closed.add(1);
@@ -274,6 +285,21 @@ impl Server {
     pub(crate) fn accept_pause(&self, listener: &Arc<str>) -> Duration {
         let (limits, own) = self.0.context.connection_limits(listener);
         self.0.context.quotas.accept(listener, own.creation_rate, limits.creation_rate)
+    }
+
+    /// Appends the batches of a request that another broker's [`Forwarder`] has sent, and returns the response.
+    ///
+    /// # Errors
+    /// [`ForwardError::NotDelivered`] if the request is malformed, or if the server is stopping.
+    pub async fn append_forwarded(&self, request: Bytes) -> Result<Bytes, ForwardError> {
+        let context = &self.0.context;
+        let rejected = |reason: &str| ForwardError::NotDelivered(reason.to_owned());
+        if context.tasks.stopping().is_cancelled() {
+            return Err(rejected("the leader is shutting down"));
+        }
+        let batches = codec::decode_request(request).ok_or_else(|| rejected("the request is malformed"))?;
+        context.moves.note_forwarded(batches.iter().map(|batch| batch.key));
+        Ok(codec::encode_response(&forwarded::append(context, &batches).await))
     }
 
     /// What the server counted.
@@ -302,7 +328,7 @@ impl Server {
     }
 
     pub(crate) fn tasks(&self) -> &TaskGroup {
-        &self.0.tasks
+        &self.0.context.tasks
     }
 }
 
@@ -322,6 +348,9 @@ fn report(context: &Context, NewConnection { ip, listener, .. }: &NewConnection,
                 context.metrics.malformed_requests.add(1);
             }
             FatalRequestError::Encode { .. } | FatalRequestError::Close(_) => {}
+            FatalRequestError::LeaderMoved => {
+                return debug!(peer = %ip, %listener, "closed a connection: {refusal}");
+            }
         }
         if let Some(times) = context.log_limiter.note((*ip, info.key, info.version), Instant::now()) {
             warn!(peer = %ip, %listener, times, "closed a connection: {refusal}");

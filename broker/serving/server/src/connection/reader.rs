@@ -23,6 +23,9 @@ use crate::server::Context;
 /// How long a change in progress may take once the node stops, so that the audit log gets its outcome.
 const CHANGE_DRAIN: Duration = Duration::from_secs(3);
 
+/// How long a stopping broker waits for a producer with acks=0 to close its side of the connection.
+const HANG_UP_LIMIT: Duration = Duration::from_secs(2);
+
 /// The state of the reading half. It owns the login, so each request sees the outcome of all requests before it.
 pub(super) struct Requests<'a> {
     pub(super) context: &'a Arc<Context>,
@@ -53,7 +56,18 @@ impl Requests<'_> {
         let (context, unsent) = (self.context, self.unsent);
         let mut frames =
             FrameReader::new(reader, &context.config.limits, context.requests.clone(), context.slabs.clone());
-        let stopped = stopping.cancelled();
+        let (peer, queue) = (self.login.peer().clone(), self.queue.clone());
+        let stopped = async move {
+            stopping.cancelled().await;
+            // A producer with acks=0 never resends what this broker has not read. When it sees the end of the stream, it disconnects
+            // and looks for the leader, and everything that it has sent until then is still forwarded.
+            if peer.forward_queue().has_unacknowledged() {
+                let (pending, info) = (Pending::HangUp, RequestInfo::of(&[]));
+                // If the queue is full, the connection closes after the time limit.
+                let _ = queue.try_send(Outgoing { pending, claims: Default::default(), info });
+                sleep(HANG_UP_LIMIT).await;
+            }
+        };
         tokio::pin!(stopped);
         loop {
             frames.before_login(self.login.frame_limits());

@@ -32,6 +32,8 @@ const GATHER_BYTES: usize = 1 << 20;
 pub(super) enum Pending {
     Ready(Reply),
     Waiting(BoxFuture<'static, Result<Reply, FatalRequestError>>),
+    /// Closes the sending direction. Later requests are still completed, but their replies are discarded.
+    HangUp,
 }
 
 /// A reply on its way, with the request memory it holds.
@@ -59,6 +61,9 @@ pub(super) async fn write<W: AsyncWrite + Unpin>(
                 None => break,
             },
         };
+        if matches!(outgoing.pending, Pending::HangUp) {
+            return hang_up(writer, replies, unsent).await;
+        }
         let mut gathered = 0;
         let refused = |refusal| outgoing.info.refused(refusal);
         let reply = outgoing.pending.resolve(unsent).await.map_err(refused)?;
@@ -83,6 +88,20 @@ pub(super) async fn write<W: AsyncWrite + Unpin>(
         claims.clear();
     }
     writer.shutdown().await.map_err(ConnectionError::Write)
+}
+
+async fn hang_up<W: AsyncWrite + Unpin>(
+    mut writer: W,
+    mut replies: mpsc::Receiver<Outgoing>,
+    unsent: &Unsent,
+) -> Result<(), ConnectionError> {
+    // The requests that were received are completed even if the client has already disconnected.
+    let closed = writer.shutdown().await;
+    while let Some(Outgoing { pending, claims: _claims, info }) = replies.recv().await {
+        let reply = pending.resolve(unsent).await.map_err(|refusal| info.refused(refusal))?;
+        unsent.sent(reply.bytes);
+    }
+    closed.map_err(ConnectionError::Write)
 }
 
 fn gather(reply: Reply, parts: &mut VecDeque<Bytes>, claims: &mut Vec<Claim>) -> usize {
@@ -157,12 +176,13 @@ impl Pending {
             unsent.add(reply.bytes);
             *self = Self::Ready(reply);
         }
-        Ok(true)
+        Ok(!matches!(self, Self::HangUp))
     }
 
     async fn resolve(self, unsent: &Unsent) -> Result<Reply, FatalRequestError> {
         match self {
             Self::Ready(reply) => Ok(reply),
+            Self::HangUp => Ok(Reply::none()),
             Self::Waiting(answer) => {
                 let reply = answer.await?;
                 unsent.add(reply.bytes);

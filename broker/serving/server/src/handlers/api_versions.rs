@@ -29,6 +29,7 @@ const INVALID_REQUEST: i16 = 42;
 const NO_PAUSE: (Duration, ThrottleTime) = (Duration::ZERO, ThrottleTime::Absent);
 
 pub(super) fn handle(call: Call) -> Answer {
+    call.peer.negotiating_versions();
     call.now(|call, request: ApiVersionsRequest| {
         let named = |text: &str| call.version < 3 || is_software_name(text);
         if !named(&request.client_software_name) || !named(&request.client_software_version) {

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use super::duplicates::{Occurrence, Occurrences};
 use crate::dispatch::{Answer, Call};
 use crate::errors::{ApiError, invalid};
+use crate::moves::arrival;
 
 /// The last version that the wire crate knows.
 const LAST_IN_CRATE: i16 = 10;
@@ -26,7 +27,19 @@ const EPOCHS_FROM: i16 = 4;
 pub(super) fn handle(mut call: Call) -> Answer {
     let asked_version = call.version;
     call.version = call.version.min(LAST_IN_CRATE);
-    call.later(move |call, request: ListOffsetsRequest| {
+    call.later(move |call, request: ListOffsetsRequest| async move {
+        let mut early = Vec::new();
+        for topic in &request.topics {
+            for asked in &topic.partitions {
+                early.extend(arrival::if_early(
+                    &call,
+                    &topic.name,
+                    asked.partition_index,
+                    asked.current_leader_epoch,
+                ));
+            }
+        }
+        arrival::hold(&call.context, early).await;
         let read_committed = request.isolation_level == 1;
         let version = call.version;
         let (mut topics, mut looks) = (Vec::with_capacity(request.topics.len()), Vec::new());
@@ -43,21 +56,19 @@ pub(super) fn handle(mut call: Call) -> Answer {
             }
             topics.push(ListOffsetsTopicResponse::default().with_name(topic.name));
         }
-        async move {
-            // What is old is looked up in the store.
-            let looks = looks.into_iter().map(|(topic, index, look)| async move {
-                let found = match look {
-                    Ok(look) => look.find(read_committed).await,
-                    Err(failure) => Err(failure),
-                };
-                (topic, respond(index, found, version))
-            });
-            let mut found = stream::iter(looks).buffered(LOOKS_AT_ONCE);
-            while let Some((topic, partition)) = found.next().await {
-                topics[topic].partitions.push(partition);
-            }
-            ListOffsetsResponse::default().with_topics(topics)
+        // What is old is looked up in the store.
+        let looks = looks.into_iter().map(|(topic, index, look)| async move {
+            let found = match look {
+                Ok(look) => look.find(read_committed).await,
+                Err(failure) => Err(failure),
+            };
+            (topic, respond(index, found, version))
+        });
+        let mut found = stream::iter(looks).buffered(LOOKS_AT_ONCE);
+        while let Some((topic, partition)) = found.next().await {
+            topics[topic].partitions.push(partition);
         }
+        ListOffsetsResponse::default().with_topics(topics)
     })
 }
 

@@ -47,7 +47,7 @@ mod list_partition_reassignments;
 mod list_transactions;
 pub(crate) mod metadata;
 mod offset_for_leader_epoch;
-mod produce;
+pub(crate) mod produce;
 mod quotas;
 pub(crate) mod sasl;
 mod transactional;

@@ -13,12 +13,25 @@ use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpoch
 
 use crate::dispatch::{Answer, Call};
 use crate::errors::ApiError;
+use crate::moves::arrival;
 
 /// Kafka's "no epoch" and "no offset".
 const UNDEFINED: (i32, i64) = (-1, -1);
 
 pub(super) fn handle(call: Call) -> Answer {
     call.later(|call, request: OffsetForLeaderEpochRequest| async move {
+        let mut early = Vec::new();
+        for topic in &request.topics {
+            for asked in &topic.partitions {
+                early.extend(arrival::if_early(
+                    &call,
+                    &topic.topic,
+                    asked.partition,
+                    asked.current_leader_epoch,
+                ));
+            }
+        }
+        arrival::hold(&call.context, early).await;
         let topics = request.topics.into_iter().map(|topic| look(&call, topic));
         OffsetForLeaderEpochResponse::default().with_topics(join_all(topics).await)
     })

@@ -9,13 +9,21 @@ use kafka_protocol::messages::TopicName;
 
 use crate::dispatch::Call;
 use crate::errors::{self, ApiError};
+use crate::server::Context;
 
 impl Call {
     /// The transaction coordinator. Fails while the feature level allows nodes whose release would treat aborted records as committed.
     pub fn transactions(&self) -> Result<&Transactions, ApiError> {
+        self.context.transactions()
+    }
+}
+
+impl Context {
+    /// See [`Call::transactions`].
+    pub(crate) fn transactions(&self) -> Result<&Transactions, ApiError> {
         let level = self.image().level();
         if level >= Level::TRANSACTIONS {
-            return Ok(&self.services().transactions);
+            return Ok(&self.services.transactions);
         }
         // The only error that stops the transactional producer of every client instead of making it retry.
         Err(ApiError::new(

@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError as Code;
 
 use crate::dispatch::Call;
 use crate::errors::{self, ApiError};
+use crate::server::Context;
 
 /// How partition verification works for one version of an API.
 #[derive(Clone, Copy, Debug)]
@@ -29,9 +30,22 @@ impl Call {
         partitions: Partitions,
         options: VerifyOptions,
     ) -> Result<VerificationGuard, ApiError> {
+        self.context.verify_partitions(transactional_id, producer, partitions, options).await
+    }
+}
+
+impl Context {
+    /// See [`Call::verify_partitions`].
+    pub(crate) async fn verify_partitions(
+        &self,
+        transactional_id: &str,
+        producer: Producer,
+        partitions: Partitions,
+        options: VerifyOptions,
+    ) -> Result<VerificationGuard, ApiError> {
         let transactions = self.transactions()?;
         if partitions.is_empty() || !(options.join || transactions.verifies_partitions()) {
-            return Ok(self.services().partitions.verification_guard());
+            return Ok(self.services.partitions.verification_guard());
         }
         let admitted = transactions.admit(transactional_id, producer, partitions, options.join).await;
         admitted.map_err(|error| {

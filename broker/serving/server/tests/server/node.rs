@@ -19,7 +19,7 @@ use aquifer_objects::{Store, StoreOptions};
 use aquifer_partition::{Partitions, PartitionsConfig};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Pool, Random, TaskGroup};
-use aquifer_server::{ApiTable, Server, ServerConfig, Services};
+use aquifer_server::{ApiTable, Forwarder, Server, ServerConfig, Services};
 use aquifer_stream::{Streams, StreamsConfig, StreamsParts};
 use aquifer_transactions::{TransactionConfig, Transactions};
 use aquifer_types::{DiskId, NodeId};
@@ -50,6 +50,9 @@ pub(crate) struct Setup {
     pub(crate) streams: StreamsConfig,
     pub(crate) authorizer: Arc<dyn Authorizer>,
     pub(crate) audit: AuditOptions,
+    /// The metadata of the cluster that it joins.
+    pub(crate) cluster: Option<MetadataClient>,
+    pub(crate) forwarder: Option<Arc<dyn Forwarder>>,
 }
 
 impl Default for Setup {
@@ -61,6 +64,8 @@ impl Default for Setup {
             streams: StreamsConfig::default(),
             authorizer: Arc::new(AllowAll),
             audit: AuditOptions::default(),
+            cluster: None,
+            forwarder: None,
         }
     }
 }
@@ -85,20 +90,24 @@ impl Node {
     }
 
     pub(crate) async fn start_as(
-        Setup { features, store, config, streams, authorizer, audit }: Setup,
+        Setup { features, store, config, streams, authorizer, audit, cluster, forwarder }: Setup,
     ) -> Self {
         let store = match store {
             Some(store) => store,
             None => open_store("memory://").await,
         };
         let tasks = TaskGroup::new();
-        let random = Random::seeded(7);
+        let node = config.node;
+        let random = Random::seeded(6 + u64::from(node.0));
         let (clock, _) = Clock::simulated(NOW_MS);
-        let metadata = metadata(features, &random, &tasks).await;
-        let outcome = metadata.propose(registration(&random)).await.expect("registers");
+        let metadata = match cluster {
+            Some(metadata) => metadata,
+            None => metadata(features, &random, &tasks).await,
+        };
+        let outcome = metadata.propose(registration(node, &random)).await.expect("registers");
         let Outcome::BrokerRegistered { epoch } = outcome else { panic!("{outcome:?}") };
         let disk = SimulatedDisk::new(1, SimulatedFaults::default());
-        let identity = Identity { cluster: 1, disk: 2, owner: NODE.0 };
+        let identity = Identity { cluster: 1, disk: 2, owner: node.0 };
         let wal = WalConfig { capacity_bytes: 64 << 20, ..WalConfig::default() };
         let wal = aquifer_wal::open(wal, disk.attach().expect("free"), identity).await.expect("opens");
         let parts = StreamsParts {
@@ -106,7 +115,7 @@ impl Node {
             wal,
             store,
             metadata: metadata.clone(),
-            node: NODE,
+            node,
             broker_epoch: epoch,
             disk: DiskId(random.uuid()),
             mirroring: None,
@@ -116,9 +125,9 @@ impl Node {
         };
         let streams = Streams::open(streams, parts).await.expect("opens");
         let partitions =
-            Partitions::start(PartitionsConfig::new(NODE), streams, metadata.clone(), clock.clone(), &tasks);
+            Partitions::start(PartitionsConfig::new(node), streams, metadata.clone(), clock.clone(), &tasks);
         let parts = Parts {
-            node: NODE,
+            node,
             partitions: partitions.clone(),
             metadata: metadata.clone(),
             clock: clock.clone(),
@@ -128,7 +137,7 @@ impl Node {
         let transactions =
             Transactions::start(TransactionConfig::default(), parts, groups.clone(), None, &tasks);
         let (metadata_client, readers) = (metadata.clone(), Pool::none());
-        let audit = Audit::start(&audit, NODE.get(), clock.clone(), &tasks).expect("it can be written");
+        let audit = Audit::start(&audit, node.get(), clock.clone(), &tasks).expect("it can be written");
         let services = Services {
             clock,
             random,
@@ -140,6 +149,7 @@ impl Node {
             authorizer,
             readers,
             health: None,
+            forwarder,
             audit,
         };
         let apis = ApiTable::core().with(GROUP_APIS, groups);
@@ -166,7 +176,7 @@ impl Node {
     }
 }
 
-async fn open_store(url: &str) -> Store {
+pub(crate) async fn open_store(url: &str) -> Store {
     let (clock, _) = Clock::simulated(NOW_MS);
     aquifer_objects::open(url, &StoreOptions::default(), clock, Random::seeded(8)).await.expect("opens")
 }
@@ -180,12 +190,12 @@ async fn metadata(features: Vec<(String, i16)>, random: &Random, tasks: &TaskGro
     MetadataClient::start(quorum, ClientConfig::default(), random, tasks).await.expect("follows")
 }
 
-fn registration(random: &Random) -> RegisterBroker {
+fn registration(node: NodeId, random: &Random) -> RegisterBroker {
     let endpoint = Endpoint {
         listener: LISTENER.to_owned(),
         host: "127.0.0.1".to_owned(),
         port: 9092,
         security: SecurityProtocol::Plaintext,
     };
-    RegisterBroker::new(NODE, random.uuid(), vec![endpoint], None)
+    RegisterBroker::new(node, random.uuid(), vec![endpoint], None)
 }

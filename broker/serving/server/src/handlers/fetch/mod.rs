@@ -1,6 +1,7 @@
 //! Fetch: records by reference, long polls, sessions.
 
 mod read;
+mod redirect;
 mod respond;
 
 use std::sync::Arc;
@@ -8,9 +9,9 @@ use std::time::Duration;
 
 use aquifer_access::Quota;
 use kafka_protocol::messages::{FetchRequest, TopicName};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
-use self::read::{Limits, ReadPass};
+use self::read::{Hold, Limits, ReadPass};
 use crate::dispatch::{Answer, Call, FatalRequestError};
 use crate::login::check_not_revoked;
 use crate::reply::Reply;
@@ -67,30 +68,50 @@ async fn answer(
     }
     let deadline = Instant::now() + wait;
     let mut woken = false;
+    let mut openings = None;
     loop {
         let pass = ReadPass::read(call, &fetching.wanted, limits).await;
         // What was deleted during the wait is told at once.
         let settled = pass.settled || (woken && pass.unknown);
         let enough = pass.bytes >= limits.min_bytes || settled || fetching.wanted.is_empty();
-        if enough || Instant::now() >= deadline {
-            return respond(call, fetching, pass);
+        let until = match pass.hold {
+            // There is nothing to report until one of the partitions opens or the hold ends.
+            Some(Hold { until, is_complete: true }) => until,
+            _ if enough || Instant::now() >= deadline => return respond(call, fetching, pass),
+            Some(Hold { until, .. }) => until.min(deadline),
+            None => deadline,
+        };
+        if pass.hold.is_some() && openings.is_none() {
+            call.context.metrics.held_requests.add(1);
+            // A partition may have opened before this subscription, so the pass is repeated.
+            openings = Some(call.context.services.partitions.changes());
+            continue;
         }
         // The memory of this pass is given back before the wait.
         let poll = pass.into_poll(limits);
-        let late = timeout_at(deadline, poll.ready()).await.is_err();
+        let opened = async {
+            match &mut openings {
+                Some(openings) => openings.changed().await.is_ok(),
+                None => false,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = poll.ready() => woken = true,
+            true = opened => {}
+            () = sleep_until(until) => {}
+        }
         drop(poll);
         check_not_revoked(&call.context, &call.peer)
             .map_err(|error| FatalRequestError::Close(error.to_string()))?;
-        if late {
-            let pass = ReadPass::read(call, &fetching.wanted, limits).await;
-            return respond(call, fetching, pass);
-        }
-        woken = true;
     }
 }
 
 /// Sends what was read, unless others of the same quota have used it up meanwhile.
 fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
+    if redirect::closes_connection(call, fetching, &pass) {
+        return Err(FatalRequestError::LeaderMoved);
+    }
     match call.context.quotas.spend(Quota::Fetched, call.client(), pass.bytes as f64) {
         Ok(pause) => {
             call.throttle(pause);

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::budget::Claim;
 use crate::dispatch::Call;
 use crate::errors::ApiError;
+use crate::moves::arrival;
 use crate::sessions::{RequestedPartition, TopicKey};
 
 /// Reads from the object store that one fetch has in flight.
@@ -46,11 +47,13 @@ pub(super) struct PartitionFailure {
     /// The high watermark, which an offset out of range is told with.
     pub(super) high_watermark: i64,
     pub(super) log_start_offset: i64,
+    /// The client has probably learned of a move before this broker completed it.
+    is_early: bool,
 }
 
 impl From<ApiError> for PartitionFailure {
     fn from(failure: ApiError) -> Self {
-        Self { failure, leader: None, high_watermark: -1, log_start_offset: -1 }
+        Self { failure, leader: None, high_watermark: -1, log_start_offset: -1, is_early: false }
     }
 }
 
@@ -64,6 +67,14 @@ impl PartitionFailure {
 /// What one partition gives.
 pub(super) type Outcome = Result<ReadResult, PartitionFailure>;
 
+/// The errors of early partitions are withheld, so that their client stays with this broker.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hold {
+    pub(super) until: Instant,
+    /// All partitions of the fetch are early.
+    pub(super) is_complete: bool,
+}
+
 /// The outcome of all partitions, in the order in which they were wanted.
 pub(super) struct ReadPass {
     pub(super) outcomes: Vec<Outcome>,
@@ -74,6 +85,7 @@ pub(super) struct ReadPass {
     /// There is a partition that does not exist. Who goes on asking for one is told each time: that alone must not make it ask without a
     /// pause.
     pub(super) unknown: bool,
+    pub(super) hold: Option<Hold>,
     /// Memory that the records hold until they are sent: those from caches, and those from the store.
     pub(super) claims: [Claim; 2],
     partitions: Vec<Option<Arc<Partition>>>,
@@ -123,7 +135,8 @@ impl ReadPass {
             }
             reading.limit_cold(cold.bytes());
         }
-        let (outcomes, unread) = reading.finish(until).await;
+        let (mut outcomes, unread) = reading.finish(until).await;
+        let hold = hold_early(call, &mut outcomes, &mut partitions);
         late |= unread;
         let bytes = bytes_of(outcomes.iter());
         // Who is behind does not wait for new records to fill an answer that a limit has cut.
@@ -138,7 +151,7 @@ impl ReadPass {
         let unknown =
             outcomes.iter().flat_map(|outcome| outcome.as_ref().err()).any(PartitionFailure::is_unknown);
         cold.shrink(bytes - cached_bytes);
-        Self { outcomes, bytes, settled, unknown, claims: [cached, cold], partitions }
+        Self { outcomes, bytes, settled, unknown, hold, claims: [cached, cold], partitions }
     }
 
     /// What was read is sent.
@@ -164,6 +177,28 @@ impl ReadPass {
         }
         poll
     }
+}
+
+/// Replaces the errors of early partitions with empty results, unless the connection's hold has expired.
+fn hold_early(
+    call: &Call,
+    outcomes: &mut [Outcome],
+    partitions: &mut [Option<Arc<Partition>>],
+) -> Option<Hold> {
+    let is_early = |outcome: &Outcome| outcome.as_ref().is_err_and(|failure| failure.is_early);
+    let until = call.peer.hold_fetch(outcomes.iter().any(is_early))?;
+    let is_complete = outcomes.iter().all(is_early);
+    for (outcome, partition) in outcomes.iter_mut().zip(partitions).filter(|(outcome, _)| is_early(outcome)) {
+        // Clients treat -1 as an unknown offset.
+        let unknown = ReadResult {
+            high_watermark: -1,
+            last_stable_offset: -1,
+            log_start_offset: -1,
+            ..ReadResult::default()
+        };
+        (*outcome, *partition) = (Ok(unknown), None);
+    }
+    Some(Hold { until, is_complete })
 }
 
 fn bytes_of<'a>(outcomes: impl Iterator<Item = &'a Outcome>) -> usize {
@@ -311,7 +346,31 @@ fn find(call: &Call, wanted: &RequestedPartition) -> Result<Arc<Partition>, Part
             LookupError::NotLeader { leader: Some(leader), leader_epoch } => Some((*leader, leader_epoch.0)),
             _ => None,
         };
-        PartitionFailure { leader, ..ApiError::from(error).into() }
+        let is_early = match &error {
+            LookupError::Opening => true,
+            LookupError::NotLeader { .. } => is_moving_here(call, wanted),
+            _ => false,
+        };
+        PartitionFailure { leader, is_early, ..ApiError::from(error).into() }
+    })
+}
+
+/// Whether a partition that this broker did not lead a moment ago is expected here.
+fn is_moving_here(call: &Call, wanted: &RequestedPartition) -> bool {
+    let image = call.image();
+    let topic = match &wanted.topic {
+        TopicKey::Name(name) => image.topic_by_name(name).map(|topic| topic.id),
+        TopicKey::Id(id) => Some(TopicId(*id)),
+    };
+    topic.is_some_and(|topic| {
+        let leader = image.partition(topic, wanted.index).and_then(|partition| partition.leader);
+        leader == Some(call.context.config.node)
+            || arrival::image_is_behind(
+                &call.context,
+                &image,
+                (topic, wanted.index),
+                wanted.current_leader_epoch,
+            )
     })
 }
 
@@ -325,5 +384,6 @@ fn refused(partition: &Partition, error: &ReadError) -> PartitionFailure {
     // Who knows an older leader is told of this one.
     let fenced = matches!(error, ReadError::Epoch(EpochError::Fenced { .. }));
     let leader = fenced.then(|| partition.leader());
-    PartitionFailure { failure: error.into(), leader, high_watermark, log_start_offset }
+    let is_early = matches!(error, ReadError::Epoch(EpochError::Unknown { .. }));
+    PartitionFailure { failure: error.into(), leader, high_watermark, log_start_offset, is_early }
 }

@@ -1,5 +1,7 @@
 //! Produce: offsets are assigned before the next request is read, the reply waits for durability.
 
+mod divert;
+pub(crate) mod forwarded;
 mod respond;
 mod transaction;
 
@@ -9,7 +11,7 @@ use aquifer_access::{Operation, Quota};
 use aquifer_guard::produce::{self, ProduceRequest, TopicData, TopicKey};
 use aquifer_image::Image;
 use aquifer_partition::{Acks, AppendError, AppendRequest, Appended, CommitTicket, LookupError, Partition};
-use aquifer_record::{Origin, RecordError};
+use aquifer_record::{BatchHeader, Origin, RecordError};
 use aquifer_types::{NodeId, TopicId};
 use bytes::BytesMut;
 use kafka_protocol::ResponseError as Code;
@@ -19,8 +21,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::dispatch::{Answer, Call, FatalRequestError};
 use crate::errors::ApiError;
 use crate::frame::SMALL_FRAME_BYTES;
+use crate::moves::arrival::{self, NO_EPOCH};
+use crate::moves::codec::Position;
+use crate::reply::Reply;
 use crate::view;
 
+use divert::Diverted;
 use transaction::Verified;
 
 /// From here on batches may be compressed with zstd.
@@ -54,7 +60,8 @@ type Target = Result<WritableTopic, ApiError>;
 /// The result for one partition's batch.
 pub(super) struct PartitionOutcome {
     index: i32,
-    result: Result<Appended, BatchFailure>,
+    /// A forwarded batch has no ticket, because its leader has already waited for durability.
+    result: Result<(Position, Option<CommitTicket>), BatchFailure>,
 }
 
 impl PartitionOutcome {
@@ -65,10 +72,21 @@ impl PartitionOutcome {
 }
 
 /// The error of one batch, with the details that the response carries.
-pub(super) struct BatchFailure {
-    failure: ApiError,
-    records: Vec<RecordError>,
-    leader: Option<(NodeId, i32)>,
+#[derive(Debug)]
+pub(crate) struct BatchFailure {
+    pub(crate) failure: ApiError,
+    pub(crate) records: Vec<RecordError>,
+    pub(crate) leader: Option<(NodeId, i32)>,
+}
+
+impl From<&AppendError> for BatchFailure {
+    fn from(error: &AppendError) -> Self {
+        let records = match error {
+            AppendError::Batch(error) => error.record_errors().to_vec(),
+            _ => Vec::new(),
+        };
+        Self { failure: error.into(), records, leader: None }
+    }
 }
 
 impl From<ApiError> for BatchFailure {
@@ -78,9 +96,14 @@ impl From<ApiError> for BatchFailure {
 }
 
 pub(super) fn handle(mut call: Call) -> Answer {
-    let buffer_bytes = if call.alone { 0 } else { SMALL_FRAME_BYTES };
+    if call.peer.forward_queue().is_full() {
+        return Answer::Held(Box::pin(async move {
+            call.peer.forward_queue().capacity().await;
+            handle(call)
+        }));
+    }
     let body = call.body.split();
-    let request = match produce::parse(body, call.version, call.api.shape.flexible_from) {
+    let mut request = match produce::parse(body, call.version, call.api.shape.flexible_from) {
         Ok(request) => request,
         Err(reason) => {
             let (api, version) = (call.api.shape.api, call.version);
@@ -88,15 +111,20 @@ pub(super) fn handle(mut call: Call) -> Answer {
         }
     };
     let targets = resolve(&call, &request);
+    let mut diverted = Diverted::default();
+    diverted.take_from(&call, &mut request, &targets);
     let partitions = &call.context.services.partitions;
+    let is_early = is_early(&call, &request, &targets);
     let (batches, bytes) = request.size();
     let unverified = transaction::unverified(&call, &request, &targets);
     if unverified.is_none()
+        && !is_early
         && !partitions.holds_any()
         && let Some(_room) = partitions.take_room(batches, bytes)
     {
-        return append(call, request, targets, buffer_bytes, None);
+        return append(call, request, targets, diverted, None);
     }
+    call.context.metrics.held_requests.add(usize::from(is_early));
     Answer::Held(Box::pin(async move {
         let until = Instant::now() + hold_limit(time_limit(request.timeout_ms));
         let soon = until.min(Instant::now() + HOLD_LIMIT);
@@ -111,7 +139,9 @@ pub(super) fn handle(mut call: Call) -> Answer {
             true => timeout_at(until, partitions.room(batches, bytes)).await.ok(),
             false => None,
         };
-        append(call, request, targets, buffer_bytes, verified.as_ref())
+        // A move may have begun during the waits.
+        diverted.take_from(&call, &mut request, &targets);
+        append(call, request, targets, diverted, verified.as_ref())
     }))
 }
 
@@ -146,12 +176,24 @@ fn leads_any(call: &Call, request: &ProduceRequest, targets: &[Target]) -> bool 
     })
 }
 
-/// Waits until no partition of the request is opening or being handed over.
+/// Whether a partition of the request is about to move to this broker. Its client may know of the move before this broker does.
+fn is_early(call: &Call, request: &ProduceRequest, targets: &[Target]) -> bool {
+    let image = call.image();
+    let is_behind = |key| arrival::image_is_behind(&call.context, &image, key, NO_EPOCH);
+    image.moving().next().is_some()
+        && writable(request, targets)
+            .any(|(data, topic)| data.partitions.iter().any(|(index, _)| is_behind((topic.id, *index))))
+}
+
+/// Waits until no partition of the request is moving here, opening or being handed over.
 async fn settled(call: &Call, request: &ProduceRequest, targets: &[Target]) {
     let partitions = &call.context.services.partitions;
     for (data, target) in request.topics.iter().zip(targets) {
         let Ok(topic) = target else { continue };
         for (index, _) in &data.partitions {
+            if arrival::image_is_behind(&call.context, &call.image(), (topic.id, *index), NO_EPOCH) {
+                arrival::wait(&call.context, (topic.id, *index), NO_EPOCH).await;
+            }
             partitions.appendable(topic.id, *index).await;
         }
     }
@@ -161,35 +203,55 @@ fn append(
     call: Call,
     request: ProduceRequest,
     targets: Vec<Target>,
-    buffer_bytes: usize,
+    diverted: Diverted,
     verified: Option<&Verified>,
 ) -> Answer {
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
-    let Outcomes { topics, ticket } = append_all(&call, request, targets, buffer_bytes, verified);
+    // A batch that is nearly its whole frame may keep the frame's allocation.
+    let buffer_bytes = match (call.alone, request.size()) {
+        (false, _) => SMALL_FRAME_BYTES,
+        (true, _) if !diverted.is_empty() => call.frame_bytes,
+        (true, (2.., bytes)) => bytes,
+        (true, _) => 0,
+    };
+    let Outcomes { mut topics, ticket } = append_all(&call, request, targets, buffer_bytes, verified);
     call.charge(Quota::Produced, call.frame_bytes as f64);
     let pause = pause(&call, &topics).max(call.pause());
-    if acks == 0 {
-        // The client learns of an error only by the end of its connection; it then asks for metadata.
-        let failed =
-            topics.iter().flat_map(|(_, outcomes)| outcomes).find_map(|one| one.result.as_ref().err());
-        return match failed {
-            None => Answer::Nothing { pause },
-            Some(refused) => {
-                let reason = format!("a Produce request with acks=0 failed: {}", refused.failure.message);
-                Answer::Ready(Err(FatalRequestError::Close(reason)))
-            }
+    if diverted.is_empty() && acks == 0 {
+        return match check_unacknowledged(&topics) {
+            Ok(()) => Answer::Nothing { pause },
+            Err(error) => Answer::Ready(Err(error)),
         };
     }
-    let Some(ticket) = ticket else {
+    if diverted.is_empty() && ticket.is_none() {
         return Answer::Ready(respond::respond(&call, topics, None, pause));
-    };
+    }
     let reply = Box::pin(async move {
-        // Kafka answers acks=1 from the leader's log, whatever the time limit.
-        let least = if acks == 1 { LEAST_WAIT } else { Duration::ZERO };
-        let late = durable(ticket, time_limit(timeout_ms).max(least)).await;
-        respond::respond(&call, topics, late.as_ref(), pause)
+        let late = match ticket.filter(|_| acks != 0) {
+            Some(ticket) => durable(ticket, durability_limit(acks, timeout_ms)).await,
+            None => None,
+        };
+        diverted.collect(&mut topics).await;
+        match acks {
+            0 => check_unacknowledged(&topics).map(|()| Reply::none()),
+            _ => respond::respond(&call, topics, late.as_ref(), pause),
+        }
     });
     Answer::Pipelined { reply, pause }
+}
+
+/// A client with acks=0 learns of an error only from the end of its connection. It then refreshes its metadata.
+fn check_unacknowledged(topics: &[(TopicKey, Vec<PartitionOutcome>)]) -> Result<(), FatalRequestError> {
+    let failed = topics.iter().flat_map(|(_, outcomes)| outcomes).find_map(|one| one.result.as_ref().err());
+    failed.map_or(Ok(()), |failed| {
+        let reason = format!("a Produce request with acks=0 failed: {}", failed.failure.message);
+        Err(FatalRequestError::Close(reason))
+    })
+}
+
+/// Whether a batch has a producer id.
+pub(crate) fn is_idempotent(records: &[u8]) -> bool {
+    BatchHeader::parse(records).is_ok_and(|header| header.producer_id >= 0)
 }
 
 /// How long the producer should pause, as the filling of the WAL demands.
@@ -202,6 +264,12 @@ fn pause(call: &Call, topics: &[(TopicKey, Vec<PartitionOutcome>)]) -> Duration 
 fn time_limit(timeout_ms: i32) -> Duration {
     let stated = u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0);
     stated.map_or(LEAST_WAIT, Duration::from_millis)
+}
+
+/// How long a request waits for its records to become durable.
+pub(crate) fn durability_limit(acks: i16, timeout_ms: i32) -> Duration {
+    // Kafka applies the request's time limit only to acks=all.
+    time_limit(timeout_ms).max(if acks == -1 { Duration::ZERO } else { LEAST_WAIT })
 }
 
 /// Waits until what was appended is durable; otherwise what to say instead.
@@ -222,6 +290,20 @@ struct Outcomes {
     ticket: Option<CommitTicket>,
 }
 
+fn append_request(version: i16, acks: i16, buffer_bytes: usize) -> AppendRequest {
+    AppendRequest {
+        origin: Origin::Client,
+        acks: if acks == -1 { Acks::All } else { Acks::Leader },
+        zstd_allowed: version >= ZSTD_FROM,
+        buffer_bytes,
+        admitted: None,
+    }
+}
+
+fn position(&Appended { base_offset, log_append_time_ms, log_start_offset, .. }: &Appended) -> Position {
+    Position { base_offset, log_append_time_ms, log_start_offset }
+}
+
 fn append_all(
     call: &Call,
     request: ProduceRequest,
@@ -229,18 +311,7 @@ fn append_all(
     buffer_bytes: usize,
     verified: Option<&Verified>,
 ) -> Outcomes {
-    let mut append = AppendRequest {
-        origin: Origin::Client,
-        acks: if request.acks == -1 { Acks::All } else { Acks::Leader },
-        zstd_allowed: call.version >= ZSTD_FROM,
-        buffer_bytes,
-        admitted: None,
-    };
-    // A batch that is nearly its whole frame may keep the frame's allocation.
-    let (batches, bytes) = request.size();
-    if call.alone && batches > 1 {
-        append.buffer_bytes = bytes;
-    }
+    let append = append_request(call.version, request.acks, buffer_bytes);
     let mut ticket: Option<CommitTicket> = None;
     let mut topics = Vec::with_capacity(request.topics.len());
     for (topic, target) in request.topics.into_iter().zip(targets) {
@@ -270,6 +341,12 @@ fn append_all(
                     None => more,
                 });
             }
+            if let (Ok(topic), Err(failed)) = (&target, &result)
+                && failed.failure.code == Code::NotLeaderOrFollower.code()
+            {
+                call.peer.forward_queue().note_rejection((topic.id, index));
+            }
+            let result = result.map(|appended| (position(&appended), Some(appended.ticket)));
             outcomes.push(PartitionOutcome { index, result });
         }
         topics.push((topic.key, outcomes));
@@ -308,14 +385,7 @@ fn append_one(
 ) -> Result<Appended, BatchFailure> {
     let partition = find_partition(call, key, id, index)?;
     let bytes = records.len();
-    let appended = partition.append(records, append).map_err(|error| BatchFailure {
-        failure: (&error).into(),
-        records: match &error {
-            AppendError::Batch(error) => error.record_errors().to_vec(),
-            _ => Vec::new(),
-        },
-        leader: None,
-    })?;
+    let appended = partition.append(records, append).map_err(|error| BatchFailure::from(&error))?;
     call.context.metrics.produced_bytes.add(bytes);
     Ok(appended)
 }

@@ -19,7 +19,8 @@ use aquifer_guard::produce::TopicKey;
 
 const LOG_START_FROM: i16 = 5;
 const MESSAGES_FROM: i16 = 8;
-const LEADERS_FROM: i16 = 10;
+/// From this version on, an error names the partition's leader (KIP-951).
+pub(super) const LEADERS_FROM: i16 = 10;
 
 /// `late` overrules the outcome of every batch that was appended and whose durability is not known: others of the request may be
 /// durable all the same, as those of partitions that stayed where one moved away. The client is asked to send nothing for `pause`.
@@ -58,11 +59,11 @@ fn partition(
 ) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default().with_index(outcome.index);
     let result = match (outcome.result, late) {
-        (Ok(appended), Some(late)) if !appended.ticket.is_met() => Err(late.clone().into()),
+        (Ok((_, Some(ticket))), Some(late)) if !ticket.is_met() => Err(late.clone().into()),
         (result, _) => result,
     };
     match result {
-        Ok(appended) => {
+        Ok((appended, _)) => {
             let response = response
                 .with_base_offset(appended.base_offset)
                 .with_log_append_time_ms(appended.log_append_time_ms);

@@ -14,6 +14,7 @@ use super::{Target, writable};
 use crate::dispatch::Call;
 use crate::errors::ApiError;
 use crate::handlers::verification::VerifyOptions;
+use crate::server::Context;
 
 /// From here on producers know TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;
@@ -92,15 +93,27 @@ impl Unverified {
     /// Queries the coordinator.
     pub(super) async fn verify(self, call: &Call) -> Verified {
         let Self { transactional_id, producer, partitions, keys } = self;
-        let options = VerifyOptions {
-            join: call.version >= JOINS_FROM,
-            knows_abortable: call.version >= ABORTABLE_FROM,
-            // On this error every client resends the batch without looking for another leader.
-            retry: Code::NotEnoughReplicas,
-        };
-        let result = call.verify_partitions(&transactional_id, producer, partitions, options).await;
-        Verified { keys, result: result.map(|at| Admitted { at, own_epoch: options.join }) }
+        let result = admit(&call.context, call.version, &transactional_id, producer, partitions).await;
+        Verified { keys, result }
     }
+}
+
+/// Asks the coordinator whether a Produce request of `version` may begin the transaction in `partitions`.
+pub(super) async fn admit(
+    context: &Context,
+    version: i16,
+    transactional_id: &str,
+    producer: Producer,
+    partitions: Partitions,
+) -> Result<Admitted, ApiError> {
+    let options = VerifyOptions {
+        join: version >= JOINS_FROM,
+        knows_abortable: version >= ABORTABLE_FROM,
+        // On this error every client resends the batch without looking for another leader.
+        retry: Code::NotEnoughReplicas,
+    };
+    let at = context.verify_partitions(transactional_id, producer, partitions, options).await?;
+    Ok(Admitted { at, own_epoch: options.join })
 }
 
 fn headers(request: &ProduceRequest) -> impl Iterator<Item = BatchHeader> {

@@ -1,0 +1,60 @@
+//! Carries produced batches over the internal port, from the former leader of a partition to its present leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_heartbeat::Port;
+use aquifer_peer::{CallError, Caller, Channel, Class, Declined, Peers};
+use aquifer_rebalancing::ForwardingActivity;
+use aquifer_server::{ForwardError, Forwarder, Server};
+use aquifer_types::NodeId;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+/// Each client connection has at most one call in flight to each leader.
+pub(crate) const FORWARDING: Channel = Channel {
+    id: 44,
+    name: "produce-forwarding",
+    class: Class::Bulk,
+    max_bytes: 128 << 20,
+    in_flight_bytes: 32 << 20,
+    in_flight_calls: 4_096,
+};
+
+struct PeerForwarder {
+    peers: Peers,
+    activity: ForwardingActivity,
+}
+
+impl Forwarder for PeerForwarder {
+    fn send(
+        &self,
+        leader: NodeId,
+        request: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
+        Box::pin(async move {
+            self.peers.call(leader, &FORWARDING, request, limit).await.map_err(|error| match error {
+                CallError::NotDelivered(reason) => ForwardError::NotDelivered(reason),
+                CallError::NoAnswer(reason) => ForwardError::Unknown(reason),
+            })
+        })
+    }
+
+    fn note_dependent_client(&self) {
+        self.activity.note();
+    }
+}
+
+/// The sending side, for this node's Kafka server.
+pub(crate) fn forwarder(port: &Port, activity: ForwardingActivity) -> Arc<dyn Forwarder> {
+    Arc::new(PeerForwarder { peers: port.peers.clone(), activity })
+}
+
+/// Passes the batches that other brokers forward to `server`.
+pub(crate) fn serve(port: &Port, server: Server) {
+    port.listener.serve(&FORWARDING, move |_: Caller, request: Bytes| {
+        let server = server.clone();
+        async move { server.append_forwarded(request).await.map_err(|error| Declined(error.to_string())) }
+    });
+}

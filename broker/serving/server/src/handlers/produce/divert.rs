@@ -1,0 +1,111 @@
+//! Takes the batches of moving partitions out of a request, and queues them for their leaders.
+
+use std::sync::Arc;
+
+use aquifer_guard::produce::{ProduceRequest, TopicKey};
+use aquifer_image::Image;
+use aquifer_partition::LookupError;
+
+use super::{PartitionOutcome, Target, is_idempotent, respond};
+use crate::dispatch::Call;
+use crate::moves::codec::Batch;
+use crate::moves::{
+    FORWARDING_PERIOD, IDEMPOTENT_FORWARDING_PERIOD, Key, PendingResult, RecentMoves, accepts_forwarding,
+    arrival, is_live,
+};
+
+/// The batches of one request that went to the connection's queue.
+#[derive(Default)]
+pub(super) struct Diverted(Vec<DivertedBatch>);
+
+struct DivertedBatch {
+    /// The position of the batch's topic in the request.
+    topic: usize,
+    index: i32,
+    result: PendingResult,
+}
+
+impl Diverted {
+    /// Moves the batches that must not be appended directly from `request` to the queue.
+    pub(super) fn take_from(&mut self, call: &Call, request: &mut ProduceRequest, targets: &[Target]) {
+        if call.context.services.forwarder.is_none() {
+            return;
+        }
+        let image = call.image();
+        let moves = call.context.moves.up_to(&image);
+        let router = Router { call, image: &image, moves: &moves, acks: request.acks };
+        for (position, (data, target)) in request.topics.iter_mut().zip(targets).enumerate() {
+            let Ok(topic) = target else { continue };
+            // Once a batch is queued, `Usage::pending` sends later batches of its partition the same way.
+            data.partitions.retain_mut(|(index, records)| {
+                let key = (topic.id, *index);
+                if !router.is_queued(key, records) {
+                    return true;
+                }
+                let batch = Batch {
+                    key,
+                    leader_epoch: arrival::NO_EPOCH,
+                    version: call.version,
+                    acks: request.acks,
+                    timeout_ms: request.timeout_ms,
+                    transactional_id: request.transactional_id.as_deref().unwrap_or_default().to_owned(),
+                    records: std::mem::take(records).freeze(),
+                };
+                let result = call.peer.forward_queue().push(&call.context, batch);
+                self.0.push(DivertedBatch { topic: position, index: *index, result });
+                false
+            });
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Waits for the results, and adds them to those of the batches that were appended directly.
+    pub(super) async fn collect(self, topics: &mut [(TopicKey, Vec<PartitionOutcome>)]) {
+        for DivertedBatch { topic, index, result } in self.0 {
+            let result = result.wait().await.map(|position| (position, None));
+            topics[topic].1.push(PartitionOutcome { index, result });
+        }
+    }
+}
+
+/// Decides which batches of a request are queued.
+struct Router<'a> {
+    call: &'a Call,
+    image: &'a Arc<Image>,
+    moves: &'a RecentMoves,
+    acks: i16,
+}
+
+impl Router<'_> {
+    fn is_queued(&self, key: Key, records: &[u8]) -> bool {
+        let Self { call, image, moves, acks } = *self;
+        let usage = call.peer.forward_queue().usage(key);
+        let gets_hints = acks != 0 && call.version >= respond::LEADERS_FROM;
+        if gets_hints && usage.pending == 0 {
+            return false;
+        }
+        let Some(partition) = image.partition(key.0, key.1) else { return false };
+        let (node, next) = (call.context.config.node, partition.moving.map(|moving| moving.to));
+        if partition.leader == Some(node) {
+            // The image names the next leader before appends are held. From then on, a batch must survive a failed append.
+            let is_leaving = next.is_some_and(|next| is_live(image, next) && accepts_forwarding(image, next));
+            let is_arriving = || {
+                let opening = || call.context.services.partitions.get(key.0, key.1).err();
+                moves.expects_forwarded(key)
+                    && (usage.waited_in_epoch != Some(partition.leader_epoch.0)
+                        || matches!(opening(), Some(LookupError::Opening)))
+            };
+            return usage.pending > 0 || is_leaving || is_arriving();
+        }
+        if usage.was_just_rejected()
+            || partition.leader.is_some_and(|leader| !accepts_forwarding(image, leader))
+        {
+            return false;
+        }
+        let period = if is_idempotent(records) { IDEMPOTENT_FORWARDING_PERIOD } else { FORWARDING_PERIOD };
+        next == Some(node) || moves.departed_within(key, period) || (acks == 0 && usage.is_active())
+    }
+}

@@ -1,0 +1,119 @@
+//! Appends batches that come from a forwarding queue. The broker that received them from the client has authorized them, and has
+//! charged the client's quota.
+
+use std::collections::BTreeSet;
+
+use aquifer_partition::{Admitted, AppendError, AppendRequest, CommitTicket, LookupError, Partition};
+use aquifer_record::BatchHeader;
+use aquifer_transactions::{Partitions, Producer};
+use bytes::BytesMut;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{
+    BatchFailure, HOLD_LIMIT, append_request, durability_limit, durable, hold_limit, position, time_limit,
+    transaction,
+};
+use crate::errors::ApiError;
+use crate::moves::arrival;
+use crate::moves::codec::{Batch, Delivery, Position};
+use crate::server::Context;
+
+/// Why a batch was not appended.
+enum NotAppended {
+    /// This broker does not serve the partition now.
+    NotServed,
+    Failed(BatchFailure),
+}
+
+impl From<ApiError> for NotAppended {
+    fn from(error: ApiError) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+/// Appends the batches in order, and waits until they are as durable as their producer requested.
+pub(crate) async fn append(context: &Context, batches: &[Batch]) -> Vec<Delivery> {
+    let began = Instant::now();
+    let mut results = Vec::with_capacity(batches.len());
+    let mut not_served = BTreeSet::new();
+    for batch in batches {
+        let result = match not_served.contains(&batch.key) {
+            true => Err(NotAppended::NotServed),
+            false => append_one(context, batch, began).await,
+        };
+        if matches!(result, Err(NotAppended::NotServed)) {
+            not_served.insert(batch.key);
+        }
+        results.push(result);
+    }
+    // The sender's next round waits for this response, which slows its client down as muting the connection would.
+    let pause = context.services.partitions.produce_pause();
+    if !pause.is_zero() {
+        sleep(pause).await;
+    }
+    let mut deliveries = Vec::with_capacity(batches.len());
+    for (batch, result) in batches.iter().zip(results) {
+        deliveries.push(match result {
+            Ok((position, _)) if batch.acks == 0 => Delivery::Appended(position),
+            Ok((position, ticket)) => {
+                let limit = durability_limit(batch.acks, batch.timeout_ms).saturating_sub(began.elapsed());
+                match durable(ticket, limit).await {
+                    None => Delivery::Appended(position),
+                    Some(error) => Delivery::Failed(error, Vec::new()),
+                }
+            }
+            Err(NotAppended::NotServed) => Delivery::Returned,
+            Err(NotAppended::Failed(failed)) => Delivery::Failed(failed.failure, failed.records),
+        });
+    }
+    deliveries
+}
+
+async fn append_one(
+    context: &Context,
+    batch: &Batch,
+    began: Instant,
+) -> Result<(Position, CommitTicket), NotAppended> {
+    let (partitions, (topic, index)) = (&context.services.partitions, batch.key);
+    let settled = async {
+        arrival::wait(context, batch.key, batch.leader_epoch).await;
+        partitions.appendable(topic, index).await;
+    };
+    // If one of these waits times out, the lookup or the append reports the cause.
+    let _ = timeout_at(began + HOLD_LIMIT, settled).await;
+    let partition = partitions.get_for_append(topic, index).map_err(|error| match error {
+        LookupError::NotLeader { .. } | LookupError::Opening => NotAppended::NotServed,
+        error => ApiError::from(error).into(),
+    })?;
+    let admitted = verify(context, &partition, batch).await;
+    let admitted = admitted.inspect_err(|_| partition.note_refusal(&batch.records))?;
+    let (bytes, until) = (batch.records.len(), began + hold_limit(time_limit(batch.timeout_ms)));
+    let _room = timeout_at(until, partitions.room(1, bytes)).await;
+    let request = AppendRequest { admitted, ..append_request(batch.version, batch.acks, 0) };
+    // The append changes the batch in place, and the original may have to be sent again.
+    match partition.append(BytesMut::from(&batch.records[..]), &request) {
+        Ok(appended) => {
+            context.metrics.produced_bytes.add(bytes);
+            Ok((position(&appended), appended.ticket))
+        }
+        Err(AppendError::NotLeader) => Err(NotAppended::NotServed),
+        Err(error) => Err(NotAppended::Failed((&error).into())),
+    }
+}
+
+/// Verifies a batch that begins a transaction in its partition. Only the leader can do so, because the result refers to its markers.
+async fn verify(
+    context: &Context,
+    partition: &Partition,
+    batch: &Batch,
+) -> Result<Option<Admitted>, ApiError> {
+    let header = BatchHeader::parse(&batch.records).ok().filter(BatchHeader::is_transactional);
+    let Some(BatchHeader { producer_id: id, producer_epoch: epoch, .. }) = header else { return Ok(None) };
+    if partition.has_transaction(id, epoch) {
+        return Ok(None);
+    }
+    let mut partitions = Partitions::new();
+    partitions.entry(partition.id().topic.to_string()).or_default().insert(batch.key.1);
+    let producer = Producer { id, epoch };
+    transaction::admit(context, batch.version, &batch.transactional_id, producer, partitions).await.map(Some)
+}

@@ -1,0 +1,103 @@
+//! The partitions that recently left this broker or moved to it. The image has no such history.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::Image;
+use aquifer_runtime::CancellationToken;
+use aquifer_types::NodeId;
+use parking_lot::{RwLock, RwLockReadGuard};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{FORWARDING_PERIOD, Key};
+
+/// How long after a partition's arrival, or after its last forwarded batch, more forwarded batches are expected.
+const EXPECTATION: Duration = Duration::from_secs(5);
+
+/// Derives the recent moves from the images that this broker sees.
+pub(crate) struct MoveHistory(RwLock<RecentMoves>);
+
+/// The moves up to one image.
+pub(crate) struct RecentMoves {
+    node: NodeId,
+    image: Arc<Image>,
+    /// When this broker stopped leading each partition.
+    departed: HashMap<Key, Instant>,
+    /// When each partition moved here or last received a forwarded batch.
+    arrived: HashMap<Key, Instant>,
+}
+
+impl MoveHistory {
+    pub(crate) fn new(node: NodeId, image: Arc<Image>) -> Self {
+        Self(RwLock::new(RecentMoves { node, image, departed: HashMap::new(), arrived: HashMap::new() }))
+    }
+
+    /// Records moves when they happen, until `stopping` is cancelled.
+    pub(crate) async fn follow(
+        self: Arc<Self>,
+        mut images: watch::Receiver<Arc<Image>>,
+        stopping: CancellationToken,
+    ) -> Result<(), Infallible> {
+        loop {
+            let image = images.borrow_and_update().clone();
+            self.0.write().advance(&image);
+            if !matches!(stopping.run_until_cancelled(images.changed()).await, Some(Ok(()))) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// The moves up to `image` at least. A request may see an image before [`follow`](Self::follow) does.
+    pub(crate) fn up_to(&self, image: &Arc<Image>) -> RwLockReadGuard<'_, RecentMoves> {
+        let moves = self.0.read();
+        if moves.image.changed().topics >= image.changed().topics {
+            return moves;
+        }
+        drop(moves);
+        self.0.write().advance(image);
+        self.0.read()
+    }
+
+    /// Records that other brokers forwarded batches for these partitions.
+    pub(crate) fn note_forwarded(&self, keys: impl Iterator<Item = Key>) {
+        let now = Instant::now();
+        self.0.write().arrived.extend(keys.map(|key| (key, now)));
+    }
+}
+
+impl RecentMoves {
+    /// Whether this broker led the partition less than `period` ago.
+    pub(crate) fn departed_within(&self, key: Key, period: Duration) -> bool {
+        self.departed.get(&key).is_some_and(|at| at.elapsed() < period)
+    }
+
+    /// Whether a former leader may be forwarding batches for the partition to this broker.
+    pub(crate) fn expects_forwarded(&self, key: Key) -> bool {
+        self.arrived.get(&key).is_some_and(|at| at.elapsed() < EXPECTATION)
+    }
+
+    fn advance(&mut self, image: &Arc<Image>) {
+        if image.applied() <= self.image.applied() {
+            return;
+        }
+        let older = std::mem::replace(&mut self.image, image.clone());
+        if older.changed().topics == image.changed().topics {
+            return;
+        }
+        let (node, now) = (Some(self.node), Instant::now());
+        self.departed.retain(|_, at| now - *at < FORWARDING_PERIOD);
+        self.arrived.retain(|_, at| now - *at < EXPECTATION);
+        for change in image.partition_changes(&older) {
+            let key = (change.topic, change.index);
+            let (Some(old), Some(new)) = (change.old, change.new) else { continue };
+            if old.leader == node && new.leader != node {
+                self.departed.insert(key, now);
+            } else if old.leader != node && new.leader == node && old.moving.map(|moving| moving.to) == node {
+                self.arrived.insert(key, now);
+            }
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! Produce requests that reach the former leader of a partition, in a cluster of three brokers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use aquifer_image::{MovePartition, MovePartitions};
+use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord};
+use aquifer_server::{ForwardError, Forwarder, Server, ServerConfig};
+use aquifer_types::{NodeId, TopicId};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::produce_request::PartitionProduceData;
+use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use crate::client::{Client, batch, fetch, produce};
+use crate::node::{NOW_MS, Node, Setup, open_store};
+use crate::transactions;
+
+const LATENCY: Duration = Duration::from_millis(5);
+const NOT_LEADER: i16 = 6;
+
+/// The network between the brokers.
+#[derive(Default)]
+struct Network {
+    servers: Mutex<BTreeMap<NodeId, Server>>,
+    calls: AtomicUsize,
+    /// The result of the next call.
+    fault: Mutex<Option<ForwardError>>,
+}
+
+impl Forwarder for Network {
+    fn send(
+        &self,
+        leader: NodeId,
+        request: Bytes,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
+        Box::pin(async move {
+            self.calls.fetch_add(1, Ordering::Relaxed);
+            sleep(LATENCY).await;
+            let (server, fault) = (self.servers.lock()[&leader].clone(), self.fault.lock().take());
+            match fault {
+                None => server.append_forwarded(request).await,
+                Some(error @ ForwardError::NotDelivered(_)) => Err(error),
+                Some(error @ ForwardError::Unknown(_)) => {
+                    server.append_forwarded(request).await.and(Err(error))
+                }
+            }
+        })
+    }
+
+    fn note_dependent_client(&self) {}
+}
+
+/// Broker 1 leads the internal topics and both partitions of the topic `t`.
+struct Cluster {
+    nodes: Vec<Node>,
+    network: Arc<Network>,
+    topic: Uuid,
+}
+
+impl Cluster {
+    async fn start() -> Self {
+        let (network, store) = (Arc::new(Network::default()), open_store("memory://").await);
+        let mut cluster = Self { nodes: Vec::new(), network, topic: Uuid::nil() };
+        for id in (1..=3).map(NodeId) {
+            let node = Node::start_as(Setup {
+                config: ServerConfig::new(id),
+                store: Some(store.clone()),
+                cluster: cluster.nodes.first().map(|first| first.metadata.clone()),
+                forwarder: Some(cluster.network.clone()),
+                ..Setup::default()
+            })
+            .await;
+            if cluster.nodes.is_empty() {
+                cluster.topic = node.client().create("t", 2).await;
+                transactions::init(&mut node.client()).await;
+            }
+            cluster.network.servers.lock().insert(id, node.server.clone());
+            cluster.nodes.push(node);
+        }
+        cluster
+    }
+
+    fn client(&self, broker: u32) -> Client {
+        self.nodes[broker as usize - 1].client()
+    }
+
+    /// Moves partition 0, and returns when the image names the new leader.
+    async fn move_to(&self, broker: u32) {
+        let (metadata, topic, to) = (&self.nodes[0].metadata, TopicId(self.topic), Some(NodeId(broker)));
+        let moves = vec![MovePartition { topic, index: 0, to, replicas: None }];
+        metadata.propose(MovePartitions { moves }).await.expect("the move is valid");
+        while metadata.image().partition(topic, 0).expect("it exists").leader != to {
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// The values of partition 0 at its leader, after all forwarding has finished.
+    async fn values(&self, leader: u32) -> Vec<i32> {
+        sleep(Duration::from_secs(1)).await;
+        let (mut client, mut values) = (self.client(leader), Vec::new());
+        loop {
+            let data = client.fetch("t", values.len() as i64).await;
+            assert_eq!(data.error_code, 0);
+            values.extend(values_of(data.records.unwrap_or_default()));
+            if values.len() as i64 >= data.high_watermark {
+                return values;
+            }
+        }
+    }
+
+    async fn stop(self) {
+        for node in self.nodes.into_iter().rev() {
+            node.stop().await;
+        }
+    }
+}
+
+/// Each batch has one record, whose timestamp is its value.
+fn values_of(records: Bytes) -> Vec<i32> {
+    let headers = Batches::new(records).map(|batch| batch.expect("it is valid").0);
+    headers.map(|header| i32::try_from(header.max_timestamp - NOW_MS).expect("it is small")).collect()
+}
+
+fn numbered(acks: i16, is_idempotent: bool, number: i32) -> ProduceRequest {
+    let mut builder = BatchBuilder::new(Compression::None);
+    if is_idempotent {
+        builder = builder.producer(7, 0, number);
+    }
+    builder.push(NewRecord { timestamp_ms: NOW_MS + i64::from(number), ..NewRecord::default() });
+    produce(9, "t", Uuid::nil(), 0, acks, builder.build().freeze())
+}
+
+async fn code(client: &mut Client, version: i16, request: &ProduceRequest) -> i16 {
+    client.call(version, request).await.responses[0].partition_responses[0].error_code
+}
+
+#[tokio::test(start_paused = true)]
+async fn pipelined_batches_stay_in_order_while_their_partition_moves_away_and_back() {
+    const COUNT: i32 = 240;
+    for (version, acks, is_idempotent) in [(12, 0, false), (7, 1, false), (9, -1, true)] {
+        let cluster = Cluster::start().await;
+        let mut client = cluster.client(1);
+        let producing = async {
+            let mut sent = Vec::new();
+            for number in 0..COUNT {
+                sent.push(client.send(version, &numbered(acks, is_idempotent, number)).await);
+                sleep(Duration::from_millis(2)).await;
+            }
+            sent
+        };
+        let moving = async {
+            for broker in [2, 3, 1, 2] {
+                sleep(Duration::from_millis(41)).await;
+                cluster.move_to(broker).await;
+            }
+        };
+        let (sent, ()) = tokio::join!(producing, moving);
+        for (offset, id) in (0..).zip(sent).filter(|_| acks != 0) {
+            let response = client.receive::<ProduceRequest>(version, id).await;
+            let partition = &response.responses[0].partition_responses[0];
+            assert_eq!((partition.error_code, partition.base_offset), (0, offset));
+        }
+        assert_eq!(cluster.values(2).await, Vec::from_iter(0..COUNT), "acks={acks}");
+        assert!(cluster.network.calls.load(Ordering::Relaxed) > 0);
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_batches_share_a_round_trip_and_are_not_overtaken_at_the_new_leader() {
+    let cluster = Cluster::start().await;
+    let (mut former, mut present) = (cluster.client(1), cluster.client(2));
+    cluster.move_to(2).await;
+    for number in 0..100 {
+        former.send(8, &numbered(0, false, number)).await;
+    }
+    present.send(8, &numbered(0, false, 100)).await;
+    assert_eq!(cluster.values(2).await, Vec::from_iter(0..=100));
+    assert!(cluster.network.calls.load(Ordering::Relaxed) <= 3);
+    let samples = cluster.nodes[0].server.metrics().samples();
+    let forwarded = samples.iter().find(|sample| sample.name == "aquifer_server_forwarded_batches_total");
+    assert_eq!(forwarded.map(|sample| sample.value), Some(100));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mixed_request_reports_each_partition_and_the_leader_validates_records() {
+    let cluster = Cluster::start().await;
+    let mut client = cluster.client(1);
+    cluster.move_to(2).await;
+    let garbage = Bytes::from_static(b"not a batch");
+    for (records, expected) in [(batch(&["a"]), 0), (garbage, Code::InvalidRecord.code())] {
+        let mut request = produce(9, "t", Uuid::nil(), 0, -1, records);
+        let local = PartitionProduceData::default().with_index(1).with_records(Some(batch(&["b"])));
+        request.topic_data[0].partition_data.push(local);
+        let partitions = client.call(9, &request).await.responses.remove(0).partition_responses;
+        let codes: BTreeMap<_, _> = partitions.iter().map(|one| (one.index, one.error_code)).collect();
+        assert_eq!(codes, BTreeMap::from([(0, expected), (1, 0)]));
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_former_leader_forwards_and_only_for_a_limited_time() {
+    let cluster = Cluster::start().await;
+    let mut unacknowledged = cluster.client(1);
+    cluster.move_to(2).await;
+    let (plain, idempotent) = (numbered(1, false, 0), numbered(-1, true, 0));
+    assert_eq!(code(&mut cluster.client(1), 10, &plain).await, NOT_LEADER, "this version has leader hints");
+    assert_eq!(code(&mut cluster.client(3), 9, &plain).await, NOT_LEADER);
+    sleep(Duration::from_secs(31)).await;
+    assert_eq!(code(&mut cluster.client(1), 9, &idempotent).await, NOT_LEADER);
+    assert_eq!(code(&mut cluster.client(1), 9, &plain).await, 0);
+    for number in 1..=4 {
+        sleep(Duration::from_secs(300)).await;
+        unacknowledged.send(9, &numbered(0, false, number)).await;
+    }
+    assert_eq!(code(&mut cluster.client(1), 9, &plain).await, NOT_LEADER);
+    assert_eq!(cluster.values(2).await, [0, 1, 2, 3, 4], "acks=0 is forwarded while the client sends");
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unknown_outcome_is_reported_and_later_batches_do_not_overtake_the_retry() {
+    let cluster = Cluster::start().await;
+    let mut client = cluster.client(1);
+    cluster.move_to(2).await;
+    *cluster.network.fault.lock() = Some(ForwardError::Unknown("the connection broke".to_owned()));
+    let first = client.send(9, &numbered(-1, false, 0)).await;
+    sleep(LATENCY / 2).await;
+    let second = client.send(9, &numbered(-1, false, 1)).await;
+    for (id, expected) in [(first, Code::RequestTimedOut.code()), (second, NOT_LEADER)] {
+        let response = client.receive::<ProduceRequest>(9, id).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, expected);
+    }
+    assert_eq!(code(&mut client, 9, &numbered(-1, false, 2)).await, NOT_LEADER);
+    assert_eq!(cluster.values(2).await, [0]);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undelivered_batch_is_sent_again_only_if_its_producer_cannot_retry() {
+    let cluster = Cluster::start().await;
+    cluster.move_to(2).await;
+    let fail_once = || *cluster.network.fault.lock() = Some(ForwardError::NotDelivered("refused".to_owned()));
+    fail_once();
+    assert_eq!(code(&mut cluster.client(1), 9, &numbered(1, false, 0)).await, NOT_LEADER);
+    fail_once();
+    // The client disconnects immediately.
+    cluster.client(1).send(9, &numbered(0, false, 1)).await;
+    assert_eq!(cluster.values(2).await, [1]);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_verifies_a_forwarded_transactional_batch() {
+    let cluster = Cluster::start().await;
+    let mut coordinator = cluster.client(1);
+    let producer = transactions::init(&mut coordinator).await;
+    cluster.move_to(2).await;
+    cluster.move_to(1).await;
+    let mut former = cluster.client(2);
+    assert_eq!(transactions::send(&mut former, 7, producer, 0, "a").await, Code::InvalidTxnState.code());
+    assert_eq!(transactions::add(&mut coordinator, producer, 0).await, 0);
+    assert_eq!(transactions::send(&mut former, 7, producer, 0, "a").await, 0);
+    assert_eq!(transactions::send(&mut former, 7, producer, 1, "b").await, 0);
+    assert_eq!(cluster.values(1).await.len(), 2);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_broker_forwards_what_was_sent_before_the_client_saw_the_end_of_the_stream() {
+    let cluster = Cluster::start().await;
+    cluster.move_to(3).await;
+    cluster.move_to(2).await;
+    let mut client = cluster.client(3);
+    client.send(9, &numbered(0, false, 0)).await;
+    sleep(Duration::from_secs(1)).await;
+    cluster.nodes[2].tasks.stopping().cancel();
+    assert_eq!(client.reply().await, None);
+    client.send(9, &numbered(0, false, 1)).await;
+    drop(client);
+    assert_eq!(cluster.values(2).await, [0, 1]);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_fetch_like_that_of_kafkajs_is_answered_by_closing_the_connection() {
+    let cluster = Cluster::start().await;
+    cluster.move_to(2).await;
+    let request = fetch(11, "t", Uuid::nil(), 0);
+    let mut kafkajs = cluster.client(1);
+    kafkajs.send(11, &request).await;
+    assert_eq!(kafkajs.reply().await, None);
+    let mut other = cluster.client(1);
+    other.call(2, &ApiVersionsRequest::default()).await;
+    assert_eq!(other.call(11, &request).await.responses[0].partitions[0].error_code, NOT_LEADER);
+    assert_eq!(cluster.client(1).fetch("t", 0).await.error_code, NOT_LEADER);
+    cluster.stop().await;
+}
