@@ -147,13 +147,14 @@ async fn with_slow_store(seed: u64) -> (Node, Node, Arc<Partition>, SimulatedSto
 #[tokio::test(start_paused = true)]
 async fn a_checkpoint_upload_does_not_outlive_a_move_away_and_back() {
     let (first, second, partition, _) = with_slow_store(77).await;
+    produce(&partition, numbered(7, 0, 0, &["x"])).await.unwrap();
     ask(&first, &partition, Some(OTHER)).await;
-    let mut sequence = 0;
+    let mut sequence = 1;
     while produce(&partition, numbered(7, 0, sequence, &["x"])).await.is_ok() {
         sequence += 1;
         sleep(PUT / 10).await;
     }
-    assert!(partition.is_held());
+    assert!(partition.is_held() && partition.tail_bytes() > 0);
     // This upload begins during the final upload of the handover, and ends after it.
     let metadata = *first.metadata.image().partition(partition.id().topic_id, 0).unwrap();
     first.streams.stream(metadata.data, metadata.meta).unwrap().renew_checkpoint();
