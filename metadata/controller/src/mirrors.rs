@@ -1,10 +1,9 @@
-//! Which brokers mirror a WAL segment, and which lead what a dead broker led.
+//! Which brokers mirror a WAL segment.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_image::{Broker, Image, Leaving, SegmentMember, SegmentState};
-use aquifer_types::{NodeId, TopicId};
+use aquifer_image::{Broker, Image, Leaving, Segment, SegmentMember, SegmentState};
+use aquifer_types::NodeId;
 
 /// Number of WAL segments that a broker mirrors at a time. Its mirror log refuses further segments.
 pub const MIRROR_SLOTS: usize = 4;
@@ -30,7 +29,7 @@ pub fn mirror_brokers(image: &Image, owner: NodeId) -> impl Iterator<Item = &Bro
 }
 
 /// Chooses up to `count` mirrors for a segment of `owner`, excluding full mirrors and those in `without`. It prefers racks without a
-/// copy, then brokers that mirror the fewest segments. Stopping brokers come last.
+/// copy, then brokers that are not degraded, then those that mirror the fewest segments. Stopping brokers come last.
 pub fn mirrors(image: &Image, owner: NodeId, count: usize, without: &[NodeId]) -> Vec<SegmentMember> {
     mirrors_at_least(image, owner, 0, count, without)
 }
@@ -58,7 +57,8 @@ pub fn mirrors_at_least(
             let wastes_slot = shared && scarce.contains(&rack);
             // Owners that choose from the same image break ties differently, so that they do not all choose the same broker.
             let distance = broker.node.get().wrapping_sub(owner.get());
-            (load.is_full(), broker.leaving.is_some(), shared, wastes_slot, load.open + load.closed, distance)
+            let (is_leaving, is_degraded) = (broker.leaving.is_some(), image.degraded(broker.node).is_some());
+            (load.is_full(), is_leaving, shared, is_degraded, wastes_slot, load.open + load.closed, distance)
         };
         let Some(best) = (0..candidates.len()).min_by_key(|at| cost(candidates[*at])) else { break };
         let broker = candidates.swap_remove(best);
@@ -69,6 +69,26 @@ pub fn mirrors_at_least(
         chosen.extend(offered(broker));
     }
     chosen
+}
+
+/// Whether the owner of an open segment can continue with `joining` as a mirror in place of `leaving`. The copies must remain in as
+/// many racks, and every mirror must keep a free slot, which it needs whenever one of its owners rolls a segment.
+pub(crate) fn may_replace(image: &Image, segment: &Segment, leaving: NodeId, joining: NodeId) -> bool {
+    let present = || segment.members.iter().map(|member| member.node).chain([segment.owner]);
+    let kept = || present().filter(|node| *node != leaving);
+    if present().any(|node| node == joining) || !segment.members.iter().all(|it| may_mirror(image, it)) {
+        return false;
+    }
+    let spread = racks(image, kept().chain([joining]));
+    let rack = image.broker(joining).and_then(|broker| broker.rack.as_deref());
+    let wastes_slot = spread == racks(image, kept()) && scarce_racks(image).contains(&rack);
+
+    let loads = loads(image, segment.owner);
+    let load = |node| loads.get(&node).copied().unwrap_or_default();
+    spread >= racks(image, present())
+        && !wastes_slot
+        && load(joining).open + 1 < MIRROR_SLOTS
+        && kept().all(|node| node == segment.owner || !load(node).is_full())
 }
 
 fn loads(image: &Image, owner: NodeId) -> BTreeMap<NodeId, Load> {
@@ -115,43 +135,17 @@ pub fn may_mirror(image: &Image, member: &SegmentMember) -> bool {
 
 /// The place that a broker has for copies of others' segments. One whose process is stopping is still of use, as when all
 /// of them stop: what it has goes when its link ends.
-fn offered(broker: &Broker) -> Option<SegmentMember> {
+pub(crate) fn offered(broker: &Broker) -> Option<SegmentMember> {
     let may = broker.is_live() && broker.leaving.is_none_or(|leaving| leaving == Leaving::Stop);
     let disk = broker.mirror_disk.filter(|_| may)?;
     Some(SegmentMember { node: broker.node, disk })
 }
 
-/// The next leader of each partition that `owner` leads: the first that lives of the replicas that a user assigned, else the broker
-/// that leads the fewest. Empty if there is none.
-pub fn successors(image: &Image, owner: NodeId) -> Vec<(TopicId, i32, NodeId)> {
-    let able = image.brokers().filter(|broker| broker.node != owner && crate::placement::may_lead(broker));
-    let mut led: BTreeMap<_, _> = able.map(|broker| (broker.node, image.led_count(broker.node))).collect();
-    let (mut successors, mut free) = (Vec::new(), Vec::new());
-    for (topic, partition) in image.led_by(owner) {
-        let assigned = image.assigned_replicas(topic, partition).into_iter().flatten();
-        match assigned.copied().find(|node| led.contains_key(node)) {
-            Some(node) => {
-                *led.get_mut(&node).expect("looked at") += 1;
-                successors.push((topic, partition, node));
-            }
-            None => free.push((topic, partition)),
-        }
-    }
-    let mut brokers: BinaryHeap<_> = led.into_iter().map(|(node, led)| Reverse((led, node))).collect();
-    for (topic, partition) in free {
-        let Some(mut least) = brokers.peek_mut() else { break };
-        let Reverse((led, node)) = &mut *least;
-        *led += 1;
-        successors.push((topic, partition, *node));
-    }
-    successors
-}
-
 #[cfg(test)]
 mod tests {
     use aquifer_image::{
-        Bootstrap, Command, CreateTopic, DrainBroker, Endpoint, FenceBroker, MovePartition, MovePartitions,
-        OfferMirror, OpenSegment, RegisterBroker, SecurityProtocol, StopBroker,
+        Bootstrap, Command, DrainBroker, Endpoint, FenceBroker, OfferMirror, OpenSegment, RegisterBroker,
+        SecurityProtocol, StopBroker,
     };
     use aquifer_types::{ClusterId, DiskId};
     use uuid::Uuid;
@@ -270,25 +264,5 @@ mod tests {
         let image = cluster_of(&["a"; 5]);
         let chosen: Vec<_> = (1..=5).map(|owner| nodes(&mirrors(&image, NodeId(owner), 2, &[]))).collect();
         assert_eq!(chosen, [[2, 3], [3, 4], [4, 5], [5, 1], [1, 2]]);
-    }
-
-    #[test]
-    fn partitions_of_a_dead_broker_go_round() {
-        let mut image = cluster_of(&["a", "a", "a"]);
-        let (id, leaders) = (TopicId(Uuid::from_u128(9)), vec![NodeId(1), NodeId(1), NodeId(2), NodeId(1)]);
-        let name = "t".to_owned();
-        apply(&mut image, CreateTopic { name, id, replication_factor: 1, configs: Vec::new(), leaders });
-        fence(&mut image, 1);
-        let moved: Vec<_> = successors(&image, NodeId(1)).iter().map(|(_, p, n)| (*p, n.get())).collect();
-        assert_eq!(moved, [(0, 3), (1, 2), (3, 3)]);
-        let replicas = Some(vec![NodeId(1), NodeId(2)]);
-        let moves =
-            (0..4).map(|index| MovePartition { topic: id, index, to: None, replicas: replicas.clone() });
-        apply(&mut image, MovePartitions { moves: moves.collect() });
-        let moved: Vec<_> = successors(&image, NodeId(1)).iter().map(|(_, p, n)| (*p, n.get())).collect();
-        assert_eq!(moved, [(0, 2), (1, 2), (3, 2)], "where a user wants them");
-        fence(&mut image, 2);
-        fence(&mut image, 3);
-        assert_eq!(successors(&image, NodeId(1)), []);
     }
 }

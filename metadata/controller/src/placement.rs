@@ -1,10 +1,9 @@
 //! Which brokers lead new partitions.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 
-use aquifer_image::{Broker, Image, MAX_PARTITIONS_PER_TOPIC};
-use aquifer_types::NodeId;
+use aquifer_image::{Broker, INTERNAL_TOPICS, Image, MAX_PARTITIONS_PER_TOPIC};
+use aquifer_types::{NodeId, TopicId};
 
 /// Partitions cannot be placed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -22,36 +21,81 @@ pub enum PlaceError {
     },
 }
 
-/// Leaders for `count` new partitions: each goes to the live broker that leads the fewest, the lowest node id
-/// first; so in a balanced cluster they go round.
+/// Leaders for `count` new partitions. Their load is unknown, so they go round the brokers in proportion to the weights, beginning
+/// with the broker that leads the fewest. A broker with few partitions gets no more than others, because its partitions may be busy.
 pub fn place(image: &Image, count: usize) -> Result<Vec<NodeId>, PlaceError> {
     if count > MAX_PARTITIONS_PER_TOPIC {
         return Err(PlaceError::TooMany { count });
     }
-    let able = image.brokers().filter(|broker| may_lead(broker));
-    let mut brokers: BinaryHeap<_> =
-        able.map(|broker| Reverse((image.led_count(broker.node), broker.node))).collect();
-    let mut leaders = Vec::with_capacity(count);
-    for _ in 0..count {
-        let Some(mut least) = brokers.peek_mut() else { return Err(PlaceError::NoBroker) };
-        let Reverse((led, node)) = &mut *least;
-        *led += 1;
-        leaders.push(*node);
-    }
-    Ok(leaders)
+    let coordinators = InternalTopics::of(image).leaders(image);
+    let mut brokers = takers(image, None);
+    let fill = |broker: &Broker| {
+        let led = image.led_count(broker.node) - coordinators.get(&broker.node).unwrap_or(&0);
+        (led + 1) as f64 / f64::from(broker.weight())
+    };
+    brokers.sort_by(|a, b| fill(a).total_cmp(&fill(b)));
+
+    let mut placed: Vec<(&Broker, u64)> = brokers.into_iter().map(|broker| (broker, 0)).collect();
+    let mut next = || {
+        let scaled = |count: u64, other: &Broker| count * u64::from(other.weight());
+        let least = placed.iter_mut().min_by(|a, b| scaled(a.1, b.0).cmp(&scaled(b.1, a.0)));
+        let (broker, count) = least.ok_or(PlaceError::NoBroker)?;
+        *count += 1;
+        Ok(broker.node)
+    };
+    (0..count).map(|_| next()).collect()
 }
 
-/// Whether partitions may be given to a broker.
-pub(crate) fn may_lead(broker: &Broker) -> bool {
-    broker.takes_more()
+/// Whether a broker is in service and is not degraded.
+pub(crate) fn is_healthy_taker(image: &Image, broker: &Broker) -> bool {
+    broker.takes_more() && image.degraded(broker.node).is_none()
+}
+
+/// The brokers that are in service and are not degraded, by node id.
+pub(crate) fn healthy_takers(image: &Image) -> impl Iterator<Item = &Broker> {
+    image.brokers().filter(|broker| is_healthy_taker(image, broker))
+}
+
+/// The brokers that partitions are given to, by node id: the healthy ones, or the degraded ones if there are no others.
+pub(crate) fn takers(image: &Image, without: Option<NodeId>) -> Vec<&Broker> {
+    let able = image.brokers().filter(|broker| broker.takes_more() && Some(broker.node) != without);
+    let (healthy, degraded): (Vec<_>, Vec<_>) =
+        able.partition(|broker| image.degraded(broker.node).is_none());
+    if healthy.is_empty() { degraded } else { healthy }
+}
+
+/// The internal topics that exist. Their leaders are coordinators, so they are placed apart from other topics.
+pub(crate) struct InternalTopics(Vec<TopicId>);
+
+impl InternalTopics {
+    pub(crate) fn of(image: &Image) -> Self {
+        Self(INTERNAL_TOPICS.iter().filter_map(|name| Some(image.topic_by_name(name)?.id)).collect())
+    }
+
+    pub(crate) fn contains(&self, topic: TopicId) -> bool {
+        self.0.contains(&topic)
+    }
+
+    /// How many of their partitions each broker leads.
+    pub(crate) fn leaders(&self, image: &Image) -> BTreeMap<NodeId, usize> {
+        let mut counts = BTreeMap::new();
+        let partitions = self.0.iter().flat_map(|topic| image.partitions_of(*topic));
+        for leader in partitions.filter_map(|(_, partition)| partition.leader) {
+            *counts.entry(leader).or_default() += 1;
+        }
+        counts
+    }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::ops::Range;
+
     use aquifer_image::{
-        Bootstrap, Command, CreateTopic, DrainBroker, Endpoint, FenceBroker, RegisterBroker, SecurityProtocol,
+        Bootstrap, Command, CreateTopic, DEFAULT_WEIGHT, DrainBroker, Endpoint, FenceBroker, MarkDegraded,
+        MovePartition, MovePartitions, RegisterBroker, SecurityProtocol, Symptom,
     };
-    use aquifer_types::{ClusterId, TopicId};
+    use aquifer_types::ClusterId;
     use uuid::Uuid;
 
     use super::*;
@@ -59,28 +103,48 @@ pub(crate) mod tests {
     pub(crate) fn cluster_of(nodes: u32) -> Image {
         let mut image = Image::new();
         apply(&mut image, Bootstrap::new(ClusterId(Uuid::from_u128(1))));
-        for node in (1..=nodes).map(NodeId) {
-            let endpoint = Endpoint {
-                listener: "PLAINTEXT".to_owned(),
-                host: "localhost".to_owned(),
-                port: 9092,
-                security: SecurityProtocol::Plaintext,
-            };
-            let incarnation = Uuid::from_u128(node.get().into());
-            apply(&mut image, RegisterBroker::new(node, incarnation, vec![endpoint], None));
-        }
+        (1..=nodes).for_each(|node| register(&mut image, node, DEFAULT_WEIGHT, None));
         image
+    }
+
+    /// Registers a new process of a broker.
+    pub(crate) fn register(image: &mut Image, node: u32, weight: u16, rack: Option<&str>) {
+        let endpoint = Endpoint {
+            listener: "PLAINTEXT".to_owned(),
+            host: "localhost".to_owned(),
+            port: 9092,
+            security: SecurityProtocol::Plaintext,
+        };
+        let (incarnation, rack) = (Uuid::from_u128(image.applied().get().into()), rack.map(str::to_owned));
+        apply(
+            image,
+            RegisterBroker::new(NodeId(node), incarnation, vec![endpoint], rack).with_weight(weight),
+        );
+    }
+
+    pub(crate) fn fence(image: &mut Image, node: u32) {
+        let node = NodeId(node);
+        let broker_epoch = image.broker_epoch(node).expect("registered");
+        apply(image, FenceBroker { node, broker_epoch });
+    }
+
+    pub(crate) fn pin(image: &mut Image, topic: TopicId, partitions: Range<i32>, replicas: &[u32]) {
+        let replicas = Some(replicas.iter().copied().map(NodeId).collect::<Vec<_>>());
+        let moves =
+            partitions.map(|index| MovePartition { topic, index, to: None, replicas: replicas.clone() });
+        apply(image, MovePartitions { moves: moves.collect() });
     }
 
     pub(crate) fn apply(image: &mut Image, command: impl Into<Command>) {
         image.apply(image.applied().next(), &command.into()).expect("the test's commands are valid");
     }
 
-    fn create(image: &mut Image, name: &str, leaders: &[u32]) {
+    pub(crate) fn create(image: &mut Image, name: &str, leaders: &[u32]) -> TopicId {
         let leaders = leaders.iter().copied().map(NodeId).collect();
         let id = TopicId(Uuid::from_u128(image.applied().get().into()));
         let name = name.to_owned();
         apply(image, CreateTopic { name, id, replication_factor: 1, configs: Vec::new(), leaders });
+        id
     }
 
     fn nodes(leaders: Result<Vec<NodeId>, PlaceError>) -> Vec<u32> {
@@ -101,8 +165,7 @@ pub(crate) mod tests {
     #[test]
     fn a_broker_that_is_fenced_or_leaves_gets_nothing() {
         let mut image = cluster_of(3);
-        let broker_epoch = image.broker_epoch(NodeId(2)).expect("registered");
-        apply(&mut image, FenceBroker { node: NodeId(2), broker_epoch });
+        fence(&mut image, 2);
         assert_eq!(nodes(place(&image, 4)), [1, 3, 1, 3]);
         apply(&mut image, DrainBroker { node: NodeId(3), for_good: false });
         assert_eq!(nodes(place(&image, 2)), [1, 1]);
@@ -112,6 +175,15 @@ pub(crate) mod tests {
     fn the_broker_that_leads_least_comes_first() {
         let mut image = cluster_of(3);
         create(&mut image, "busy", &[1, 1, 3]);
-        assert_eq!(nodes(place(&image, 4)), [2, 2, 3, 1]);
+        assert_eq!(nodes(place(&image, 4)), [2, 3, 1, 2]);
+    }
+
+    #[test]
+    fn partitions_follow_the_weights_and_avoid_a_degraded_broker() {
+        let mut image = cluster_of(2);
+        register(&mut image, 3, 2 * DEFAULT_WEIGHT, None);
+        assert_eq!(nodes(place(&image, 8)), [3, 1, 2, 3, 3, 1, 2, 3]);
+        apply(&mut image, MarkDegraded { node: NodeId(3), symptom: Some(Symptom::SlowDisk) });
+        assert_eq!(nodes(place(&image, 3)), [1, 2, 1]);
     }
 }

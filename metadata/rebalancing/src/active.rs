@@ -4,7 +4,8 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::time::Duration;
 
-use aquifer_controller::{Rebalance, Voters};
+use aquifer_controller::Voters;
+use aquifer_heartbeat::Port;
 use aquifer_image::{Command, Image, Leaving, MovePartitions, UnregisterBroker};
 use aquifer_quorum::{Quorum, Role};
 use aquifer_runtime::{OnEnd, TaskGroup};
@@ -12,11 +13,11 @@ use aquifer_types::NodeId;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::{debug, info, warn};
 
+use crate::handle::BalancerHandle;
+use crate::sampling::Sampler;
+
 /// How often it looks: what a broker that stops waits for at most.
 const LOOK: Duration = Duration::from_millis(200);
-/// How long nothing must have happened before partitions move for balance. A move costs a fraction of a second of one
-/// partition, so that it can be short; a broker that starts again and again never rests so long.
-const QUIET: Duration = Duration::from_secs(10);
 /// A member that was not heard for so long is not there.
 const SILENCE: Duration = Duration::from_secs(2);
 /// Entries that a voter may lack and still count: what is on its way.
@@ -39,52 +40,64 @@ pub fn voters(quorum: &Quorum) -> Voters {
     Voters { all, current }
 }
 
-/// Moves partitions and forgets nodes while `quorum` leads; `balance` also when nobody asked.
-pub fn start(quorum: &Quorum, balance: bool, handover: HandoverCheck, tasks: &TaskGroup) {
-    let quiet_ms = balance.then(|| millis(QUIET));
-    let rebalancer = Rebalancer { quorum: quorum.clone(), quiet_ms, handover, active: None };
+/// Measures the load, moves partitions and forgets nodes while `quorum` leads. Without `balance`, partitions move only off brokers
+/// that leave, and for reassignments.
+pub fn start(
+    quorum: &Quorum,
+    port: &Port,
+    balance: bool,
+    handover: HandoverCheck,
+    tasks: &TaskGroup,
+) -> BalancerHandle {
+    let balancer = BalancerHandle::new(quorum.clone(), balance);
+    let rebalancer = Rebalancer { quorum: quorum.clone(), balancer: balancer.clone(), handover };
+    spawn(tasks, "rebalancing", rebalancer.run());
+    spawn(tasks, "load-sampling", Sampler::new(quorum.clone(), port.clone(), balancer.clone()).run());
+    balancer
+}
+
+fn spawn(tasks: &TaskGroup, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
     let stopping = tasks.stopping().clone();
-    tasks.spawn("rebalancing", OnEnd::Continue, async move {
-        stopping.run_until_cancelled(rebalancer.run()).await;
+    tasks.spawn(name, OnEnd::Continue, async move {
+        stopping.run_until_cancelled(work).await;
         Ok::<_, Infallible>(())
     });
 }
 
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).expect("no process runs for so long")
-}
-
 struct Rebalancer {
     quorum: Quorum,
-    quiet_ms: Option<u64>,
+    balancer: BalancerHandle,
     handover: HandoverCheck,
-    /// While this node leads the quorum.
-    active: Option<Rebalance>,
 }
 
 impl Rebalancer {
-    async fn run(mut self) {
-        let began = Instant::now();
-        let mut leads_since = began;
+    async fn run(self) {
+        let mut leads_since = Instant::now();
         let mut looks = interval(LOOK);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             looks.tick().await;
             if self.quorum.status().role != Role::Leader {
-                self.active = None;
                 leads_since = Instant::now();
                 continue;
             }
-            let image = self.quorum.image();
-            let quiet_ms = self.quiet_ms;
-            let active = self.active.get_or_insert_with(|| Rebalance::new(quiet_ms));
-            let moves = active.due(&image, millis(began.elapsed()));
-            if !moves.is_empty() {
-                info!(partitions = moves.len(), "reassigning partitions");
-                self.propose(MovePartitions { moves }).await;
-            }
+            self.move_partitions().await;
             let settled = leads_since.elapsed() > SETTLING;
-            self.retire(&image, settled).await;
+            self.retire(&self.quorum.image(), settled).await;
+        }
+    }
+
+    async fn move_partitions(&self) {
+        let due = self
+            .balancer
+            .with(|balancer, image, now_ms| Some((balancer.decide(image, now_ms)?, image.clone())));
+        let Some((round, image)) = due.flatten() else { return };
+        let moves = round.moves();
+        let reason = round.largest(&image).into_iter().next().map(|largest| largest.detail);
+        info!(partitions = moves.len(), reason, "reassigning partitions");
+        if propose(&self.quorum, MovePartitions { moves }).await {
+            self.balancer.count(round.reasons());
+            self.balancer.with(|balancer, _, now_ms| balancer.record(&image, &round, now_ms));
         }
     }
 
@@ -104,7 +117,7 @@ impl Rebalancer {
             } else if image.broker(node).is_some() {
                 if image.left_of(node).is_empty() && self.has_handed_over(image, node).await {
                     info!(%node, "unregistering a decommissioned node that no longer holds any partitions or data");
-                    self.propose(UnregisterBroker { node }).await;
+                    propose(&self.quorum, UnregisterBroker { node }).await;
                 }
             } else if settled && self.quorum.silent_learners(SILENCE).contains(&node) {
                 match self.quorum.remove_learner(node, REMOVE_LIMIT).await {
@@ -135,15 +148,17 @@ impl Rebalancer {
             Err(error) => warn!(%node, %error, "could not remove the node from the voters yet"),
         }
     }
+}
 
-    async fn propose(&self, command: impl Into<Command>) {
-        match self.quorum.propose(command.into()).await {
-            Ok((_, Ok(_))) => {}
-            Ok((_, Err(rejection))) => {
-                info!(%rejection, "a rebalancing change was rejected because the brokers have changed; planning again");
-            }
-            // Whoever leads next looks again.
-            Err(error) => warn!(%error, "could not propose a rebalancing change; retrying"),
+/// Returns whether the command was applied.
+pub(crate) async fn propose(quorum: &Quorum, command: impl Into<Command>) -> bool {
+    match quorum.propose(command.into()).await {
+        Ok((_, Ok(_))) => return true,
+        Ok((_, Err(rejection))) => {
+            info!(%rejection, "a rebalancing change was rejected because the brokers have changed; planning again");
         }
+        // Whoever leads next looks again.
+        Err(error) => warn!(%error, "could not propose a rebalancing change; retrying"),
     }
+    false
 }

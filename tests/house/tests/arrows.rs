@@ -21,7 +21,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorum", &["runtime", "types", "image", "peer"]),
     ("client", &["runtime", "types", "image", "peer", "quorum"]),
     ("heartbeat", &["runtime", "types", "image", "controller", "peer", "quorum", "client"]),
-    ("rebalancing", &["runtime", "types", "image", "controller", "quorum", "client"]),
+    ("rebalancing", &["runtime", "types", "image", "controller", "peer", "quorum", "client", "heartbeat"]),
     ("record", &["checksum"]),
     ("guard", &[]),
     ("properties", &[]),

@@ -148,7 +148,7 @@ async fn start_controller(
     let member = quorum::start_member(config, network, port, servers.to_vec(), random, tasks).await?;
     match machine.planted {
         Some(Planted::IdleController) => aquifer_heartbeat::start_controller(port, &member, SESSION, tasks),
-        _ => quorum::start_controller(port, &member, SESSION, true, tasks),
+        _ => _ = quorum::start_controller(port, &member, SESSION, true, tasks),
     }
     Ok(member)
 }

@@ -10,7 +10,7 @@ use aquifer_heartbeat::Port;
 use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits, open_broker, quorum};
 use aquifer_runtime::{Clock, Pool, Random};
 use aquifer_server::{ApiTable, Server, Services};
-use aquifer_settings::Settings;
+use aquifer_settings::{ClusterSettings, Settings};
 use tokio::sync::watch;
 use tracing::info;
 
@@ -93,15 +93,9 @@ impl Node {
             Source::Member(quorum) => Some(quorum.clone()),
             Source::Remote(_) => None,
         };
-        if let (Some(port), Some(member)) = (&port, &quorum) {
-            quorum::start_controller(
-                port,
-                member,
-                settings.cluster.session,
-                settings.cluster.rebalance,
-                deciding,
-            );
-        }
+        let ClusterSettings { session, rebalance, .. } = settings.cluster;
+        let _balancer = (port.as_ref().zip(quorum.as_ref()))
+            .map(|(port, member)| quorum::start_controller(port, member, session, rebalance, deciding));
         let (takeovers, takeover_watch) = watch::channel(None);
         let open = OpenLayers { audit: audit.clone(), health: Some(health.clone()), ..OpenLayers::default() };
         let (dir, copies) = (&settings.metadata_dir, settings.min_copies);

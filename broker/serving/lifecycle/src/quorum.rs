@@ -10,7 +10,7 @@ use aquifer_quorum::{
     Formation, Network, Quorum, QuorumConfig, RemoteQuorum, agree_on_formation, stay_joined,
     succeed_dead_leaders,
 };
-use aquifer_rebalancing::HandoverCheck;
+use aquifer_rebalancing::{BalancerHandle, HandoverCheck};
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::NodeId;
 
@@ -24,6 +24,7 @@ pub fn channels() -> impl Iterator<Item = Channel> {
     aquifer_quorum::CHANNELS
         .into_iter()
         .chain([HEARTBEAT])
+        .chain(aquifer_rebalancing::CHANNELS)
         .chain(aquifer_mirror::CHANNELS)
         .chain(aquifer_spool::CHANNELS)
         .chain([crate::tails::MOVED_TAIL])
@@ -67,10 +68,16 @@ pub async fn start_member(
 }
 
 /// Starts the duties that a member performs while it is the active controller: it fences brokers that are silent for `session`,
-/// moves partitions off brokers that leave and, with `balance`, evens out the leaders.
-pub fn start_controller(port: &Port, quorum: &Quorum, session: Duration, balance: bool, tasks: &TaskGroup) {
+/// moves partitions off brokers that leave and, with `balance`, evens out the load.
+pub fn start_controller(
+    port: &Port,
+    quorum: &Quorum,
+    session: Duration,
+    balance: bool,
+    tasks: &TaskGroup,
+) -> BalancerHandle {
     aquifer_heartbeat::start_controller(port, quorum, session, tasks);
-    aquifer_rebalancing::start(quorum, balance, handover_check(port), tasks);
+    aquifer_rebalancing::start(quorum, port, balance, handover_check(port), tasks)
 }
 
 /// Checks over `port` that a decommissioned broker has handed over its excerpts.

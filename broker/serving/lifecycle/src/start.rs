@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_client::{ClientConfig, MetadataClient, Source};
+use aquifer_controller::{LoadDigest, MirrorSwap};
 use aquifer_coordinator::Parts;
 use aquifer_disk::Disk;
 use aquifer_groups::Groups;
@@ -30,6 +31,7 @@ use aquifer_stream::{LostSpool, Mirroring, Recoverer, Streams, StreamsParts};
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
 use aquifer_wal::WalConfig;
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
 use uuid::Uuid;
@@ -170,6 +172,7 @@ struct Writable {
     heartbeats: Option<TaskGroup>,
     takeovers: Option<Takeovers<PeerCopies>>,
     streams: Streams,
+    digests: watch::Sender<LoadDigest>,
 }
 
 /// The phases.
@@ -252,7 +255,7 @@ impl<H: Host> Start<'_, H> {
         let (node, metadata) = (config.node, &joined.metadata);
         aquifer_stream::accept_store_state(&config.streams, &store, metadata, (node, epoch)).await;
         let spool = self.start_spool(spool, metadata, epoch).await?;
-        let mut takeovers = None;
+        let (mut takeovers, digests) = (None, watch::Sender::default());
         if let Some(port) = port {
             self.offer_mirror(&joined, epoch).await?;
             let left = OwnCopies::new(node, disk_id, &wal.recovered);
@@ -267,6 +270,7 @@ impl<H: Host> Start<'_, H> {
                 broker_epoch: epoch,
                 describe: aquifer_partition::describe,
                 partitions_per_entry: config.streams.takeover_partitions,
+                loads: digests.subscribe(),
             };
             let started = takeovers.insert(Takeovers::start(recoverer, &tasks.storing));
             self.host.opened(Opened::Takeovers(started));
@@ -296,7 +300,7 @@ impl<H: Host> Start<'_, H> {
             crate::tails::exchange(&streams, port);
         }
         self.host.opened(Opened::Streams(&streams));
-        Ok(Writable { joined, store, disk, epoch, heartbeats, takeovers, streams })
+        Ok(Writable { joined, store, disk, epoch, heartbeats, takeovers, streams, digests })
     }
 
     async fn open_partitions(&self, writable: Writable) -> Broker {
@@ -308,6 +312,7 @@ impl<H: Host> Start<'_, H> {
             heartbeats,
             takeovers,
             streams,
+            digests,
         } = writable;
         let BrokerDeps { config, clock, random, port, tasks, .. } = self.deps;
         let node = config.node;
@@ -331,8 +336,11 @@ impl<H: Host> Start<'_, H> {
             Transactions::start(config.transactions.clone(), parts, groups.clone(), port, &tasks.serving);
         logging_waits("its partitions to open", String::new, until_open(&partitions)).await;
         let load_meter = LoadMeter::new(partitions.clone(), streams.clone());
-        if port.is_some() {
+        if let Some((_, listener)) = port {
             load_meter.watch_vitals(disk, &tasks.serving);
+            let (meter, owner) = (load_meter.clone(), streams.clone());
+            let swap = move |swap: MirrorSwap| owner.replace_mirror(swap.segment, swap.leaving, swap.joining);
+            aquifer_rebalancing::serve(listener, digests, move || meter.report(), swap);
         }
         Broker {
             node,

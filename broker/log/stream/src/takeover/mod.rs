@@ -25,6 +25,7 @@ use std::fmt;
 use std::future::Future;
 
 use aquifer_client::{MetadataClient, ProposeError};
+use aquifer_controller::LoadDigest;
 use aquifer_image::{
     Command, CommitRecovered, Image, Outcome, PrepareObjects, RecoveredObject, Rejection, SegmentEnd,
     TakeOver,
@@ -34,6 +35,7 @@ use aquifer_runtime::Clock;
 use aquifer_spool::{Quota, Spool};
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, SegmentId, TopicId};
 use aquifer_wal::{CopyOf, Lsn, Member, Record, SealedTail};
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 pub use self::report::{Blocked, DiscardedTail, TakeOverError};
@@ -100,6 +102,8 @@ pub struct Recoverer<C> {
     pub describe: Describe,
     /// See [`StreamsConfig::takeover_partitions`](crate::StreamsConfig::takeover_partitions).
     pub partitions_per_entry: usize,
+    /// The cluster's load, as the active controller last sent it.
+    pub loads: watch::Receiver<LoadDigest>,
 }
 
 impl<C> fmt::Debug for Recoverer<C> {
@@ -179,7 +183,7 @@ impl<C: Copies> Recoverer<C> {
 
     /// An entry without objects that ends `segments`, and assigns as many of the owner's partitions as one entry may.
     fn entry(&self, image: &Image, owner: NodeId, segments: Vec<SegmentEnd>) -> TakeOver {
-        let mut leaders = leaders(image, owner);
+        let mut leaders = leaders(image, owner, &self.loads.borrow());
         leaders.truncate(self.partitions_per_entry);
         let (node, broker_epoch, now_ms) = (self.node, self.broker_epoch, self.clock.wall_ms());
         TakeOver { node, broker_epoch, owner, segments, objects: Vec::new(), leaders, now_ms }
@@ -331,8 +335,8 @@ impl<C: Copies> Recoverer<C> {
 }
 
 /// The next leaders of the owner's partitions. None if it is alive again, or if its disk alone has a segment.
-fn leaders(image: &Image, owner: NodeId) -> Vec<(TopicId, i32, NodeId)> {
+fn leaders(image: &Image, owner: NodeId, loads: &LoadDigest) -> Vec<(TopicId, i32, NodeId)> {
     let live = image.broker(owner).is_some_and(|owner| owner.fenced.is_none());
     let only_there = image.segments_of(owner).any(|segment| segment.members.is_empty());
-    if live || only_there { Vec::new() } else { aquifer_controller::successors(image, owner) }
+    if live || only_there { Vec::new() } else { aquifer_controller::successors(image, owner, loads) }
 }

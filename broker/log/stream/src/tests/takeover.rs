@@ -231,6 +231,7 @@ impl<'a> Owner<'a> {
             broker_epoch,
             describe,
             partitions_per_entry: 10_000,
+            loads: tokio::sync::watch::channel(Default::default()).1,
         }
     }
 

@@ -1,0 +1,173 @@
+//! Plans the moves that even out the number of partitions. This is the weakest goal: no such move may make the load less even.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use aquifer_image::Image;
+use aquifer_types::{NodeId, TopicId};
+
+use super::by_load::improves;
+use super::round::Transfer;
+use super::shares::{Mobility, NEGLIGIBLE_LOAD, Standing, shift};
+use crate::PartitionKey;
+use crate::placement::InternalTopics;
+use crate::status::MoveReason;
+
+/// The most partitions that move for their number in one round.
+pub(super) const MOST_MOVES: usize = 1_000;
+
+/// The number of a donor's lightest partitions among which the topic decides.
+const CHOICES: usize = 16;
+
+/// Partitions below this load are equally light.
+const LIGHT_LOAD: f64 = NEGLIGIBLE_LOAD / 20.0;
+
+/// Some clients rebalance their group when its coordinator moves. Internal topics are therefore spread only if one broker leads
+/// this multiple of its share of their partitions.
+const CROWDED: f64 = 2.5;
+
+/// Plans moves between the brokers of `standings`, after those that are `planned` already. `standings` includes the effect of these.
+pub(super) fn plan(
+    image: &Image,
+    standings: &[Standing],
+    planned: &[Transfer],
+    load_of: impl Fn(NodeId, PartitionKey) -> f64,
+) -> Vec<Transfer> {
+    let (internal, mobility) = (InternalTopics::of(image), Mobility::new(image));
+    let coordinators = internal.leaders(image);
+    let coordinated = |node| coordinators.get(&node).copied().unwrap_or(0);
+
+    let mut counts = Counts::new(image, standings, |node| image.led_count(node) - coordinated(node));
+    planned.iter().for_each(|transfer| counts.record(transfer.from, transfer.to));
+    let taken: BTreeSet<PartitionKey> = planned.iter().map(|transfer| transfer.key).collect();
+    let mut transfers = counts.even_out(image, |key| mobility.allows(key) && !taken.contains(&key), load_of);
+
+    let counts = Counts::new(image, standings, coordinated);
+    if counts.is_crowded() {
+        let is_free =
+            |(topic, index)| internal.contains(topic) && image.assigned_replicas(topic, index).is_none();
+        transfers.extend(counts.even_out(image, is_free, |_, _| 0.0));
+    }
+    transfers
+}
+
+/// How many partitions of one kind each broker leads. All vectors follow the order of `standings`.
+struct Counts {
+    standings: Vec<Standing>,
+    fair: Vec<f64>,
+    surplus: Vec<f64>,
+}
+
+impl Counts {
+    fn new(image: &Image, standings: &[Standing], count: impl Fn(NodeId) -> usize) -> Self {
+        let nodes = || standings.iter().map(|standing| standing.node);
+        let weight = |node| image.broker(node).map_or(0.0, |broker| f64::from(broker.weight()));
+        let per_weight = nodes().map(&count).sum::<usize>() as f64 / nodes().map(weight).sum::<f64>();
+        let fair: Vec<f64> = nodes().map(|node| per_weight * weight(node)).collect();
+        let surplus = nodes().zip(&fair).map(|(node, fair)| count(node) as f64 - fair).collect();
+        Self { standings: standings.to_vec(), fair, surplus }
+    }
+
+    fn record(&mut self, from: NodeId, to: NodeId) {
+        for (node, change) in [(from, -1.0), (to, 1.0)] {
+            if let Ok(at) = self.standings.binary_search_by_key(&node, |standing| standing.node) {
+                self.surplus[at] += change;
+            }
+        }
+    }
+
+    fn is_crowded(&self) -> bool {
+        self.fair.iter().zip(&self.surplus).any(|(fair, surplus)| fair + surplus > fair * CROWDED + 1.0)
+    }
+
+    /// Whether one partition less on `from` and one more on `to` is closer to both fair counts.
+    fn is_uneven(&self, from: usize, to: usize) -> bool {
+        self.surplus[from] - self.surplus[to] > 1.0 + 1e-6
+    }
+
+    fn even_out(
+        mut self,
+        image: &Image,
+        may_move: impl Fn(PartitionKey) -> bool,
+        load_of: impl Fn(NodeId, PartitionKey) -> f64,
+    ) -> Vec<Transfer> {
+        let (mut transfers, mut stocks) = (Vec::new(), BTreeMap::<usize, Stock>::new());
+        let mut order: Vec<usize> = (0..self.standings.len()).collect();
+        let mut satisfied = BTreeSet::new();
+        while transfers.len() < MOST_MOVES {
+            order.sort_by(|a, b| self.surplus[*a].total_cmp(&self.surplus[*b]).then(a.cmp(b)));
+            let Some(to) = order.iter().copied().find(|to| !satisfied.contains(to)) else { break };
+            let mut donors = order.iter().rev().copied().take_while(|from| self.is_uneven(*from, to));
+            let found = donors.find_map(|from| {
+                for at in [from, to] {
+                    let node = self.standings[at].node;
+                    stocks.entry(at).or_insert_with(|| Stock::of(image, node, &may_move, &load_of));
+                }
+                let choice =
+                    stocks[&from].choose(&stocks[&to], |load| self.keeps_load_even(from, to, load))?;
+                Some((from, choice))
+            });
+            let Some((from, choice)) = found else {
+                satisfied.insert(to);
+                continue;
+            };
+            let (key, load) = stocks.get_mut(&from).expect("it was chosen from").take(choice);
+            stocks.entry(to).and_modify(|stock| *stock.of_topic.entry(key.0).or_default() += 1);
+            let (from, to) = (self.standings[from].node, self.standings[to].node);
+            self.record(from, to);
+            shift(&mut self.standings, from, to, load);
+            transfers.push(Transfer { key, from, to, load, reason: MoveReason::Count });
+        }
+        transfers
+    }
+
+    fn keeps_load_even(&self, from: usize, to: usize, load: f64) -> bool {
+        let (donor, receiver) = (&self.standings[from], &self.standings[to]);
+        let is_negligible = donor.counted() - load >= donor.share - NEGLIGIBLE_LOAD / 2.0
+            && receiver.counted() + load <= receiver.share + NEGLIGIBLE_LOAD / 2.0;
+        load < 1.0 || is_negligible || improves(load, donor.ratio(), receiver.counted(), receiver.share)
+    }
+}
+
+/// The partitions that a broker can give away.
+struct Stock {
+    /// The lightest ones are last. Among equally light ones, those of the topics of which the broker leads the most are last.
+    partitions: Vec<(PartitionKey, f64)>,
+    of_topic: BTreeMap<TopicId, i64>,
+}
+
+impl Stock {
+    fn of(
+        image: &Image,
+        node: NodeId,
+        may_move: impl Fn(PartitionKey) -> bool,
+        load_of: impl Fn(NodeId, PartitionKey) -> f64,
+    ) -> Self {
+        let mut of_topic = BTreeMap::new();
+        let ranked = image.led_by(node).filter(|key| may_move(*key)).map(|key| {
+            let rank = of_topic.entry(key.0).or_default();
+            *rank += 1;
+            (key, load_of(node, key), *rank)
+        });
+        let mut ranked: Vec<(PartitionKey, f64, i64)> = ranked.collect();
+        let class = |load: f64| (load / LIGHT_LOAD).ceil() as u64;
+        ranked.sort_by_key(|(_, load, rank)| (Reverse(class(*load)), *rank));
+        Self { partitions: ranked.into_iter().map(|(key, load, _)| (key, load)).collect(), of_topic }
+    }
+
+    /// The position of a light partition of the topic that is spread worst between this broker and the receiver.
+    fn choose(&self, receiver: &Self, is_allowed: impl Fn(f64) -> bool) -> Option<usize> {
+        let led = |stock: &Self, topic| stock.of_topic.get(&topic).copied().unwrap_or(0);
+        let lightest = self.partitions.len().saturating_sub(CHOICES)..self.partitions.len();
+        lightest.filter(|at| is_allowed(self.partitions[*at].1)).max_by_key(|at| {
+            let (topic, _) = self.partitions[*at].0;
+            led(self, topic) - led(receiver, topic)
+        })
+    }
+
+    fn take(&mut self, at: usize) -> (PartitionKey, f64) {
+        let (key, load) = self.partitions.remove(at);
+        *self.of_topic.entry(key.0).or_default() -= 1;
+        (key, load)
+    }
+}

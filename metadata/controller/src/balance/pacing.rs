@@ -1,0 +1,203 @@
+//! When an uneven load is corrected.
+//!
+//! A *step* is an imbalance that every recent sample shows. It is corrected at once, but only a few times in a row, so that waves
+//! do not keep partitions moving. A *drift* is an imbalance of the long-term averages, and is corrected after it has lasted.
+
+use std::collections::BTreeMap;
+
+use aquifer_image::{Image, MAX_MOVES_PER_COMMAND};
+use aquifer_types::NodeId;
+
+use super::by_load;
+use super::loads::{Loads, Period, RECENT, SAMPLES};
+use super::round::{Cause, Round, Transfer};
+use super::shares::{Band, Side, Standing, imbalance, shift, standings};
+use crate::PartitionKey;
+use crate::status::MoveReason;
+
+/// The number of steps that are followed in a row.
+pub(super) const STEPS_IN_A_ROW: u32 = 3;
+
+/// After this time without a step, steps are followed again.
+const CALM_MS: u64 = 300_000;
+
+/// For this time after a step, one more round may correct a smaller imbalance. The load may still have been rising.
+const CORRECTION_MS: u64 = 60_000;
+
+/// How long the averages must be uneven.
+const DRIFT_MS: u64 = 60_000;
+
+/// How long a partition stays after a move for load. Only a step that cannot be corrected otherwise moves it sooner.
+const REST_MS: u64 = 300_000;
+
+/// The time between two attempts to plan while no plan is good enough.
+const REPLAN_MS: u64 = 4_000;
+
+/// By how much a plan must lower the [`imbalance`].
+const SMALLEST_GAIN: f64 = 0.05;
+
+/// A gain that is more than a rounding error.
+const MINUTE_GAIN: f64 = 0.01;
+
+/// A gain that noise does not explain.
+const LARGE_GAIN: f64 = 0.5;
+
+/// Why an imbalance was not corrected at the last attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// No permitted move would help.
+    NoPlan,
+    /// The load has changed too often.
+    Unsteady,
+}
+
+/// The memory of past rounds.
+#[derive(Debug, Default)]
+pub(super) struct Pacing {
+    /// The number of steps that were followed since the last calm period.
+    steps: u32,
+    /// When a step was last followed or refused.
+    last_step_ms: u64,
+    correct_until_ms: u64,
+    /// The brokers whose averages are out of balance, and since when.
+    drifting: BTreeMap<NodeId, (Side, u64)>,
+    replan_at_ms: u64,
+    /// When each resting partition was moved.
+    moved: BTreeMap<PartitionKey, u64>,
+    obstacle: Option<Obstacle>,
+}
+
+impl Pacing {
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        self.obstacle
+    }
+
+    /// The round that the load calls for now, if any. It is called once for each sample.
+    pub(super) fn due(&mut self, image: &Image, loads: &Loads, now_ms: u64) -> Option<Round> {
+        self.moved.retain(|_, at_ms| now_ms < *at_ms + REST_MS);
+        if now_ms >= self.last_step_ms + CALM_MS {
+            self.steps = 0;
+        }
+        let is_correction = now_ms < self.correct_until_ms;
+        let is_step =
+            is_step(image, loads, if is_correction { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY });
+        let averages = standings(image, loads, Period::Average);
+        let is_drift = self.is_drift(&averages, now_ms);
+        if !is_step && !is_drift {
+            self.obstacle = None;
+            return None;
+        }
+        if now_ms < self.replan_at_ms {
+            return None;
+        }
+
+        let mut obstacle = Obstacle::NoPlan;
+        if is_step && let Some(round) = self.for_step(image, loads) {
+            if is_correction || self.steps < STEPS_IN_A_ROW {
+                return Some(round);
+            }
+            (self.last_step_ms, obstacle) = (now_ms, Obstacle::Unsteady);
+        }
+        if is_drift && let Some(round) = self.for_drift(image, loads, averages) {
+            return Some(round);
+        }
+        (self.obstacle, self.replan_at_ms) = (Some(obstacle), now_ms + REPLAN_MS);
+        None
+    }
+
+    /// Records a round that the quorum has accepted.
+    pub(super) fn record(&mut self, round: &Round, now_ms: u64) {
+        let for_load = round.transfers.iter().filter(|transfer| transfer.reason == MoveReason::Load);
+        let is_partial = for_load.clone().count() >= MAX_MOVES_PER_COMMAND;
+        self.moved.extend(for_load.map(|transfer| (transfer.key, now_ms)));
+        (self.drifting, self.obstacle) = (BTreeMap::new(), None);
+        if round.cause == Cause::Step {
+            let is_correction = now_ms < self.correct_until_ms;
+            self.steps += u32::from(!is_correction);
+            self.correct_until_ms = if is_correction && !is_partial { 0 } else { now_ms + CORRECTION_MS };
+            self.last_step_ms = now_ms;
+        }
+    }
+
+    /// The best plan for the recent load, if it is worth its moves. It prefers partitions that are not resting.
+    pub(super) fn best_plan(&self, image: &Image, loads: &Loads, recent: &[Standing]) -> Vec<Transfer> {
+        let after = |plan: &[Transfer]| after(recent.to_vec(), plan, loads, Period::Recent);
+        let mut plan =
+            by_load::plan(image, loads, Period::Recent, recent, |key| !self.moved.contains_key(&key));
+        let outcome = after(&plan);
+        if !self.moved.is_empty() && outcome.iter().any(|it| it.outside(Band::TOLERATED).is_some()) {
+            let with_resting = by_load::plan(image, loads, Period::Recent, recent, |_| true);
+            if imbalance(&after(&with_resting)) <= imbalance(&outcome) - SMALLEST_GAIN {
+                plan = with_resting;
+            }
+        }
+        if gain(recent.to_vec(), &plan, loads, Period::Recent) >= SMALLEST_GAIN { plan } else { Vec::new() }
+    }
+
+    /// Whether the average of a broker has been out of balance, on the same side, for long enough.
+    fn is_drift(&mut self, averages: &[Standing], now_ms: u64) -> bool {
+        let drifting = averages.iter().filter_map(|standing| {
+            let side = standing.outside(Band::TOLERATED)?;
+            let earlier = self.drifting.get(&standing.node).filter(|(earlier, _)| *earlier == side);
+            Some((standing.node, earlier.copied().unwrap_or((side, now_ms))))
+        });
+        self.drifting = drifting.collect();
+        self.drifting.values().any(|(_, since_ms)| now_ms >= since_ms + DRIFT_MS)
+    }
+
+    /// A burst can distort the recent load, so the plan must have helped in each of the recent samples. While an imbalance cannot
+    /// be corrected, plans are tried again and again, and noise would sooner or later make one of them look good. A plan must then
+    /// have a large gain, or the averages must confirm it.
+    fn for_step(&self, image: &Image, loads: &Loads) -> Option<Round> {
+        let before = standings(image, loads, Period::Recent);
+        let transfers = Some(self.best_plan(image, loads, &before)).filter(|plan| !plan.is_empty())?;
+        let gain = |period| gain(standings(image, loads, period), &transfers, loads, period);
+        let is_significant = || {
+            let recent = gain(Period::Recent);
+            recent >= LARGE_GAIN || gain(Period::Average) >= recent / 2.0
+        };
+        let helps = (0..RECENT).all(|age| gain(Period::Sample(age)) > MINUTE_GAIN)
+            && (self.obstacle != Some(Obstacle::NoPlan) || is_significant());
+        helps.then_some(Round { cause: Cause::Step, transfers, before })
+    }
+
+    /// The averages remember load that has ended, so the plan must help with the recent load too.
+    fn for_drift(&self, image: &Image, loads: &Loads, before: Vec<Standing>) -> Option<Round> {
+        let is_rested = |key| !self.moved.contains_key(&key);
+        let transfers = by_load::plan(image, loads, Period::Average, &before, is_rested);
+        let recent = standings(image, loads, Period::Recent);
+        let helps = gain(before.clone(), &transfers, loads, Period::Average) >= SMALLEST_GAIN
+            && gain(recent, &transfers, loads, Period::Recent) > MINUTE_GAIN;
+        helps.then_some(Round { cause: Cause::Drift, transfers, before })
+    }
+}
+
+/// Whether a broker has been outside the band, on the same side, in every sample.
+fn is_step(image: &Image, loads: &Loads, band: Band) -> bool {
+    let sides = |age| standings(image, loads, Period::Sample(age)).into_iter().map(|it| it.outside(band));
+    let mut lasting: Vec<_> = sides(0).collect();
+    for age in 1..SAMPLES {
+        if lasting.iter().all(Option::is_none) {
+            return false;
+        }
+        lasting = lasting.into_iter().zip(sides(age)).map(|(new, old)| new.filter(|_| new == old)).collect();
+    }
+    lasting.iter().any(Option::is_some)
+}
+
+/// The standings of a period, if the partitions had been moved before it.
+pub(super) fn after(
+    mut standings: Vec<Standing>,
+    transfers: &[Transfer],
+    loads: &Loads,
+    period: Period,
+) -> Vec<Standing> {
+    for &Transfer { key, from, to, .. } in transfers {
+        shift(&mut standings, from, to, loads.partition(from, key, period));
+    }
+    standings
+}
+
+fn gain(standings: Vec<Standing>, transfers: &[Transfer], loads: &Loads, period: Period) -> f64 {
+    imbalance(&standings) - imbalance(&after(standings, transfers, loads, period))
+}
