@@ -33,6 +33,10 @@ LIBRARIES = ["java", "librdkafka", "franz-go", "sarama", "kafka-go", "kafkajs", 
 # By default kafka-go requests no acknowledgements, so it also runs with them.
 NAMES = sys.argv[4:] or [*LIBRARIES, "kafka-go-acks-all"]
 WITHOUT_ACKS = "kafka-go"
+# These drivers write one record at a time. Records that queue up in the driver would count as a pause.
+SYNCHRONOUS = ("sarama", "kafka-go", "kafkajs")
+# The limit on a client's unacknowledged or unread records, so that it can catch up on a busy machine.
+MAX_BACKLOG = 40
 BROKERS = 3
 RECORD_INTERVAL_S = 0.05
 # kafka-go refreshes its metadata within 6 s, so each move includes its switch to the new leader.
@@ -74,10 +78,12 @@ class Client:
         self.name = name
         library = name.removesuffix("-acks-all")
         self.release = newest_release(library)
+        self.max_pending = 1 if library in SYNCHRONOUS else MAX_BACKLOG
         # When the driver was given each record, and when it reported the outcome.
         self.requested: dict[int, float] = {}
         self.completed: dict[int, float] = {}
         self.failures: dict[int, str] = {}
+        self.input_records = 0
         # When the broker acknowledged each record of the input topic, and when the driver read it.
         self.available: dict[int, float] = {}
         self.read: list[tuple[int, float]] = []
@@ -99,31 +105,33 @@ class Client:
                 case ["assigned"]:
                     self.assignments.append(now)
 
-    def write(self, number: int) -> None:
-        self.requested[number] = time.monotonic()
-        self.process.stdin.write(f"{number}\n")
+    def step(self, feeder: Producer) -> None:
+        """Gives the client a record to write and a record to read, unless it is too far behind."""
+        if (number := len(self.requested)) - len(self.completed) < self.max_pending:
+            self.requested[number] = time.monotonic()
+            self.process.stdin.write(f"{number}\n")
+        number = self.input_records
+        if not self.read or number - self.read[-1][0] < MAX_BACKLOG:
+            feeder.produce(f"{self.name}-in", str(number), on_delivery=partial(self.fed, number))
+            self.input_records += 1
 
     def fed(self, number: int, error: KafkaError | None, _message: Message) -> None:
         if error is None:
             self.available[number] = time.monotonic()
 
-    def has_reached(self, number: int) -> bool:
+    def has_reached(self, written: int, read: int) -> bool:
         check(self.process.poll() is None, "the driver of", self.name, "has exited")
-        return number in self.completed and bool(self.read) and self.read[-1][0] >= number
+        return written in self.completed and self.read[-1][0] >= read
 
 
 def feed(clients: list[Client], stop: Event) -> None:
-    """Gives each client a record to write and a record to read, at a steady pace."""
     producer = Producer(
         {"bootstrap.servers": BOOTSTRAP, "enable.idempotence": True, "linger.ms": 0, "retry.backoff.ms": 10}
     )
-    number = 0
     while not stop.is_set():
         due = time.monotonic() + RECORD_INTERVAL_S
         for client in clients:
-            client.write(number)
-            producer.produce(f"{client.name}-in", str(number), on_delivery=partial(client.fed, number))
-        number += 1
+            client.step(producer)
         while (remaining := due - time.monotonic()) > 0:
             producer.poll(max(remaining, 0.001))
     producer.flush(CATCH_UP_LIMIT_S)
@@ -131,10 +139,10 @@ def feed(clients: list[Client], stop: Event) -> None:
 
 def catch_up(clients: list[Client]) -> None:
     """Waits until each client has written and read the records that it has been given so far."""
-    goals = {client: len(client.requested) - 1 for client in clients}
+    goals = {client: (len(client.requested) - 1, client.input_records - 1) for client in clients}
 
     def behind() -> list[str]:
-        return [client.name for client, goal in goals.items() if not client.has_reached(goal)]
+        return [client.name for client, goal in goals.items() if not client.has_reached(*goal)]
 
     until(lambda: not behind(), lambda: f"these clients make no progress: {behind()}")
 
@@ -198,7 +206,7 @@ def judge(client: Client, stored: list[int], moved_at: list[float]) -> list[str]
     """Prints the client's row of the table, and returns its problems."""
     read = [number for number, _ in client.read]
     # A consumer may start at the end of its topic.
-    unread = set(range(read[0], len(client.requested))) - set(read)
+    unread = set(range(read[0], client.input_records)) - set(read)
     late = overtaken(stored)
     counts = {
         "lost": len(client.completed.keys() - client.failures.keys() - set(stored)) + len(unread),
@@ -227,7 +235,7 @@ def run(admin: AdminClient, topics: list[str], clients: list[Client]) -> list[st
     feeder.start()
     until(lambda: all(client.read for client in clients), "all consumers read")
     catch_up(clients)
-    moved_at = []
+    moved_at: list[float] = []
     for number in range(1, MOVES + 1):
         # A record that is in flight when the move starts belongs to this move.
         moved_at.append(time.monotonic() - RECORD_INTERVAL_S)
@@ -236,7 +244,7 @@ def run(admin: AdminClient, topics: list[str], clients: list[Client]) -> list[st
         catch_up(clients)
     stop.set()
     feeder.join()
-    check(all(len(client.available) == len(client.requested) for client in clients), "the feeder failed")
+    check(all(len(client.available) == client.input_records for client in clients), "the feeder failed")
     catch_up(clients)
     stored = stored_records(clients)
     columns = ["client", "records", "median write pause, ms", "longest", "median read pause, ms", "longest"]
