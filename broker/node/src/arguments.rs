@@ -47,6 +47,11 @@ pub(crate) enum Command {
     /// These commands use the admin socket of a running node on this host, and can target any node of the cluster.
     #[command(subcommand)]
     Node(NodeCommand),
+    /// Show how the load is distributed over the brokers, and control automatic balancing.
+    ///
+    /// These commands use the admin socket of a running node on this host, which forwards them to the active controller.
+    #[command(subcommand)]
+    Balance(BalanceCommand),
     /// Run a node in the foreground.
     Serve(Serve),
     /// Validate a node's configuration without starting the node.
@@ -244,6 +249,45 @@ pub(crate) enum NodeCommand {
     /// Check whether a node can be stopped safely. Exits with 0 if it can, 3 with the reasons if it cannot, and 1 on an
     /// error.
     SafeToStop(NodeTarget),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BalanceCommand {
+    /// Show each broker's load, the recent moves, and why partitions are moving or are not.
+    ///
+    /// Exits with 3 if the metadata quorum is lost.
+    Status(BalanceArgs),
+    /// Show the moves that the balancer would make now if it did not wait, even during a pause. Moves nothing.
+    ///
+    /// Exits with 3 if the metadata quorum is lost.
+    Plan(BalanceArgs),
+    /// Stop automatic moves in the whole cluster until `resume`. Drains and takeovers still move partitions.
+    Pause(BalanceArgs),
+    /// Resume automatic moves after `pause`.
+    Resume(BalanceArgs),
+    /// Remove the manual replica assignment of partitions, so that the balancer may move them.
+    Unpin(Unpin),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BalanceArgs {
+    /// Output format.
+    #[arg(long, value_enum, default_value = "text")]
+    pub(crate) format: OutputFormat,
+    #[command(flatten)]
+    pub(crate) admin: AdminSocketArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Unpin {
+    /// The topic's name.
+    #[arg(value_parser = crate::balance::topic_name)]
+    pub(crate) topic: String,
+    /// Partition to unpin. May be repeated, or be a comma-separated list. Default: all partitions of the topic.
+    #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) partitions: Vec<i32>,
+    #[command(flatten)]
+    pub(crate) common: BalanceArgs,
 }
 
 #[derive(Debug, Args)]

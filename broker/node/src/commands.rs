@@ -10,7 +10,7 @@ use clap::CommandFactory as _;
 
 use crate::arguments::{Certs, Cli, Command, StoreCommand};
 use crate::certs::{self, HostKeystore};
-use crate::{access_commands, bundle, doctor, manual, node_commands, probe, quickstart, serve};
+use crate::{access_commands, balance, bundle, doctor, manual, node_commands, probe, quickstart, serve};
 
 /// Runs a subcommand to its end; what the process exits with.
 pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
@@ -37,6 +37,7 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         }
         Command::Access(command) => return access_commands::run(&command),
         Command::Node(command) => return node_commands::run(&command),
+        Command::Balance(command) => return balance::run(&command),
         Command::Recover(recover) => return node_commands::recover(&recover),
         Command::Cluster(arguments) => return ask(cluster::run(&arguments)),
         Command::Topic(arguments) => ask(topic::run(&arguments)),

@@ -5,6 +5,7 @@
 
 mod access_commands;
 mod arguments;
+mod balance;
 mod bundle;
 mod certs;
 mod commands;

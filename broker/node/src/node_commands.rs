@@ -26,7 +26,7 @@ use crate::installed;
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
 /// What `safe-to-stop` exits with when the answer is no, `recover` while something is waited for, and `status` without a quorum; 1 is an error.
-const NOT_NOW: u8 = 3;
+pub(crate) const NOT_NOW: u8 = 3;
 /// Pause between two looks at a node that is waited for.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
@@ -214,7 +214,10 @@ fn described(report: &NodeReport) -> String {
     };
     let not_ready = report.not_ready.as_ref().map(|reason| format!("not ready: {reason}"));
     let spool = report.spool.filter(|spool| spool.store_away_s.is_some() || report.backlog.is_some());
-    let lines = [Some(first), not_ready, report.backlog.map(backlog_text), spool.map(spool_text)];
+    let degraded = report.degraded.map(|symptom| {
+        format!("degraded ({symptom}): check its host, and compare it with the other brokers in `aquifer balance status`")
+    });
+    let lines = [Some(first), not_ready, degraded, report.backlog.map(backlog_text), spool.map(spool_text)];
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
@@ -277,6 +280,7 @@ fn progress(text: &str) {
 
 #[cfg(test)]
 mod tests {
+    use aquifer_daemon::admin::Symptom;
     use aquifer_types::NodeId;
 
     use super::*;
@@ -291,6 +295,7 @@ mod tests {
             leads,
             moving: leads,
             left,
+            degraded: None,
             backlog: None,
             spool: None,
             not_ready: None,
@@ -308,6 +313,13 @@ mod tests {
             described(&stale),
             "no majority\nstale, as last recorded: node 2: in service, leads 1 partition"
         );
+    }
+
+    #[test]
+    fn the_status_names_the_symptom_of_a_degraded_broker() {
+        let degraded =
+            NodeReport { degraded: Some(Symptom::Stalls), ..report(State::InService, 0, true, &[]) };
+        assert!(described(&degraded).contains("\ndegraded (stalls): "), "{}", described(&degraded));
     }
 
     #[test]

@@ -34,6 +34,9 @@ tests:
       - {series: 'aquifer_store_ticket_end_timestamp_seconds{job="aquifer", instance="n1"}', values: 9e9x120}
       - {series: 'aquifer_group_lag_records{job="aquifer", instance="n1", group="steady", topic="t"}', values: 50000x120}
       - {series: 'aquifer_group_lag_records{job="aquifer", instance="n1", group="small", topic="t"}', values: 0+10x120}
+      - {series: 'aquifer_balance_paused{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_balance_load_ratio{job="aquifer", instance="n1", broker="1"}', values: 2x20 1.1x100}
+      - {series: 'aquifer_balance_load_bytes_per_second{job="aquifer", instance="n1", broker="1"}', values: 9e7x120}
       - {series: 'process_open_fds{job="aquifer", instance="n1"}', values: 100x120}
       - {series: 'process_max_fds{job="aquifer", instance="n1"}', values: 1000x120}
       - {series: 'aquifer_server_unsupported_requests_total{job="aquifer", instance="n1"}', values: 0x120}
@@ -77,6 +80,23 @@ tests:
         exp_samples:
           - {labels: '{alertname="AquiferQuorumMajorityLost"}', value: 1}
 
+  - name: a pause is forgotten in a cluster with little, uneven traffic
+    interval: 1m
+    input_series:
+      - {series: 'aquifer_ready{job="aquifer", instance="n1"}', values: 1x300}
+      - {series: 'aquifer_quorum_leader{job="aquifer", instance="n1"}', values: 1x300}
+      - {series: 'aquifer_balance_paused{job="aquifer", instance="n1"}', values: 1x300}
+      - {series: 'aquifer_balance_load_ratio{job="aquifer", instance="n1", broker="1"}', values: 3x300}
+      - {series: 'aquifer_balance_load_bytes_per_second{job="aquifer", instance="n1", broker="1"}', values: 5e4x300}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 3h
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 5h
+        exp_samples:
+          - {labels: '{alertname="AquiferBalancingPaused"}', value: 1}
+
   - name: each alert fires
     interval: 1m
     input_series:
@@ -106,6 +126,9 @@ tests:
       - {series: 'aquifer_certificate_end_timestamp_seconds{job="aquifer", instance="n1", listener="SSL"}', values: 86400x120}
       - {series: 'aquifer_store_ticket_end_timestamp_seconds{job="aquifer", instance="n1"}', values: 5000x120}
       - {series: 'aquifer_group_lag_records{job="aquifer", instance="n1", group="slow", topic="t"}', values: 9000+500x120}
+      - {series: 'aquifer_broker_degraded{job="aquifer", instance="n1", broker="2", symptom="slow-disk"}', values: 1x120}
+      - {series: 'aquifer_balance_load_ratio{job="aquifer", instance="n1", broker="1"}', values: 2x120}
+      - {series: 'aquifer_balance_load_bytes_per_second{job="aquifer", instance="n1", broker="1"}', values: 9e7x120}
       - {series: 'process_open_fds{job="aquifer", instance="n1"}', values: 900x120}
       - {series: 'process_max_fds{job="aquifer", instance="n1"}', values: 1000x120}
       - {series: 'aquifer_server_unsupported_requests_total{job="aquifer", instance="n1"}', values: 0+1x120}
@@ -138,6 +161,8 @@ tests:
           - {labels: '{alertname="AquiferMetadataLarge"}', value: 1}
           - {labels: '{alertname="AquiferCertificateEnds"}', value: 1}
           - {labels: '{alertname="AquiferTicketEnds"}', value: 1}
+          - {labels: '{alertname="AquiferBrokerDegraded"}', value: 1}
+          - {labels: '{alertname="AquiferLoadUneven"}', value: 1}
           - {labels: '{alertname="AquiferGroupFallsBehind"}', value: 1}
           - {labels: '{alertname="AquiferFilesRunOut"}', value: 1}
           - {labels: '{alertname="AquiferOldClients"}', value: 1}

@@ -188,6 +188,32 @@ groups:
           summary: "The Kerberos ticket that {{ $labels.instance }} uses for HDFS expires in {{ $value | humanizeDuration }}."
           action: "Renew the ticket with kinit, or set store.hdfs.keytab."
 
+      - alert: AquiferBrokerDegraded
+        expr: max by (job, broker, symptom) (aquifer_broker_degraded) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.broker }} is much slower than the other brokers, and is marked as degraded ({{ $labels.symptom }})."
+          action: "Check the WAL disk, the CPU and the memory of its host. `aquifer balance status` compares it with the other brokers."
+
+      - alert: AquiferLoadUneven
+        expr: >-
+          max by (job, broker) (aquifer_balance_load_ratio) > 1.5
+          and max by (job, broker) (aquifer_balance_load_bytes_per_second) > 1e7
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Broker {{ $labels.broker }} carries {{ $value | printf "%.1f" }} times its share of the load.'
+          action: "`aquifer balance status` explains why no move corrects the imbalance."
+
+      - alert: AquiferBalancingPaused
+        expr: max by (job) (aquifer_balance_paused) > 0
+        for: 4h
+        labels: {severity: info}
+        annotations:
+          summary: "Balancing has been paused for more than 4 hours. Uneven load is not corrected, and a degraded broker is not emptied."
+          action: "Run `aquifer balance resume` if the pause is no longer needed."
+
       - alert: AquiferGroupFallsBehind
         expr: >-
           max by (job, group, topic) (aquifer_group_lag_records) > 10000

@@ -12,6 +12,8 @@ const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
 const NODES: u16 = 3;
 const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
+/// Part of the advice in the error of a command that needs a higher level.
+const RAISE: &str = "upgrade --feature aquifer.version=";
 /// The newest `aquifer.version` that the released binary supports.
 const RELEASED_LEVEL: u16 = 5;
 
@@ -142,6 +144,9 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     clients.expect("going", LIMIT).await;
 
     replace(&mut cluster, 1, &new, &mut clients).await;
+    // Either release may be the active controller now.
+    let (code, said) = cluster.admin_command(1, &["balance", "pause"]).await;
+    assert!(code == 1 && (said.contains("runs an older release") || said.contains(RAISE)), "{said}");
     replace(&mut cluster, 2, &new, &mut clients).await;
     // One goes back, and forward again.
     replace(&mut cluster, 2, &old, &mut clients).await;
@@ -155,6 +160,8 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     let said = tools.run(FEATURES, &raise).await.failed();
     assert!(said.contains(&format!("Broker 3 only supports versions 1 to {RELEASED_LEVEL}")), "{said}");
     replace(&mut cluster, 3, &new, &mut clients).await;
+    let (code, said) = cluster.admin_command(1, &["balance", "pause"]).await;
+    assert!(code == 1 && said.contains(RAISE), "{said}");
     tools.run(FEATURES, &[&raise[..], &["--dry-run"]].concat()).await.ok();
     assert_eq!(levels(&mut tools, &first).await.0, RELEASED_LEVEL, "a dry run changes nothing");
     assert_eq!(manifests(&cluster).await, 0, "the released binary cannot read manifests");

@@ -188,8 +188,16 @@ impl Cluster {
     /// # Panics
     /// If the binary cannot be run.
     pub async fn node_command(&self, via: u16, words: &[&str]) -> (i32, String) {
+        self.admin_command(via, &[&["node"], words].concat()).await
+    }
+
+    /// Runs a command of `aquifer` that uses the admin socket of node `via`, and returns its exit code and its output.
+    ///
+    /// # Panics
+    /// If the command cannot be run.
+    pub async fn admin_command(&self, via: u16, words: &[&str]) -> (i32, String) {
         let mut command = tokio::process::Command::new(artifacts::aquifer());
-        command.arg("node").args(words);
+        command.args(words);
         command.arg("--set").arg(format!("metadata.dir={}", self.directory(via).join("metadata").display()));
         let output = command.output().await.expect("the binary runs");
         let said =

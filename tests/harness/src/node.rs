@@ -158,7 +158,9 @@ impl Node {
         ]
     }
 
-    fn properties(&self) -> PathBuf {
+    /// The path of its configuration file.
+    #[must_use]
+    pub fn properties(&self) -> PathBuf {
         self.dir.join("node.properties")
     }
 

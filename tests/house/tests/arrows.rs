@@ -91,7 +91,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("kafka-client", &["sasl", "guard", "options", "properties", "record", "runtime", "tls", "types"]),
-    ("console", &["kafka-client", "options", "runtime"]),
+    ("console", &["controller", "kafka-client", "options", "runtime", "types"]),
     ("cli", &["sasl", "kafka-client", "options", "record", "runtime", "tls", "types"]),
     (
         "lifecycle",

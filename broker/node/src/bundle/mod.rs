@@ -147,8 +147,13 @@ async fn of_node(archive: &mut Archive, client: &AdminClient, node: &str) -> io:
     };
     archive.add("node/metrics.txt", state["metrics"].as_str().unwrap_or_default())?;
     archive.add("node/ready.txt", state["not_ready"].as_str().unwrap_or("ready"))?;
-    for (name, path) in [("status", ""), ("safe-to-stop", "/safe-to-stop"), ("recovery", "/recovery")] {
-        let response: Result<Value, _> = client.ask(Method::GET, &format!("/v1/nodes/{node}{path}")).await;
+    for (name, path) in [
+        ("status", format!("/v1/nodes/{node}")),
+        ("safe-to-stop", format!("/v1/nodes/{node}/safe-to-stop")),
+        ("recovery", format!("/v1/nodes/{node}/recovery")),
+        ("balance", "/v1/balance".to_owned()),
+    ] {
+        let response: Result<Value, _> = client.ask(Method::GET, &path).await;
         let text = response.map_or_else(|error| error.to_string(), |response| format!("{response:#}"));
         archive.add(&format!("node/{name}.json"), &text)?;
     }

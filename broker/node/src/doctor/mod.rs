@@ -230,6 +230,11 @@ async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
         Ok(NodeReport { live: true, not_ready: Some(reason), .. }) => {
             findings.notice("node", format!("running, but not ready: {reason}"));
         }
+        Ok(NodeReport { live: true, degraded: Some(symptom), .. }) => findings.problem(
+            "node",
+            format!("running, but degraded ({symptom})"),
+            "check this host's WAL disk, CPU and memory; `aquifer balance status` compares it with the other brokers",
+        ),
         Ok(report) if report.live => findings.fine("node", format!("running, {}", report.state)),
         Ok(report) => findings.warn(
             "node",

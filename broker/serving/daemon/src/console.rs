@@ -8,6 +8,7 @@ use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_console::{
     AccessMode, Console, History, Host, Lags, NodeChange, NodeReport, Point, SAMPLE_EVERY, shown,
 };
+use aquifer_controller::BalanceStatus;
 use aquifer_heartbeat::Port;
 use aquifer_image::{Endpoint, SecurityProtocol};
 use aquifer_kafka_client::{ClientConfig, ClientOptions};
@@ -24,7 +25,7 @@ use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};
 use tracing::warn;
 
-use crate::admin::{Action, Answer, NodeOperations, Request, State};
+use crate::admin::{Action, Answer, NodeOperations, Queried, Request, State};
 use crate::health::NodeHealth;
 
 /// A node's numbers over time, for the console of another one. Questions are empty: a release that does not know the channel takes
@@ -45,6 +46,8 @@ pub(crate) const LAGS: Channel = Channel { id: 26, name: "console-lags", ..HISTO
 const QUERY_LIMIT: Duration = Duration::from_secs(3);
 /// How long one of the console's calls may take with all that is tried again.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
+/// The most load values that the chart of the balance page needs, counted over all brokers.
+const MAX_CHART_LOADS: usize = 15_000;
 /// Mechanisms with a name and a password, in the order in which they are tried.
 const PASSWORDS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 /// The console among the audit log's listeners.
@@ -113,6 +116,34 @@ impl ConsoleHost {
     async fn ask(&self, node: u32, action: Action) -> Result<Answer, String> {
         self.links()?.0.ask(Request { node: NodeId(node), action }).await
     }
+
+    /// Runs a change as a task of its own: a browser that disconnects ends neither the change nor its audit event.
+    async fn audited(
+        &self,
+        actor: Actor,
+        action: &'static str,
+        resource: String,
+        change: impl Future<Output = Result<(), String>> + Send + 'static,
+    ) -> Result<(), String> {
+        let (audit, (done, result)) = (self.audit.clone(), oneshot::channel());
+        self.links()?.2.spawn("console change", OnEnd::Continue, async move {
+            let result = change.await;
+            audit.record(|| Event {
+                kind: Kind::Change,
+                actor,
+                action: action.to_owned(),
+                resource,
+                details: String::new(),
+                error: result.clone().err(),
+            });
+            // The request may have ended.
+            let _ = done.send(result);
+            Ok::<_, Infallible>(())
+        });
+        result
+            .await
+            .unwrap_or_else(|_| Err("the change failed; see the node's log for the reason".to_owned()))
+    }
 }
 
 /// What another node knows of a group's lag; nothing if it does not answer.
@@ -159,6 +190,7 @@ impl Host for ConsoleHost {
             leads: report.leads,
             moving: report.moving,
             left: report.left,
+            degraded: report.degraded.map(|symptom| symptom.to_string()),
         })
     }
 
@@ -174,28 +206,26 @@ impl Host for ConsoleHost {
             NodeChange::Drain => (Action::Drain, "drain"),
             NodeChange::Resume => (Action::Resume, "resume"),
         };
-        let (operations, _, tasks) = self.links()?;
-        let operations = operations.clone();
-        let (audit, actor) = (self.audit.clone(), actor(user, address));
-        let (done, result) = oneshot::channel();
-        // A browser that goes away ends its request, but neither the change nor its line in the audit log.
-        tasks.spawn("console change", OnEnd::Continue, async move {
-            let result = operations.ask(Request { node: NodeId(node), action }).await.map(drop);
-            audit.record(|| Event {
-                kind: Kind::Change,
-                actor,
-                action: name.to_owned(),
-                resource: format!("node:{node}"),
-                details: String::new(),
-                error: result.clone().err(),
-            });
-            // Nobody may wait any more.
-            let _ = done.send(result);
-            Ok::<_, Infallible>(())
-        });
-        result
-            .await
-            .unwrap_or_else(|_| Err("the change failed; see the node's log for the reason".to_owned()))
+        let operations = self.links()?.0.clone();
+        let change = async move { operations.ask(Request { node: NodeId(node), action }).await.map(drop) };
+        self.audited(actor(user, address), name, format!("node:{node}"), change).await
+    }
+
+    async fn balance(&self) -> Result<BalanceStatus, String> {
+        let status = timeout(QUERY_LIMIT, self.links()?.0.balance.status(MAX_CHART_LOADS)).await;
+        match status.map_err(|_| format!("the controllers did not respond within {QUERY_LIMIT:?}"))?? {
+            Queried::Current(status) => Ok(status),
+            Queried::Unavailable { .. } => {
+                Err("no partition can move while the metadata quorum is lost".to_owned())
+            }
+        }
+    }
+
+    async fn pause_balancing(&self, paused: bool, user: &str, address: &str) -> Result<(), String> {
+        let balance = self.links()?.0.balance.clone();
+        let change = async move { balance.set_paused(paused).await.map(drop) };
+        let action = if paused { "pause" } else { "resume" };
+        self.audited(actor(user, address), action, "balance".to_owned(), change).await
     }
 
     async fn history(&self, node: u32, since_ms: i64) -> Result<Vec<Point>, String> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aquifer_console::Counters;
 use aquifer_groups::Groups;
+use aquifer_image::Image;
 use aquifer_kafka_client::spool_concerns;
 use aquifer_partition::Partitions;
 use aquifer_quorum::{Quorum, Role};
@@ -73,11 +74,14 @@ impl NodeHealth {
         concerns.into_iter().chain(streams.store_mismatch()).collect()
     }
 
+    /// The metadata, if this node is a broker and has started.
+    pub(crate) fn image(&self) -> Option<Arc<Image>> {
+        Some(self.layers.get()?.page.broker.as_ref()?.metadata.image())
+    }
+
     /// The other brokers that serve.
     pub(crate) fn other_brokers(&self) -> Vec<NodeId> {
-        let metadata = self.layers.get().and_then(|health| Some(&health.page.broker.as_ref()?.metadata));
-        metadata.map_or_else(Vec::new, |metadata| {
-            let image = metadata.image();
+        self.image().map_or_else(Vec::new, |image| {
             image.brokers().filter(|broker| broker.serves()).map(|broker| broker.node).collect()
         })
     }

@@ -94,10 +94,15 @@ impl Node {
             Source::Remote(_) => None,
         };
         let ClusterSettings { session, rebalance, .. } = settings.cluster;
-        let _balancer = (port.as_ref().zip(quorum.as_ref()))
+        let balancer = (port.as_ref().zip(quorum.as_ref()))
             .map(|(port, member)| quorum::start_controller(port, member, session, rebalance, deciding));
         let (takeovers, takeover_watch) = watch::channel(None);
-        let open = OpenLayers { audit: audit.clone(), health: Some(health.clone()), ..OpenLayers::default() };
+        let open = OpenLayers {
+            audit: audit.clone(),
+            health: Some(health.clone()),
+            balancer: balancer.clone(),
+            ..OpenLayers::default()
+        };
         let (dir, copies) = (&settings.metadata_dir, settings.min_copies);
         let check = SelfCheck::new(node, source.clone(), &health, open.store.clone());
         let operations =
@@ -121,7 +126,14 @@ impl Node {
         let lags = scraped.map(|broker| lag_monitor(broker, port).start(serving));
         let options = settings.http.metrics.clone();
         health.complete(StartedLayers {
-            page: Arc::new(Page { broker: measured, quorum: quorum.clone(), certificates, lags, options }),
+            page: Arc::new(Page {
+                broker: measured,
+                quorum: quorum.clone(),
+                balancer,
+                certificates,
+                lags,
+                options,
+            }),
             broker: broker.as_ref().map(|broker| BrokerHealth {
                 partitions: broker.partitions.clone(),
                 groups: broker.groups.clone(),

@@ -36,8 +36,9 @@ pub(crate) async fn open(
     }
     let bound = transport.local_address()?;
     let (host, port) = internal.advertised.clone().unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
-    let channels: Vec<_> =
-        quorum::channels().chain([admin::ADMIN, HISTORY, LAGS, lag::ENDS, FORWARDING]).collect();
+    let channels: Vec<_> = quorum::channels()
+        .chain([admin::ADMIN, admin::BALANCE, HISTORY, LAGS, lag::ENDS, FORWARDING])
+        .collect();
     let peers = Peers::new(node, instance(incarnation), &channels, Arc::new(transport), tasks);
     let listener = Listener::start(&peers);
     let security = match internal.security {

@@ -96,7 +96,13 @@ impl SelfCheck {
         };
         let ((quorum_lost, not_ready), probe) = tokio::join!(node, self.store.probe(CHECK_LIMIT));
         let spool = self.health.upgrade().map(|health| health.concerns()).unwrap_or_default();
+        let image = self.health.upgrade().and_then(|health| health.image());
+        let degraded = image.iter().flat_map(|image| image.degraded_brokers());
         HealthReport {
+            degraded: degraded
+                .map(|(node, symptom)| (node.get().cast_signed(), symptom.to_string()))
+                .collect(),
+            balancing_paused: image.as_ref().is_some_and(|image| image.is_balancing_paused()),
             quorum_lost,
             not_ready,
             store: probe.err().into_iter().chain(spool).collect(),

@@ -89,6 +89,9 @@ struct NodeStatus {
     /// How it is on its way out of service, as in `drained`.
     #[serde(skip_serializing_if = "Option::is_none")]
     leaving: Option<&'static str>,
+    /// The symptom for which it is marked as degraded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    degraded: Option<String>,
     leads: usize,
     /// Its part in the metadata quorum: leader, voter, or none.
     quorum: Option<&'static str>,
@@ -243,8 +246,21 @@ impl From<NodeOverview> for NodeStatus {
         let report = node.health.report();
         let version = report.and_then(|report| report.version.clone());
         let commit = report.and_then(|report| report.commit.clone());
-        let NodeOverview { id, address, rack, serves, leaving, leads, quorum, lags, .. } = node;
-        Self { node: id, address, rack, serves, leaving, leads, quorum, lags, health, version, commit }
+        let NodeOverview { id, address, rack, serves, leaving, degraded, leads, quorum, lags, .. } = node;
+        Self {
+            node: id,
+            address,
+            rack,
+            serves,
+            leaving,
+            degraded,
+            leads,
+            quorum,
+            lags,
+            health,
+            version,
+            commit,
+        }
     }
 }
 
@@ -257,6 +273,7 @@ impl NodeStatus {
             _ if !self.serves => "down",
             _ if stale => "unknown",
             Some(how) => how,
+            None if self.degraded.is_some() => "degraded",
             None if self.address.is_none() => "controller",
             None => "in service",
         }

@@ -24,6 +24,7 @@ pub mod user;
 
 pub use http::HttpClient;
 pub use output::{Outcome, OutputFormat, report, show};
+pub use table::{Table, cell};
 pub use text_input::without_bom;
 
 /// The address that commands connect to, and that a quickstart listens on, by default.

@@ -8,17 +8,26 @@ const MAX_CELL_BYTES: usize = 2048;
 const MAX_COLUMN_WIDTH: usize = 256;
 
 /// Rows under headings, for people. Columns of numbers are aligned to the right.
-pub(crate) struct Table<const N: usize> {
+pub struct Table<const N: usize> {
     heads: [&'static str; N],
     rows: Vec<[String; N]>,
+    has_units: bool,
 }
 
 impl<const N: usize> Table<N> {
-    pub(crate) fn new(heads: [&'static str; N]) -> Self {
-        Self { heads, rows: Vec::new() }
+    /// An empty table with these headings.
+    pub fn new(heads: [&'static str; N]) -> Self {
+        Self { heads, rows: Vec::new(), has_units: false }
     }
 
-    pub(crate) fn row(&mut self, cells: [String; N]) {
+    /// Also treats a cell as a number if its first word is one, as in `2 ms`.
+    #[must_use]
+    pub fn with_units(self) -> Self {
+        Self { has_units: true, ..self }
+    }
+
+    /// Appends a row.
+    pub fn row(&mut self, cells: [String; N]) {
         self.rows.push(cells.map(|cell| single_line(cell, MAX_CELL_BYTES)));
     }
 
@@ -31,14 +40,17 @@ impl<const N: usize> Table<N> {
 pub(crate) const NONE: &str = "-";
 
 /// The text of a value that may be absent.
-pub(crate) fn cell(value: Option<impl ToString>) -> String {
+pub fn cell(value: Option<impl ToString>) -> String {
     value.map_or_else(|| NONE.to_owned(), |value| value.to_string())
 }
 
 impl<const N: usize> fmt::Display for Table<N> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let letters = |text: &str| text.chars().count();
-        let is_number = |text: &String| text == NONE || text.parse::<f64>().is_ok();
+        let is_number = |text: &str| {
+            let number = text.split_once(' ').filter(|_| self.has_units).map_or(text, |(first, _)| first);
+            number == NONE || number.parse::<f64>().is_ok()
+        };
         let widths: [usize; N] = std::array::from_fn(|column| {
             let cells = self.rows.iter().map(|row| letters(&row[column]));
             cells

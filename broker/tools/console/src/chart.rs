@@ -12,9 +12,12 @@ const HEIGHT: f64 = 200.0;
 /// A line has a gap where nothing is known for so many times as long as the next value holds.
 const GAP: i64 = 2;
 
+/// The number of line colors in the style sheet.
+pub(crate) const COLORS: usize = 8;
+
 /// A value over time.
 pub(crate) struct Line {
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     /// When each begins and ends, in milliseconds since 1970, and what it is; oldest first.
     pub(crate) values: Vec<(i64, i64, Option<f64>)>,
 }
@@ -29,7 +32,17 @@ pub(crate) struct Chart {
 }
 
 impl Chart {
+    /// Draws the lines, and fills the area below the first line.
     pub(crate) fn draw(&self) -> Markup {
+        self.figure(true)
+    }
+
+    /// Draws lines that are equally important.
+    pub(crate) fn draw_unfilled(&self) -> Markup {
+        self.figure(false)
+    }
+
+    fn figure(&self, fills_first: bool) -> Markup {
         let values = self.lines.iter().flat_map(|line| &line.values).filter_map(|(.., value)| *value);
         let most = scale(self.unit, values);
         let (from, to) = self.time;
@@ -47,7 +60,7 @@ impl Chart {
                     svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) preserveAspectRatio="none" role="img" aria-label=(self.summary()) {
                         @for (line, number) in self.lines.iter().zip(1..) {
                             @let runs = self.runs(line, most);
-                            @if number == 1 { path.area d=(area(&runs)) {} }
+                            @if fills_first && number == 1 { path.area d=(area(&runs)) {} }
                             path class={ "line line-" (number) } d=(path(&runs)) data-name=(line.name) {}
                         }
                     }
@@ -150,7 +163,7 @@ mod tests {
         let values =
             [(0, Some(1.0)), (10, Some(2.0)), (20, None), (30, Some(1.0)), (40, Some(0.0)), (90, Some(2.0))];
         let values = values.map(|(at, value)| (at - 10, at, value));
-        let line = Line { name: "a", values: values.to_vec() };
+        let line = Line { name: "a".to_owned(), values: values.to_vec() };
         let chart = Chart { title: "t", unit: Unit::PerSecond, lines: vec![line], time: (0, 100) };
         let runs = chart.runs(&chart.lines[0], 2.0);
         assert_eq!(
@@ -164,7 +177,7 @@ mod tests {
     #[test]
     fn a_line_goes_on_where_some_values_hold_longer_than_others() {
         let values = vec![(0, 60, Some(1.0)), (60, 120, Some(1.0)), (120, 130, Some(1.0))];
-        let lines = vec![Line { name: "a", values }];
+        let lines = vec![Line { name: "a".to_owned(), values }];
         let chart = Chart { title: "t", unit: Unit::PerSecond, lines, time: (0, 200) };
         assert_eq!(path(&chart.runs(&chart.lines[0], 1.0)), "M0.0 0.0L300.0 0.0L600.0 0.0L650.0 0.0");
     }

@@ -1,3 +1,4 @@
+use aquifer_controller::BalanceStatus;
 use async_trait::async_trait;
 
 use crate::history::Point;
@@ -25,6 +26,12 @@ pub trait Host: Send + Sync + 'static {
 
     /// Takes a node out of service or back, for `user`, who asks from `address`.
     async fn change(&self, node: u32, change: NodeChange, user: &str, address: &str) -> Result<(), String>;
+
+    /// The status of the active controller's balancer. It names topics regardless of any user's permissions.
+    async fn balance(&self) -> Result<BalanceStatus, String>;
+
+    /// Pauses or resumes balancing for `user`, whose browser is at `address`.
+    async fn pause_balancing(&self, paused: bool, user: &str, address: &str) -> Result<(), String>;
 
     /// The numbers of a node since `since_ms`, in milliseconds since 1970.
     async fn history(&self, node: u32, since_ms: i64) -> Result<Vec<Point>, String>;
@@ -58,4 +65,6 @@ pub struct NodeReport {
     pub moving: usize,
     /// What a decommission waits for, a sentence each.
     pub left: Vec<String>,
+    /// The symptom for which it is marked as degraded.
+    pub degraded: Option<String>,
 }

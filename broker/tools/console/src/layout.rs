@@ -10,15 +10,17 @@ use crate::format::count;
 pub(crate) enum Section {
     Overview,
     Nodes,
+    Balance,
     Topics,
     Groups,
     Performance,
     Nowhere,
 }
 
-const SECTIONS: [(Section, &str, &str); 5] = [
+const SECTIONS: [(Section, &str, &str); 6] = [
     (Section::Overview, "", "Overview"),
     (Section::Nodes, "nodes", "Nodes"),
+    (Section::Balance, "balance", "Balance"),
     (Section::Topics, "topics", "Topics"),
     (Section::Groups, "groups", "Groups"),
     (Section::Performance, "performance", "Performance"),

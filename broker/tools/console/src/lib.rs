@@ -3,7 +3,7 @@
 //! ```text
 //!   browser ── GET, POST ──> Console ──┬── Sessions: signed-in users and their expiry
 //!                                      ├── pages ── kafka-client ──> brokers, which enforce ACLs and quotas
-//!                                      └── Host ──> the local node: draining, readiness, metrics history
+//!                                      └── Host ──> the local node: draining, balancing, readiness, metrics history
 //! ```
 //!
 //! Pages are rendered on the server; the script only refreshes them. The templates escape all data from the cluster.

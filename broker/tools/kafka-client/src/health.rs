@@ -27,6 +27,10 @@ pub struct HealthReport {
     pub not_ready: Option<String>,
     /// Problems with the object store and the spool, one sentence each.
     pub store: Vec<String>,
+    /// All brokers of the cluster that are marked as degraded, by node id, each with its symptom.
+    pub degraded: BTreeMap<i32, String>,
+    /// Whether an operator has paused balancing.
+    pub balancing_paused: bool,
     /// The version of the broker's binary. Releases before 0.3.0 do not report it.
     pub version: Option<String>,
     /// The commit that the broker's binary was built from. Releases before 0.3.0 do not report it.

@@ -3,6 +3,7 @@
 //! ```text
 //!   aquifer node … ──> admin.sock ──> Router ──> Relay ──ADMIN──> NodeAdmin, on the active controller
 //!                      (mode 0600)                  (any node)     image, quorum ──> propose
+//!                                        └─────> BalanceOperations ──BALANCE──> BalanceAdmin, on the active controller
 //! ```
 //!
 //! Operations that change the cluster are served here and not on the HTTP port. Any node accepts requests about any other node, and
@@ -10,6 +11,8 @@
 
 mod access;
 mod access_audit;
+mod balance;
+mod balance_relay;
 mod client;
 mod nodes;
 mod recovery;
@@ -24,7 +27,12 @@ use std::sync::Arc;
 
 use aquifer_audit::Audit;
 use aquifer_client::Source;
+pub use aquifer_controller::{
+    BalancePlan, BalanceStatus, BrokerLoad, Move, MoveSubject, PartitionLoad, RecentMove,
+};
 use aquifer_heartbeat::Port;
+pub use aquifer_image::{DEFAULT_WEIGHT, Symptom};
+use aquifer_rebalancing::BalancerHandle;
 use aquifer_runtime::TaskGroup;
 use aquifer_server::Decommissioner;
 use aquifer_types::NodeId;
@@ -34,6 +42,10 @@ use serde_json::json;
 
 pub(crate) use self::access::OpenMetadata;
 pub use self::access::{AccessSpec, Changes};
+use self::balance::BalanceAdmin;
+pub use self::balance::{PauseReport, UnpinReport};
+pub use self::balance_relay::Queried;
+pub(crate) use self::balance_relay::{BALANCE, BalanceOperations};
 pub use self::client::AdminClient;
 pub(crate) use self::nodes::NodeAdmin;
 pub(crate) use self::recovery::TakeoverWatch;
@@ -58,6 +70,8 @@ pub(crate) struct OpenLayers {
     pub(crate) audit: Audit,
     /// What the HTTP port tells, for whom it does not let in.
     pub(crate) health: Option<Arc<dyn Health>>,
+    /// Present on a controller of a cluster.
+    pub(crate) balancer: Option<BalancerHandle>,
 }
 
 /// The operations on nodes, shared by the admin socket, the console and the Kafka API.
@@ -67,6 +81,7 @@ pub(crate) struct NodeOperations {
     store: OpenStore,
     metadata: OpenMetadata,
     check: SelfCheck,
+    pub(crate) balance: BalanceOperations,
 }
 
 impl NodeOperations {
@@ -141,8 +156,10 @@ pub(crate) fn start(
     if let (Some(port), Some(admin)) = (port, &admin) {
         relay::serve(port, admin);
     }
+    let balance = admin.clone().map(|nodes| BalanceAdmin { nodes, balancer: open.balancer.clone() });
     let relay = Arc::new(Relay::new(source.clone(), port.cloned(), admin));
     let operations = NodeOperations {
+        balance: BalanceOperations::start(relay.clone(), port.cloned(), balance, check.clone()),
         relay,
         store: open.store.clone(),
         metadata: open.metadata.clone(),
@@ -203,7 +220,7 @@ fn routes(operations: &NodeOperations, takeover_watch: TakeoverWatch, open: Open
             async move { access::answer(&metadata, &audit, call, preview).await }
         }
     };
-    Router::default()
+    balance_relay::routes(Router::default(), &operations.balance)
         .route(Method::GET, "/v1/state", state)
         .route(Method::POST, "/v1/access", access(false))
         .route(Method::POST, "/v1/access/preview", access(true))

@@ -99,7 +99,7 @@ impl NodeAdmin {
         }
     }
 
-    async fn propose(&self, command: impl Into<Command>) -> Result<(), String> {
+    pub(super) async fn propose(&self, command: impl Into<Command>) -> Result<(), String> {
         let command = command.into();
         info!(?command, "proposing a command that an operator requested");
         match self.quorum.propose(command).await {
@@ -155,6 +155,7 @@ pub(super) fn recorded(image: &Image, node: NodeId, voter: bool) -> NodeReport {
         leads: image.led_count(node),
         moving: image.moving().filter(|(key, _)| leads(*key)).count(),
         left: Vec::new(),
+        degraded: image.degraded(node),
         backlog: None,
         spool: None,
         not_ready: None,

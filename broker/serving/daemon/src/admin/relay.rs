@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::nodes::NodeAdmin;
-use super::request::{Answer, Request};
+use super::request::{Action, Answer, Request};
 
 /// Questions about nodes, to the active controller.
 pub(crate) const ADMIN: Channel = Channel {
@@ -28,7 +28,7 @@ pub(crate) const ADMIN: Channel = Channel {
 /// How long the active controller is looked for, its answer included.
 pub(super) const ASK_LIMIT: Duration = Duration::from_secs(10);
 /// Pause before another controller is asked.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+pub(super) const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 #[derive(Serialize, Deserialize)]
 enum RelayResponse {
@@ -74,6 +74,20 @@ impl Relay {
                 None => Err("this node has no connection to a controller".to_owned()),
             };
         };
+        self.forward(port, request).await?.1
+    }
+
+    /// Finds the active controller with a query about `own` that every release answers.
+    pub(super) async fn active_controller(&self, port: &Port, own: NodeId) -> Result<NodeId, String> {
+        Ok(self.forward(port, Request { node: own, action: Action::Describe }).await?.0)
+    }
+
+    /// Returns the active controller and its response.
+    async fn forward(
+        &self,
+        port: &Port,
+        request: Request,
+    ) -> Result<(NodeId, Result<Answer, String>), String> {
         let bytes: Bytes = serde_json::to_vec(&request).expect("numbers and names always encode").into();
         let deadline = Instant::now() + ASK_LIMIT;
         let (mut hint, mut reason) = (None, "no controller is known yet".to_owned());
@@ -88,7 +102,7 @@ impl Relay {
             if let Some(node) = hint.take().or_else(|| self.likely(turn)) {
                 match port.peers.call(node, &ADMIN, bytes.clone(), left).await {
                     Ok(response) => match serde_json::from_slice(&response) {
-                        Ok(RelayResponse::Answer(answer)) => return answer,
+                        Ok(RelayResponse::Answer(answer)) => return Ok((node, answer)),
                         Ok(RelayResponse::NotActive(leader)) => {
                             reason = format!("node {node} is not the active controller");
                             hint = leader.filter(|leader| *leader != node);

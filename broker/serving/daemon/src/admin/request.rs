@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use aquifer_image::Symptom;
 use aquifer_types::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +64,9 @@ pub struct NodeReport {
     pub moving: usize,
     /// What a decommission waits for, a sentence each.
     pub left: Vec<String>,
+    /// Why the broker is marked as degraded, if it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub degraded: Option<Symptom>,
     /// What waits for the object store in the whole cluster, if anything does and a broker was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog: Option<Backlog>,

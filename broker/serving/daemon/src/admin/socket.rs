@@ -192,8 +192,12 @@ fn changed(actor: Actor, path: &str, reply: &Reply) -> Event {
         kind: Kind::Change,
         actor,
         action: action.to_owned(),
-        resource: resource.replace("nodes/", "node:"),
-        details: String::new(),
+        resource: resource.replace("nodes/", "node:").replace("topics/", "topic:"),
+        details: reply
+            .body
+            .get("unpinned")
+            .map(|indexes| format!("partitions {indexes}"))
+            .unwrap_or_default(),
         error: error.map(str::to_owned),
     }
 }

@@ -85,6 +85,25 @@ catalog! {
              consumers.";
     }
 
+    "Balancing", "Brokers export the first two metrics, which describe the whole cluster. The controllers of a cluster export \
+                  `aquifer_balance_moves_total`, and only the active controller exports the rest." {
+        BALANCE_PAUSED: Gauge "aquifer_balance_paused" "1 while balancing is paused by `aquifer balance pause`, otherwise 0.";
+        BROKER_DEGRADED: Gauge "aquifer_broker_degraded" [broker, symptom]
+            "1 for each broker that is marked as degraded. `broker` is its node id, and `symptom` is `slow-disk` or `stalls`.";
+        BALANCE_MOVES: Counter "aquifer_balance_moves_total" [reason]
+            "Moves of partitions and WAL mirrors that this controller has requested. `reason` is `load`, `count`, `mirroring`, \
+             `drain`, `degraded` or `assignment`.";
+        BALANCE_STATE: Gauge "aquifer_balance_state" [state]
+            "1 for the current state of the balancer, and 0 for the other states: `balanced`, `moving`, `waiting`, `constrained`, \
+             `paused` and `disabled`.";
+        BALANCE_LOAD: Gauge "aquifer_balance_load_bytes_per_second" [broker]
+            "Load of the partitions that the broker leads, in written bytes or their equivalent, averaged over 10 s. Absent if \
+             the broker has not reported recently.";
+        BALANCE_RATIO: Gauge "aquifer_balance_load_ratio" [broker]
+            "Load of the broker divided by its share of the cluster's load. Absent if the broker has no share, or if the \
+             cluster has no traffic.";
+    }
+
     "Write-ahead log", "Brokers export these metrics." {
         WAL_UNOFFLOADED: Gauge "aquifer_wal_unoffloaded_bytes"
             "Upload backlog: record data that is held only in the WAL and in memory.";

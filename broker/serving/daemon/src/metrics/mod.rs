@@ -1,5 +1,6 @@
 //! The `/metrics` page. Each layer keeps its own counters, and a scrape reads and encodes them.
 
+mod balance;
 mod catalog;
 mod encoder;
 mod groups;
@@ -19,6 +20,7 @@ use aquifer_objects::Store;
 use aquifer_partition::Partitions;
 use aquifer_peer::NodeTls;
 use aquifer_quorum::{Quorum, Role};
+use aquifer_rebalancing::BalancerHandle;
 use aquifer_server::Server;
 use aquifer_settings::MetricsOptions;
 use aquifer_stream::Streams;
@@ -38,6 +40,8 @@ pub(crate) struct Page {
     pub(crate) broker: Option<BrokerLayers>,
     /// Absent on a node that is only a broker.
     pub(crate) quorum: Option<Quorum>,
+    /// Present on a controller of a cluster.
+    pub(crate) balancer: Option<BalancerHandle>,
     pub(crate) certificates: Vec<(String, Certificate)>,
     /// Absent on a node that is only a controller.
     pub(crate) lags: Option<watch::Receiver<Arc<Lags>>>,
@@ -96,6 +100,10 @@ impl Page {
             broker.write_compaction(out)?;
             spool::write(out, &broker.streams)?;
             store::write(out, &broker.store)?;
+            balance::write_recorded(out, &broker.metadata.image())?;
+        }
+        if let Some(balancer) = &self.balancer {
+            balance::write_balancer(out, balancer)?;
         }
         if let Some(quorum) = &self.quorum {
             write_quorum(out, quorum)?;

@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use aquifer_controller::BalanceStatus;
 use async_trait::async_trait;
 
 use super::*;
@@ -36,6 +37,14 @@ impl Host for Fake {
     }
 
     async fn change(&self, _: u32, _: NodeChange, _: &str, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn balance(&self) -> Result<BalanceStatus, String> {
+        Err("no controller".to_owned())
+    }
+
+    async fn pause_balancing(&self, _: bool, _: &str, _: &str) -> Result<(), String> {
         Ok(())
     }
 

@@ -73,7 +73,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
 
 fn chart(lags: &[(i64, i64)], now_ms: i64) -> Markup {
     let values = lags.iter().map(|&(at, lag)| (at - KEPT_EVERY_MS, at, Some(lag as f64))).collect();
-    let lines = vec![Line { name: "records", values }];
+    let lines = vec![Line { name: "records".to_owned(), values }];
     let time = (lags.first().map_or(now_ms, |&(at, _)| at).min(now_ms - SHORTEST_MS), now_ms);
     Chart { title: "Lag", unit: Unit::Records, lines, time }.draw()
 }

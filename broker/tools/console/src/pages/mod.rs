@@ -1,5 +1,6 @@
 //! The pages, each with what can be changed there.
 
+mod balance;
 mod group;
 mod groups;
 mod nodes;
@@ -149,6 +150,8 @@ async fn route(
         (&Method::GET, "nodes") => nodes::list(context).await?,
         (&Method::GET, "node") => nodes::show(context).await?,
         (&Method::POST, "node") => return nodes::change(context, form).await,
+        (&Method::GET, "balance") => balance::show(context).await?,
+        (&Method::POST, "balance") => return balance::change(context, form).await,
         (&Method::GET, "topics") => topics::list(context).await?,
         (&Method::GET, "topics/new") if context.user.is_some() => {
             topics::form(context, &Fields::default(), None)
@@ -167,8 +170,8 @@ async fn route(
         (&Method::GET, "performance") => performance::show(context).await?,
         (
             _,
-            "" | "nodes" | "node" | "topics" | "topics/new" | "topic" | "topic/options" | "topic/records"
-            | "groups" | "group" | "group/offsets" | "performance",
+            "" | "nodes" | "node" | "balance" | "topics" | "topics/new" | "topic" | "topic/options"
+            | "topic/records" | "groups" | "group" | "group/offsets" | "performance",
         ) => return Err(PageError::Method),
         _ => return Err(PageError::Unknown),
     };

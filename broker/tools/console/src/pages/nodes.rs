@@ -63,6 +63,7 @@ pub(super) fn state(node: &NodeOverview, stale: bool) -> Markup {
         @else if stale { b.warn { "unknown" } }
         @else if node.lags { b.warn { "lagging" } }
         @else if let Some(how) = node.leaving { b.warn { (how) } }
+        @else if let Some(symptom) = &node.degraded { b.bad { "degraded (" (symptom) ")" } }
         @else if node.address.is_none() { "controller" }
         @else { "in service" }
     }
@@ -122,6 +123,9 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
                     div.sheet {
                         dl.facts {
                             div { dt { "State" } dd { (report.state) } }
+                            @if let Some(symptom) = &report.degraded {
+                                div { dt { "Degraded" } dd { a href=(link("balance", &[])) { b.bad { (symptom) } } } }
+                            }
                             div { dt { "Partitions led" } dd { (count(report.leads)) } }
                             div { dt { "Handovers in progress" } dd { (count(report.moving)) } }
                         }

@@ -107,7 +107,7 @@ pub(super) fn summary_since(now_ms: i64) -> i64 {
 
 fn chart(title: &'static str, unit: Unit, lines: &[Series], points: &[Point], time: (i64, i64)) -> Markup {
     let lines = lines.iter().map(|(name, of)| Line {
-        name,
+        name: (*name).to_owned(),
         values: points.iter().map(|point| (point.begin_ms, point.at_ms, of(point))).collect(),
     });
     Chart { title, unit, lines: lines.collect(), time }.draw()

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use crate::client::Client;
 use crate::cluster::{Broker, Quorum};
 use crate::error::ClientError;
-use crate::health::{CHECK_LIMIT, Health};
+use crate::health::{CHECK_LIMIT, Health, HealthReport};
 use crate::metadata::{Metadata, Partition, Topic, TopicPartition};
 
 /// A voter of the metadata quorum that lacked entries for so long lags.
@@ -40,6 +40,8 @@ pub struct Overview {
     pub hides_quorum: bool,
     /// Why the metadata quorum is taken for lost. Everything but [`NodeOverview::health`] is stale then.
     pub quorum_lost: Option<String>,
+    /// Whether a broker has reported that balancing is paused.
+    pub balancing_paused: bool,
 }
 
 /// How a node stands.
@@ -63,6 +65,8 @@ pub struct NodeOverview {
     pub lags: bool,
     /// Whether it is a voter that does not answer the quorum's leader.
     pub silent: bool,
+    /// The symptom for which it is marked as degraded, as any broker has reported it.
+    pub degraded: Option<String>,
     /// The result of its own health check.
     pub health: Health,
 }
@@ -151,6 +155,13 @@ impl Overview {
         let topics = &metadata.topics;
         let quorum = if let QuorumState::Described(quorum) = state { Some(quorum) } else { None };
         let mut nodes = nodes(brokers, quorum, topics, now_ms);
+        // A broker that is cut off has stale metadata, and a degraded broker may not respond itself.
+        let current: Vec<&HealthReport> =
+            health.values().filter(|health| health.confirms_quorum()).filter_map(Health::report).collect();
+        let balancing_paused = current.iter().any(|report| report.balancing_paused);
+        for node in &mut nodes {
+            node.degraded = current.iter().find_map(|report| report.degraded.get(&node.id).cloned());
+        }
         for node in nodes.iter_mut().filter(|node| node.serves) {
             node.health = health.remove(&node.id).unwrap_or_default();
         }
@@ -174,6 +185,7 @@ impl Overview {
             }),
             hides_quorum: matches!(state, QuorumState::Hidden),
             quorum_lost,
+            balancing_paused,
             cluster_id: metadata.cluster_id,
         }
     }
@@ -259,7 +271,7 @@ impl Overview {
         lines.chain((more > 0).then(|| format!("and {more} more problems reported by brokers"))).collect()
     }
 
-    /// Nodes that an operator has taken out of service, and may have forgotten.
+    /// What an operator has requested and may have forgotten: nodes that are out of service, and a pause of balancing.
     pub fn notes(&self) -> Vec<String> {
         let [stopping, draining, drained, _] = LEAVING;
         let nodes = self.nodes.iter().filter(|node| node.serves);
@@ -281,7 +293,8 @@ impl Overview {
                  steps, or `aquifer node resume {id}` to cancel"
             ),
         });
-        notes.collect()
+        let paused = "balancing is paused until you run `aquifer balance resume`";
+        notes.chain(self.balancing_paused.then(|| paused.to_owned())).collect()
     }
 
     /// What needs attention, each with what to do. A lost quorum comes first.
@@ -296,7 +309,7 @@ impl Overview {
     fn recorded_concerns(&self) -> Vec<String> {
         let [stopping, ..] = LEAVING;
         let mut found = Vec::new();
-        for NodeOverview { id, serves, lags, silent, leaving, .. } in &self.nodes {
+        for NodeOverview { id, serves, lags, silent, leaving, degraded, .. } in &self.nodes {
             if !serves {
                 let how = match leaving {
                     Some(how) if *how == stopping => "was stopped: start it".to_owned(),
@@ -311,6 +324,12 @@ impl Overview {
                 found.push(format!(
                     "node {id} does not respond to the leader of the metadata quorum: check that it is \
                      running, and check its network"
+                ));
+            }
+            if let Some(symptom) = degraded.as_ref().filter(|_| *serves) {
+                found.push(format!(
+                    "node {id} is degraded ({symptom}): check its host, and compare it with the other brokers in \
+                     `aquifer balance status`"
                 ));
             }
             if *lags {

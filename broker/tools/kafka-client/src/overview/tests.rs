@@ -1,6 +1,5 @@
 use super::*;
 use crate::cluster::QuorumMember;
-use crate::health::HealthReport;
 
 fn topic(leaders: &[Option<i32>]) -> Topic {
     let partitions = leaders.iter().zip(0..).map(|(leader, index)| Partition {
@@ -87,6 +86,24 @@ fn an_unavailable_store_and_an_unready_broker_need_attention() {
         with_health(&three_voters(), [Health::Reported(store), Health::Reported(unready), healthy()]);
     assert_eq!(overview.concerns(), ["nodes 1, 2: no store", "node 2: not ready: no mirrors"]);
     assert!(overview.unchecked().is_empty() && overview.nodes[1].is_unready());
+}
+
+#[test]
+fn a_degraded_broker_needs_attention_and_a_pause_is_noted() {
+    let degraded = BTreeMap::from([(3, "slow disk".to_owned())]);
+    let report = HealthReport { degraded, balancing_paused: true, ..HealthReport::default() };
+    let overview =
+        with_health(&three_voters(), [healthy(), Health::Reported(report.clone()), Health::Unchecked]);
+    let concerns = overview.concerns();
+    assert!(
+        concerns.len() == 1 && concerns[0].starts_with("node 3 is degraded (slow disk): "),
+        "{concerns:?}"
+    );
+    assert!(overview.notes()[0].starts_with("balancing is paused"));
+
+    let stale = HealthReport { quorum_lost: Some("no majority".to_owned()), ..report };
+    let overview = with_health(&three_voters(), [Health::Reported(stale), healthy(), healthy()]);
+    assert!(overview.nodes[2].degraded.is_none() && overview.notes().is_empty());
 }
 
 #[test]

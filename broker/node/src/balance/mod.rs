@@ -1,0 +1,71 @@
+//! `aquifer balance …`: inspects and controls balancing through the admin socket of any running node.
+
+mod text;
+
+use std::error::Error;
+use std::process::ExitCode;
+
+use aquifer_daemon::admin::{AdminClient, PauseReport, Queried, UnpinReport};
+use aquifer_daemon::runtime;
+use hyper::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::arguments::{BalanceArgs, BalanceCommand, Unpin};
+use crate::node_commands::{NOT_NOW, say, socket};
+
+type Outcome = Result<ExitCode, Box<dyn Error>>;
+
+/// Runs a subcommand of `aquifer balance`.
+pub(crate) fn run(command: &BalanceCommand) -> Outcome {
+    runtime()?.block_on(async {
+        match command {
+            BalanceCommand::Status(arguments) => query(arguments, "/v1/balance", text::status).await,
+            BalanceCommand::Plan(arguments) => query(arguments, "/v1/balance/plan", text::plan).await,
+            BalanceCommand::Pause(arguments) => set_paused(arguments, "/v1/balance/pause").await,
+            BalanceCommand::Resume(arguments) => set_paused(arguments, "/v1/balance/resume").await,
+            BalanceCommand::Unpin(arguments) => unpin(arguments).await,
+        }
+    })
+}
+
+async fn query<T: Serialize + DeserializeOwned>(
+    arguments: &BalanceArgs,
+    path: &str,
+    render: fn(&T) -> String,
+) -> Outcome {
+    let response: Queried<T> = AdminClient::new(socket(&arguments.admin)?).ask(Method::GET, path).await?;
+    let (text, code) = match &response {
+        Queried::Current(current) => (render(current), ExitCode::SUCCESS),
+        Queried::Unavailable { quorum_lost } => {
+            (format!("{quorum_lost}\nno partition can move until then"), ExitCode::from(NOT_NOW))
+        }
+    };
+    say(arguments.format, &response, &text);
+    Ok(code)
+}
+
+async fn set_paused(arguments: &BalanceArgs, path: &str) -> Outcome {
+    let report: PauseReport = AdminClient::new(socket(&arguments.admin)?).ask(Method::POST, path).await?;
+    say(arguments.format, &report, text::pause(report));
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn unpin(Unpin { topic, partitions, common }: &Unpin) -> Outcome {
+    let (path, body) = (format!("/v1/topics/{topic}/unpin"), serde_json::to_vec(partitions)?);
+    let report: UnpinReport =
+        AdminClient::new(socket(&common.admin)?).send(Method::POST, &path, body).await?;
+    say(common.format, &report, &text::unpin(&report, partitions.is_empty()));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Accepts only names that a topic can have, because the name becomes a segment of a URL.
+pub(crate) fn topic_name(name: &str) -> Result<String, &'static str> {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    match matches!(name, "" | "." | "..") || name.len() > 249 || !name.bytes().all(is_legal) {
+        true => {
+            Err("a topic name has 1 to 249 ASCII letters, digits, '.', '_' and '-', and is not '.' or '..'")
+        }
+        false => Ok(name.to_owned()),
+    }
+}

@@ -1,0 +1,206 @@
+//! Forwards requests about balancing from any node to the active controller.
+
+use std::sync::Arc;
+
+use aquifer_controller::{BalancePlan, BalanceStatus};
+use aquifer_heartbeat::Port;
+use aquifer_peer::{CallError, Caller, Channel, Class, Declined};
+use aquifer_quorum::Role;
+use aquifer_types::NodeId;
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use super::balance::{BalanceAdmin, BalanceRequest, PauseReport, UnpinReport};
+use super::relay::{ASK_AGAIN, ASK_LIMIT, Relay};
+use super::router::{Call, Reply, Router};
+use crate::self_check::{CHECK_LIMIT, SelfCheck};
+
+/// Requests about balancing, to the active controller. An empty request only tests whether the node knows this channel.
+pub(crate) const BALANCE: Channel = Channel {
+    id: 49,
+    name: "balance-admin",
+    class: Class::Bulk,
+    max_bytes: 16 << 20,
+    in_flight_bytes: 16 << 20,
+    in_flight_calls: 16,
+};
+
+/// The end of the reason with which every release declines an empty request on a channel that it does not have.
+const UNKNOWN_CHANNEL: &str = "this channel is not known here";
+/// The most load values in the history that the admin socket returns: all samples of 100 brokers.
+const MAX_HISTORY_LOADS: usize = 50_000;
+
+/// The response on [`BALANCE`]. It is `None` if the node is not the active controller.
+type RelayResponse = Option<Result<Value, String>>;
+
+/// The response to a query, which is not an error if the metadata quorum is lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Queried<T> {
+    /// No controller is active.
+    Unavailable {
+        /// Why the metadata quorum is considered lost.
+        quorum_lost: String,
+    },
+    /// The active controller's response.
+    Current(T),
+}
+
+/// The operations on balancing, shared by the admin socket and the console. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct BalanceOperations {
+    relay: Arc<Relay>,
+    port: Option<Port>,
+    /// Present on a controller.
+    admin: Option<Arc<BalanceAdmin>>,
+    check: SelfCheck,
+}
+
+impl BalanceOperations {
+    /// On a controller, also answers the other nodes from now on.
+    pub(super) fn start(
+        relay: Arc<Relay>,
+        port: Option<Port>,
+        admin: Option<BalanceAdmin>,
+        check: SelfCheck,
+    ) -> Self {
+        let admin = admin.map(Arc::new);
+        if let (Some(port), Some(admin)) = (&port, &admin) {
+            serve(port, admin.clone());
+        }
+        Self { relay, port, admin, check }
+    }
+
+    /// The balancer's status, with about `max_loads` values of history at most.
+    pub(crate) async fn status(&self, max_loads: usize) -> Result<Queried<BalanceStatus>, String> {
+        self.query(BalanceRequest::Status { max_loads }).await
+    }
+
+    /// Pauses or resumes balancing.
+    pub(crate) async fn set_paused(&self, paused: bool) -> Result<PauseReport, String> {
+        self.change(BalanceRequest::SetPaused { paused }).await
+    }
+
+    async fn query<T: DeserializeOwned>(&self, request: BalanceRequest) -> Result<Queried<T>, String> {
+        match self.check.confirm_quorum(CHECK_LIMIT).await {
+            Ok(()) => self.send(request).await.map(Queried::Current),
+            Err(quorum_lost) => Ok(Queried::Unavailable { quorum_lost }),
+        }
+    }
+
+    async fn change<T: DeserializeOwned>(&self, request: BalanceRequest) -> Result<T, String> {
+        self.check.confirm_quorum(ASK_LIMIT).await.map_err(|lost| format!("{lost}. No change was made"))?;
+        self.send(request).await
+    }
+
+    async fn send<T: DeserializeOwned>(&self, request: BalanceRequest) -> Result<T, String> {
+        let response = match (&self.port, &self.admin) {
+            (Some(port), _) => self.forward(port, &request).await?,
+            (None, Some(admin)) => admin.answer(request).await.ok_or("the balancer is not running")??,
+            (None, None) => return Err("this node has no connection to a controller".to_owned()),
+        };
+        serde_json::from_value(response)
+            .map_err(|error| format!("cannot parse the response of the active controller: {error}"))
+    }
+
+    /// Repeats the request until an active controller responds. Every request is idempotent.
+    async fn forward(&self, port: &Port, request: &BalanceRequest) -> Result<Value, String> {
+        let request: Bytes = serde_json::to_vec(request).expect("numbers and names always encode").into();
+        let mut reason = "no controller is active".to_owned();
+        let attempts = async {
+            loop {
+                let node = self.relay.active_controller(port, self.check.node).await?;
+                match call(port, node, request.clone()).await {
+                    Ok(Some(response)) => return response,
+                    Ok(None) => reason = format!("the balancer is not running on node {node}"),
+                    Err(error) => reason = format!("node {node}: {error}"),
+                }
+                sleep(ASK_AGAIN).await;
+            }
+        };
+        let response = timeout(ASK_LIMIT, attempts).await;
+        response.unwrap_or_else(|_| {
+            Err(format!(
+                "the active controller did not respond within {ASK_LIMIT:?} ({reason}); check that a majority of the controllers is running"
+            ))
+        })
+    }
+}
+
+async fn call(port: &Port, node: NodeId, request: Bytes) -> Result<RelayResponse, CallError> {
+    // A release that does not know the channel closes the connection if a request has bytes.
+    match port.peers.call(node, &BALANCE, Bytes::new(), ASK_LIMIT).await {
+        Ok(_) => {}
+        Err(CallError::NotDelivered(reason)) if reason.ends_with(UNKNOWN_CHANNEL) => {
+            return Ok(Some(Err(format!(
+                "the active controller, node {node}, runs an older release, which balances only the number of partitions and \
+                 does not support this request; upgrade all controllers first"
+            ))));
+        }
+        Err(error) => return Err(error),
+    }
+    let response = port.peers.call(node, &BALANCE, request, ASK_LIMIT).await?;
+    Ok(serde_json::from_slice(&response)
+        .unwrap_or_else(|error| Some(Err(format!("cannot parse the response of node {node}: {error}")))))
+}
+
+fn serve(port: &Port, admin: Arc<BalanceAdmin>) {
+    port.listener.serve(&BALANCE, move |_: Caller, request: Bytes| {
+        let admin = admin.clone();
+        async move {
+            if request.is_empty() {
+                return Ok(Bytes::new());
+            }
+            let request = serde_json::from_slice(&request).map_err(|error| Declined(error.to_string()))?;
+            let response: RelayResponse = match admin.nodes.quorum.status().role {
+                Role::Leader => admin.answer(request).await,
+                _ => None,
+            };
+            Ok(serde_json::to_vec(&response).expect("texts and numbers always encode").into())
+        }
+    });
+}
+
+/// Adds the routes of `aquifer balance`.
+pub(super) fn routes(router: Router, operations: &BalanceOperations) -> Router {
+    fn with<F>(
+        operations: BalanceOperations,
+        handler: impl Fn(BalanceOperations, Call) -> F,
+    ) -> impl Fn(Call) -> F {
+        move |call| handler(operations.clone(), call)
+    }
+    let status = |operations: BalanceOperations, _: Call| async move {
+        Reply::from(operations.status(MAX_HISTORY_LOADS).await)
+    };
+    let plan = |operations: BalanceOperations, _: Call| async move {
+        Reply::from(operations.query::<BalancePlan>(BalanceRequest::Plan).await)
+    };
+    let set_paused = |paused: bool| {
+        move |operations: BalanceOperations, _: Call| async move {
+            Reply::from(operations.set_paused(paused).await)
+        }
+    };
+    router
+        .route(Method::GET, "/v1/balance", with(operations.clone(), status))
+        .route(Method::GET, "/v1/balance/plan", with(operations.clone(), plan))
+        .route(Method::POST, "/v1/balance/pause", with(operations.clone(), set_paused(true)))
+        .route(Method::POST, "/v1/balance/resume", with(operations.clone(), set_paused(false)))
+        .route(Method::POST, "/v1/topics/{topic}/unpin", with(operations.clone(), unpin))
+}
+
+/// The body is a JSON array of partition indexes. An empty array stands for all partitions.
+async fn unpin(operations: BalanceOperations, call: Call) -> Reply {
+    let topic = call.parameter("topic").unwrap_or_default().to_owned();
+    match serde_json::from_slice(call.body()) {
+        Ok(partitions) => {
+            Reply::from(operations.change::<UnpinReport>(BalanceRequest::Unpin { topic, partitions }).await)
+        }
+        Err(error) => {
+            Reply::error(StatusCode::BAD_REQUEST, format!("expected an array of partition indexes: {error}"))
+        }
+    }
+}
