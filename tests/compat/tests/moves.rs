@@ -22,7 +22,9 @@ async fn moves_cause_no_loss_no_failed_write_and_no_rebalance_with_default_clien
     let moves = std::env::var("AQUIFER_MOVES")
         .map_or(MOVES, |moves| moves.parse().expect("AQUIFER_MOVES is a number"));
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(dir.path(), 3).await;
+    // One broker leads all partitions at a time. On a busy machine the balancer could mark that broker as degraded and move its
+    // group coordinators, which is not the subject of this test.
+    let cluster = Cluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
     cluster.until_copies(3).await;
     let arguments = [installed.display().to_string(), cluster.bootstrap(), moves.to_string()];
     let arguments = arguments.each_ref().map(String::as_str);
