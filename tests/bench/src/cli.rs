@@ -46,7 +46,7 @@ struct Cli {
 enum Command {
     /// Run scenarios
     Run(RunArgs),
-    /// Measure the metadata of long histories, and merging
+    /// Measure the metadata of long histories, merging, and the balancer's planning
     Scale(ScaleArgs),
     /// Serve as the model broker, system 'model'
     #[command(hide = true)]

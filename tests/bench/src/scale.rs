@@ -1,10 +1,12 @@
-//! The benchmarks of scale: the metadata of a long history, the throughput of merging, and the effect of merging on producers.
+//! The benchmarks of scale: the metadata of a long history, the throughput of merging, the effect of merging on producers, and the
+//! speed of the balancer.
 //!
-//! `history` and `merging` link the product's crates, because no machine that runs a benchmark can store the data that they describe.
+//! `history`, `merging` and `planner` link the product's crates, because no machine that runs a benchmark can store the data that they describe.
 
 mod history;
 mod latency;
 mod merging;
+mod planner;
 mod table;
 
 use std::fmt::Display;
@@ -50,6 +52,8 @@ enum Benchmark {
     Merging(merging::MergingArgs),
     /// Compare the acknowledgement latency of a broker that merges with that of a broker that does not
     Latency(latency::LatencyArgs),
+    /// Measure how long the balancer takes to plan for a large cluster
+    Planner(planner::PlannerArgs),
     /// Serve as a node for `history`
     #[command(hide = true)]
     Node(history::NodeArgs),
@@ -67,6 +71,7 @@ pub(crate) fn run(args: &ScaleArgs, default_parent: &Path, log: &dyn Fn(&str)) -
         Benchmark::History(history) => history::run(history, directory()?.path(), log)?,
         Benchmark::Merging(merging) => merging::run(merging, log)?,
         Benchmark::Latency(latency) => latency::run(latency, directory()?.path(), log)?,
+        Benchmark::Planner(planner) => planner::run(planner, log)?,
         Benchmark::Node(node) => return history::serve(node).map(|()| String::new()),
     };
     let (text, json) = (table::markdown(&tables), table::json(&tables));

@@ -60,3 +60,15 @@ fn latency_is_measured_with_and_without_merging() {
         scale("Latency", &format!("latency --secs 1.5 --repeats 1 --partitions 8 --rate 500 {options}"));
     assert!(figure(&table["ratio"], "p99 ms") > 0.0, "{table}");
 }
+
+#[test]
+fn the_planner_balances_a_skew_a_scale_out_and_a_drain() {
+    let table = scale("Planner", "planner --brokers 10 --partitions 1000");
+    assert!(figure(&table["rest"], "moves") < 1.0, "{table}");
+    assert!(figure(&table["skew"], "peak ratio before") > 2.0, "{table}");
+    for column in [&table["skew"], &table["scale-out"], &table["drain"]] {
+        assert!((1.0..300.0).contains(&figure(column, "moves")), "{column}");
+        assert!(figure(column, "peak ratio after") <= 1.15, "{column}");
+        assert!(figure(column, "decide: longest ms") > 0.0, "{column}");
+    }
+}
