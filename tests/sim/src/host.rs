@@ -97,7 +97,7 @@ impl SimulatedHost<'_> {
         BrokerConfig {
             node: machine.node,
             rack: machine.rack.clone(),
-            weight: aquifer_image::DEFAULT_WEIGHT,
+            weight: machine.weight,
             endpoints: vec![client_endpoint(machine)],
             heartbeat_interval: HEARTBEAT_INTERVAL,
             mode: machine.wal_mode,
@@ -152,7 +152,7 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         WalMode::Object => (Durability::Store, 250),
     };
     let idle_sweeper = machine.planted == Some(Planted::IdleSweeper);
-    StreamsConfig {
+    let config = StreamsConfig {
         durability,
         unoffloaded_max_bytes: 2 << 20,
         upload_bytes: 64 << 10,
@@ -174,5 +174,17 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         sweep_interval: if idle_sweeper { Duration::from_secs(3_600) } else { Duration::from_secs(1) },
         leftover_interval: Duration::from_secs(if idle_sweeper { 3_600 } else { 5 }),
         ..StreamsConfig::default()
+    };
+    if !machine.is_busy {
+        return config;
+    }
+    StreamsConfig {
+        unoffloaded_max_bytes: 8 << 20,
+        upload_bytes: 2 << 20,
+        upload_age: Duration::from_secs(5),
+        tail_cache_bytes: 4 << 20,
+        block_cache_bytes: 4 << 20,
+        merge_interval: Duration::from_secs(3_600),
+        ..config
     }
 }

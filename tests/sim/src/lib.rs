@@ -12,11 +12,13 @@
 //!                           ├── nemesis: kills, cuts, outages, moves …
 //!                           ├── outage: the store is away for most of a run, and all must go on
 //!                           ├── operator: drains, joins, replaces, takes out for good; upgrade: a new release, node by node
+//!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
 //! ```
 //!
-//! Way in: [`Scenario::new`] and [`run`]; the binary runs many seeds, each in a process of its own (`runner`).
+//! Way in: [`Scenario::new`] or [`Scenario::balancing`], and [`run`]; the binary runs many seeds, each in a process of its own (`runner`).
 
+mod balancing;
 mod checkers;
 mod clients;
 mod host;
@@ -36,6 +38,7 @@ mod release;
 mod scenario;
 mod simulation;
 mod spools;
+mod steering;
 mod substitute;
 mod supervisor;
 mod tiers;
@@ -44,6 +47,7 @@ mod upgrade;
 mod world;
 
 pub use aquifer_lifecycle::WalMode;
+pub use balancing::Pattern;
 pub use planted::Planted;
 pub use scenario::{Away, Fault, Scenario};
 pub use simulation::{Outcome, run};

@@ -58,6 +58,9 @@ pub(crate) struct Machine {
     pub(crate) node: NodeId,
     pub(crate) controller: bool,
     pub(crate) rack: Option<String>,
+    pub(crate) weight: u16,
+    /// Whether it receives the traffic of a balancing run, which needs larger sizes.
+    pub(crate) is_busy: bool,
     /// Of its own WAL.
     wal_disk: Mutex<Identified>,
     /// Where it keeps copies of others' segments.
@@ -126,11 +129,13 @@ impl Machine {
             node,
             controller,
             rack: scenario.rack(node),
+            weight: scenario.weight(node),
+            is_busy: scenario.pattern.is_some(),
             wal_disk: Mutex::new(blank(random, &faults)),
             mirror_disk: Mutex::new(blank(random, &faults)),
             spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),
             spool_bytes: scenario.spool_bytes * u64::from(1 + node.0 % 3),
-            wal_bytes: 4 << 20,
+            wal_bytes: if scenario.pattern.is_some() { 16 << 20 } else { 4 << 20 },
             mirror_bytes: scenario.mirror_bytes,
             merged_object_bytes: scenario.merged_object_bytes(node),
             wal_mode: scenario.wal_mode,

@@ -32,6 +32,9 @@ struct Arguments {
     /// Runs this seed alone and prints its trace. RUST_LOG says what of the nodes' own log is shown beside it.
     #[arg(long)]
     replay: Option<u64>,
+    /// Runs the balancing scenarios of the seeds instead of their fault scenarios.
+    #[arg(long)]
+    balancing: bool,
     /// Processes at once; without it, as many as there are cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -61,7 +64,8 @@ fn main() -> ExitCode {
     }
     if let Some(seed) = arguments.replay.or(arguments.one) {
         let shown = arguments.replay.is_some();
-        let outcome = simulate(Scenario::new(seed, arguments.planted), shown);
+        let scenario = if arguments.balancing { Scenario::balancing } else { Scenario::new };
+        let outcome = simulate(scenario(seed, arguments.planted), shown);
         runner::print_outcome(seed, &outcome);
         return if outcome.violation.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
     }
@@ -71,7 +75,7 @@ fn main() -> ExitCode {
     runtime.block_on(runner::run(
         arguments.seeds,
         jobs,
-        arguments.planted,
+        runner::Variant { planted: arguments.planted, balancing: arguments.balancing },
         arguments.until_found,
         &arguments.known,
     ))

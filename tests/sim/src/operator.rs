@@ -281,7 +281,7 @@ pub(crate) fn is_safe_to_stop(world: &World, node: NodeId) -> bool {
 }
 
 /// Proposes until it is answered; whether it was taken.
-async fn propose(world: &World, command: impl Into<Command>) -> bool {
+pub(crate) async fn propose(world: &World, command: impl Into<Command>) -> bool {
     let command = command.into();
     let mut patience = Patience::default();
     loop {

@@ -84,11 +84,16 @@ pub(crate) async fn start(
         clock: machine.clock.clone(),
         random: random.clone(),
         incarnation,
-        port: Some(port),
+        port: Some(port.clone()),
         source,
         tasks: tasks.clone(),
     };
-    let broker = Box::pin(open_broker(&deps, &host)).await?.announce().await?;
+    let opened = Box::pin(open_broker(&deps, &host)).await?;
+    // The boastful release must be found by what it cannot read in the metadata.
+    if first_release && machine.planted != Some(Planted::BoastfulRelease) {
+        machine.releases.decline_newer_channels(node, &port.listener);
+    }
+    let broker = opened.announce().await?;
     Ok(Process {
         node,
         epoch: broker.epoch,

@@ -8,24 +8,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{Level, decode_snapshot};
+use aquifer_peer::{Caller, Declined, Listener};
 use aquifer_quorum::{CallError, Network, Peer, PeerNetwork, Request, Response};
 use aquifer_types::NodeId;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 
 use crate::trace::Trace;
 
+const READS_WHAT_IT_IS_SENT: &str = "an older release is sent only what it can read";
+/// The peer channels from this id on need [`Level::BALANCING`].
+const FIRST_BALANCING_CHANNEL: u8 = 41;
+
 /// The nodes whose process is of the first release. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Releases {
     first: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// The nodes that have ever run the new release.
+    upgraded: Arc<Mutex<BTreeSet<NodeId>>>,
     trace: Trace,
 }
 
 impl Releases {
     pub(crate) fn new(trace: Trace) -> Self {
-        Self { first: Arc::default(), trace }
+        Self { first: Arc::default(), upgraded: Arc::default(), trace }
     }
 
     /// A process starts.
@@ -35,6 +43,24 @@ impl Releases {
             true => nodes.insert(node),
             false => nodes.remove(&node),
         };
+        if !first {
+            self.upgraded.lock().insert(node);
+        }
+    }
+
+    /// Replaces the handlers of the channels that the first release lacks. A request on them is a violation, unless the node was
+    /// rolled back: the sender may then still have the registration of its previous process.
+    pub(crate) fn decline_newer_channels(&self, node: NodeId, listener: &Listener) {
+        for channel in aquifer_lifecycle::quorum::channels().filter(|it| it.id >= FIRST_BALANCING_CHANNEL) {
+            let releases = self.clone();
+            listener.serve(&channel, move |_: Caller, _: Bytes| {
+                if !releases.upgraded.lock().contains(&node) {
+                    let text = format_args!("node {node} is called on the channel {channel}");
+                    releases.trace.violation(READS_WHAT_IT_IS_SENT, text);
+                }
+                std::future::ready(Err::<Bytes, _>(Declined("it does not know the channel".to_owned())))
+            });
+        }
     }
 
     pub(crate) fn is_first(&self, node: NodeId) -> bool {
@@ -76,7 +102,7 @@ impl Watched {
         };
         let level = level.filter(|level| *level > Level::FIRST)?;
         self.releases.trace.violation(
-            "an older release is sent only what it can read",
+            READS_WHAT_IT_IS_SENT,
             format_args!("node {} is sent something of {level:?}", peer.node),
         );
         Some("it cannot read it".to_owned())

@@ -20,6 +20,20 @@ const TIERS_PREFIX: &str = "reached";
 /// A run of at least this many seeds fails if it never reaches a tier.
 const ALL_TIERS_WITHIN: u64 = 1_000;
 
+/// The options that select a scenario, apart from the seed.
+#[derive(Clone, Copy)]
+pub(crate) struct Variant {
+    pub(crate) planted: Option<Planted>,
+    pub(crate) balancing: bool,
+}
+
+impl Variant {
+    fn arguments(self) -> impl Iterator<Item = &'static str> {
+        let planted = self.planted.into_iter().flat_map(|planted| ["--planted", planted.name()]);
+        planted.chain(self.balancing.then_some("--balancing"))
+    }
+}
+
 /// What a process said of its seed.
 enum SeedOutcome {
     /// No invariant was violated, and these tiers were reached.
@@ -50,18 +64,18 @@ pub(crate) fn print_planted() {
 pub(crate) async fn run(
     seeds: Range<u64>,
     jobs: usize,
-    planted: Option<Planted>,
+    variant: Variant,
     until_found: bool,
     known: &[String],
 ) -> ExitCode {
     let began = Instant::now();
     let program = std::env::current_exe().expect("a process knows its program");
     let count = seeds.end.saturating_sub(seeds.start);
-    let runs = futures::stream::iter(seeds).map(|seed| run_one(&program, seed, planted));
+    let runs = futures::stream::iter(seeds).map(|seed| run_one(&program, seed, variant));
     let mut runs = std::pin::pin!(runs.buffer_unordered(jobs));
     let (mut done, mut failed, mut known_defects) = (0, 0, 0);
     let mut reached = BTreeMap::from(Tier::ALL.map(|tier| (tier, 0)));
-    let replay = planted.map_or(String::new(), |planted| format!(" --planted {}", planted.name()));
+    let replay: String = variant.arguments().flat_map(|argument| [" ", argument]).collect();
     while let Some((seed, told)) = runs.next().await {
         done += 1;
         if let SeedOutcome::Fine(tiers) = &told {
@@ -86,7 +100,7 @@ pub(crate) async fn run(
     }
     let seconds = began.elapsed().as_secs_f64();
     println!("{done} of {count} seeds, {failed} failed, {known_defects} with a known defect, {seconds:.1} s");
-    if planted.is_none() {
+    if variant.planted.is_none() && !variant.balancing {
         println!("seeds that reached each tier: {reached:?}");
         if let Some((tier, _)) = reached.iter().find(|(_, seeds)| **seeds == 0 && done >= ALL_TIERS_WITHIN) {
             println!("no seed reached the tier {tier:?}");
@@ -106,12 +120,10 @@ fn parse_tiers(output: &str) -> Vec<Tier> {
     Tier::ALL.into_iter().filter(is_named).collect()
 }
 
-async fn run_one(program: &Path, seed: u64, planted: Option<Planted>) -> (u64, SeedOutcome) {
+async fn run_one(program: &Path, seed: u64, variant: Variant) -> (u64, SeedOutcome) {
     let mut command = Command::new(program);
     command.args(["--one", &seed.to_string()]).stdin(Stdio::null()).kill_on_drop(true);
-    if let Some(planted) = planted {
-        command.args(["--planted", planted.name()]);
-    }
+    command.args(variant.arguments());
     let told = match timeout(SEED_LIMIT, command.output()).await {
         Err(_) => SeedOutcome::Failed(format!("it did not end within {SEED_LIMIT:?}")),
         Ok(Err(error)) => SeedOutcome::Failed(format!("its process does not start: {error}")),

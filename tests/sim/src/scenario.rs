@@ -7,10 +7,11 @@ use aquifer_lifecycle::WalMode;
 use aquifer_runtime::Random;
 use aquifer_types::NodeId;
 
+use crate::balancing::Pattern;
 use crate::planted::Planted;
 
 /// A spool that no run fills.
-const LARGE_SPOOL_BYTES: u64 = 1 << 30;
+pub(crate) const LARGE_SPOOL_BYTES: u64 = 1 << 30;
 
 /// Something that goes wrong from time to time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -151,6 +152,12 @@ pub struct Scenario {
     pub late: Option<bool>,
     /// The rack of each node that is there from the start. Empty if the nodes have no racks.
     pub racks: Vec<char>,
+    /// The weight of each node. Nodes beyond the end of the list have the default weight.
+    pub weights: Vec<u16>,
+    /// Whether an operator pauses and resumes balancing, and removes pins.
+    pub steered: bool,
+    /// The pattern of a balancing run. Such a run has its own clients and no random faults.
+    pub pattern: Option<Pattern>,
     /// How the WAL is mirrored.
     pub wal_mode: WalMode,
     /// Partitions of the topic.
@@ -236,6 +243,9 @@ impl Scenario {
             brokers,
             late,
             racks: Vec::new(),
+            weights: Vec::new(),
+            steered: false,
+            pattern: None,
             wal_mode: match random.below(8) {
                 _ if object => WalMode::Object,
                 _ if controllers + brokers == 1 => WalMode::Local,
@@ -269,7 +279,8 @@ impl Scenario {
             planted,
         };
         let scenario = scenario.with_racks(&Random::seeded(seed.wrapping_mul(29).wrapping_add(19)));
-        scenario.with_spools(&Random::seeded(seed.wrapping_mul(13).wrapping_add(7)))
+        let scenario = scenario.with_spools(&Random::seeded(seed.wrapping_mul(13).wrapping_add(7)));
+        scenario.with_steering(&Random::seeded(seed.wrapping_mul(37).wrapping_add(29)))
     }
 
     /// Draws the size of the spools, and whether the store is away for most of the run.

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
+use crate::balancing;
 use crate::checkers::{
     Observation, check_excerpts, check_manifests_are_needed, check_orphans, check_spools_are_empty,
 };
@@ -26,6 +27,7 @@ use crate::nemesis;
 use crate::operator::{self, until, until_ok};
 use crate::outage;
 use crate::scenario::Scenario;
+use crate::steering;
 use crate::tiers::Tier;
 use crate::trace::Trace;
 use crate::upgrade;
@@ -83,14 +85,20 @@ pub async fn run(scenario: Scenario, trace: Trace) -> Outcome {
 }
 
 async fn phases(world: &Arc<World>) {
+    if let Some(pattern) = world.scenario.pattern {
+        return Box::pin(balancing::run(world, pattern)).await;
+    }
     if !create_topics(world).await {
         return served_not(world, "no cluster was formed");
     }
     let (enough, told) = watch::channel(false);
-    world.spawn("looks", looks(world.clone()));
+    world.spawn("looks", looks(world.clone(), LOOK_EVERY));
     let clients = start_clients(world, &told);
     liveness::start(world);
     world.spawn("nemesis", nemesis::run(world.clone(), told));
+    if world.scenario.steered {
+        world.spawn("steering", steering::run(world.clone()));
+    }
     let upgrade = world.scenario.upgrade.then(|| upgrade::begin(world));
     match world.scenario.outage {
         Some(_) => outage::run(world).await,
@@ -123,14 +131,8 @@ async fn phases(world: &Arc<World>) {
         }
         yield_now().await;
     }
-    for partition in 0..world.scenario.partitions {
-        match read_all(world, partition, READING_LIMIT).await {
-            Some(high_watermark) => {
-                event!(world.trace, "{TOPIC}-{partition} is read up to {high_watermark}");
-                world.observe(&Observation::End { partition, high_watermark });
-            }
-            None => return served_not(world, &format!("partition {partition} cannot be read")),
-        }
+    if !read_partitions(world).await {
+        return;
     }
     if world.scenario.members > 0 && !read_offsets(world, READING_LIMIT).await {
         return served_not(world, "committed offsets cannot be read");
@@ -157,14 +159,32 @@ async fn phases(world: &Arc<World>) {
     look(world, &mut LogIndex::default());
 }
 
-fn served_not(world: &World, what: &str) {
+/// Reads every partition of the main topic to its end. Returns false after a violation.
+pub(crate) async fn read_partitions(world: &Arc<World>) -> bool {
+    for partition in 0..world.scenario.partitions {
+        let Some(high_watermark) = read_all(world, partition, READING_LIMIT).await else {
+            served_not(world, &format!("partition {partition} cannot be read"));
+            return false;
+        };
+        event!(world.trace, "{TOPIC}-{partition} is read up to {high_watermark}");
+        world.observe(&Observation::End { partition, high_watermark });
+    }
+    true
+}
+
+/// Waits until all nodes that are there from the start serve. Returns whether they do.
+pub(crate) async fn until_formed(world: &World) -> bool {
+    let all = usize::try_from(world.scenario.nodes()).expect("a few");
+    until(FORMING_LIMIT, || world.processes().count() == all).await
+}
+
+pub(crate) fn served_not(world: &World, what: &str) {
     world.trace.violation("everything is served again", format_args!("{what}; {}", world.states()));
 }
 
 /// Creates the topics as soon as every broker is registered.
 async fn create_topics(world: &Arc<World>) -> bool {
-    let all = usize::try_from(world.scenario.nodes()).expect("a few");
-    if !until(FORMING_LIMIT, || world.processes().count() == all).await {
+    if !until_formed(world).await {
         return false;
     }
     let orders = CreateTopic {
@@ -262,11 +282,11 @@ fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) -> watch::S
 }
 
 /// Looks at metadata and store from time to time.
-async fn looks(world: Arc<World>) {
+pub(crate) async fn looks(world: Arc<World>, interval: Duration) {
     let mut newest = LogIndex::default();
     loop {
         look(&world, &mut newest);
-        sleep(LOOK_EVERY).await;
+        sleep(interval).await;
     }
 }
 

@@ -76,6 +76,17 @@ impl Consumer {
         }
     }
 
+    /// Reads each record once, until the run ends. It pauses whenever it has reached the end of the partition.
+    pub(crate) async fn follow(mut self, pause: Duration) {
+        loop {
+            match self.step().await {
+                Step::On => {}
+                Step::Again => back_off(&self.world).await,
+                Step::End(_) => sleep(pause).await,
+            }
+        }
+    }
+
     async fn step(&mut self) -> Step {
         let (index, offset, node) = (self.partition, self.offset, self.leader.0);
         let began = self.world.trace.elapsed();

@@ -114,7 +114,7 @@ async fn call_within<T, F: Future<Output = T>>(
         sleep(REFUSAL).await;
         return Err(NoAnswer::Undelivered);
     };
-    if world.random.below(1000) < LOST_PER_MILLE {
+    if is_lost(world) {
         sleep(REQUEST_LIMIT).await;
         return Err(NoAnswer::Undelivered);
     }
@@ -124,7 +124,7 @@ async fn call_within<T, F: Future<Output = T>>(
         () = dead.cancelled() => return Err(NoAnswer::Lost),
         answer = timeout(limit, ask(process)) => answer.map_err(|_| NoAnswer::Lost)?,
     };
-    if world.random.below(1000) < LOST_PER_MILLE {
+    if is_lost(world) {
         sleep(REQUEST_LIMIT).await;
         return Err(NoAnswer::Lost);
     }
@@ -133,6 +133,11 @@ async fn call_within<T, F: Future<Output = T>>(
         true => Err(NoAnswer::Lost),
         false => Ok(answer),
     }
+}
+
+/// A balancing run loses nothing, because the pause after a loss would be a change of the traffic.
+fn is_lost(world: &World) -> bool {
+    world.scenario.pattern.is_none() && world.random.below(1000) < LOST_PER_MILLE
 }
 
 async fn way(world: &World) {

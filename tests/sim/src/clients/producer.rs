@@ -4,7 +4,7 @@ use std::time::Duration;
 use aquifer_image::{AllocateProducerIds, Outcome};
 use aquifer_partition::{Acks, AppendError, AppendRequest, LookupError, Unsettled};
 use aquifer_record::{BatchBuilder, Compression, NewRecord, Origin};
-use aquifer_types::ProducerId;
+use aquifer_types::{NodeId, ProducerId};
 use bytes::BytesMut;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -65,16 +65,28 @@ impl Producer {
 
     /// Sends batches until `enough`, and ends when the last one is acknowledged.
     pub(crate) async fn run(mut self, enough: watch::Receiver<bool>) {
+        self.init().await;
+        while !*enough.borrow() {
+            let random = &self.world.random;
+            let records = 1 + random.below(BATCH_RECORDS);
+            let filling = match random.below(20) {
+                0 => 30_000,
+                1..5 => 2_000,
+                _ => 20,
+            };
+            let filling = usize::try_from(random.below(filling)).expect("small");
+            self.send(records, filling).await;
+            let pause = self.world.random.below(self.world.scenario.pause_ms);
+            sleep(Duration::from_millis(pause)).await;
+        }
+    }
+
+    /// Gets a producer id.
+    pub(crate) async fn init(&mut self) {
         self.producer_id = match self.world.scenario.planted {
             Some(Planted::SharedProducerId) => 7,
             _ => self.ask_for_id().await,
         };
-        while !*enough.borrow() {
-            let records = 1 + self.world.random.below(BATCH_RECORDS);
-            self.send(records).await;
-            let pause = self.world.random.below(self.world.scenario.pause_ms);
-            sleep(Duration::from_millis(pause)).await;
-        }
     }
 
     async fn ask_for_id(&mut self) -> i64 {
@@ -91,15 +103,9 @@ impl Producer {
         }
     }
 
-    /// Sends one batch until it is acknowledged.
-    async fn send(&mut self, records: u64) {
+    /// Sends one batch until it is acknowledged, and returns the node that acknowledged it. `None` follows a violation.
+    pub(crate) async fn send(&mut self, records: u64, filling: usize) -> Option<NodeId> {
         let random = &self.world.random;
-        let filling = match random.below(20) {
-            0 => 30_000,
-            1..5 => 2_000,
-            _ => 20,
-        };
-        let filling = usize::try_from(random.below(filling)).expect("small");
         let ids: Vec<RecordId> = (0..records)
             .map(|at| RecordId { producer: self.number, number: self.next_record + at })
             .collect();
@@ -156,7 +162,7 @@ impl Producer {
                             let text =
                                 format_args!("{TOPIC}-{index} {first}..={last}, attempt {attempt}: {error}");
                             self.world.trace.violation("a retriable refusal", text);
-                            return;
+                            return None;
                         }
                     }
                 }
@@ -193,6 +199,7 @@ impl Producer {
         self.known_epoch = self.known_epoch.max(acknowledged.leader_epoch);
         self.next_record += records;
         self.next_sequence += i32::try_from(records).expect("a few");
+        Some(self.leader.0)
     }
 
     fn batch(&self, ids: &[RecordId], filling: usize, sequence: Option<i32>) -> BytesMut {

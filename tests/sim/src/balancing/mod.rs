@@ -1,0 +1,136 @@
+//! Runs that change the traffic of a healthy cluster, and check how the balancer responds.
+//!
+//! ```text
+//!   Pattern ──> script ──> Traffic ──> producers ──> brokers ──> acknowledgements ──> Ledger ──> bounds
+//! ```
+//!
+//! The bounds use only what the producers have seen, and never the balancer's own measurements. All checkers of the ordinary runs
+//! apply too, and every partition is read completely at the end.
+
+mod bounds;
+mod ledger;
+mod scripts;
+mod traffic;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{CreateTopic, DEFAULT_WEIGHT};
+use aquifer_lifecycle::WalMode;
+use aquifer_runtime::Random;
+
+use self::traffic::Traffic;
+use crate::clients::{TOPIC, topic_id};
+use crate::operator::until;
+use crate::planted::Planted;
+use crate::scenario::Scenario;
+use crate::simulation::{create_topic, looks, read_partitions, served_not, until_formed};
+use crate::world::World;
+
+/// The number of partitions that a broker of the default weight leads at first.
+const PARTITIONS_PER_BROKER: u16 = 8;
+/// The time between two checks of the metadata and the store.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// How long the producers may take to get their last acknowledgement.
+const ENDING_LIMIT: Duration = Duration::from_secs(30);
+
+/// What happens to the traffic or to the cluster in a balancing run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pattern {
+    /// Half of one broker's partitions become hot. Later, the partitions of another broker take their place.
+    Steps,
+    /// The traffic of each broker's original partitions rises and falls, with a different phase for each broker.
+    Waves,
+    /// One broker after another receives a few seconds of heavy traffic.
+    Bursts,
+    /// One partition receives more than a broker's share of the traffic.
+    Giant,
+    /// One broker's disk becomes slow, and recovers.
+    SlowDisk,
+    /// All disks become slow.
+    AllDisksSlow,
+    /// The quorum elects another leader while the balancer responds to a step, and again afterwards.
+    NewController,
+    /// The host of the active controller loses power while the balancer responds to a step.
+    ControllerCrash,
+    /// A broker joins, and then another broker is drained.
+    ScaleOut,
+}
+
+impl Pattern {
+    /// All patterns. Consecutive seeds run them in this order.
+    pub const ALL: [Self; 9] = [
+        Self::Steps,
+        Self::Waves,
+        Self::Bursts,
+        Self::Giant,
+        Self::SlowDisk,
+        Self::AllDisksSlow,
+        Self::NewController,
+        Self::ControllerCrash,
+        Self::ScaleOut,
+    ];
+}
+
+impl Scenario {
+    /// The balancing run of `seed`: three to five brokers with mirrors, and no faults apart from those of its pattern.
+    pub fn balancing(seed: u64, planted: Option<Planted>) -> Self {
+        let random = Random::seeded(seed.wrapping_mul(31).wrapping_add(23));
+        let pattern = Pattern::ALL[(seed % Pattern::ALL.len() as u64) as usize];
+        // With three brokers, a degraded broker must remain a mirror.
+        let brokers = random.below(3).max(u64::from(pattern == Pattern::SlowDisk)) as u32;
+        let mut weights = vec![DEFAULT_WEIGHT; 3 + brokers as usize];
+        if matches!(pattern, Pattern::Steps | Pattern::NewController) && random.below(2) == 0 {
+            weights[random.below(3) as usize] = 2 * DEFAULT_WEIGHT;
+        }
+        Self {
+            pattern: Some(pattern),
+            controllers: 3,
+            brokers,
+            late: (pattern == Pattern::ScaleOut).then_some(false),
+            racks: Vec::new(),
+            wal_mode: if random.below(4) == 0 { WalMode::MirrorFast } else { WalMode::Mirror },
+            partitions: weights.iter().map(|weight| i32::from(partitions_for(*weight))).sum(),
+            weights,
+            faults: BTreeSet::new(),
+            mirror_bytes: 16 << 20,
+            spool_bytes: crate::scenario::LARGE_SPOOL_BYTES,
+            outage: None,
+            upgrade: false,
+            ..Self::new(seed, planted)
+        }
+    }
+}
+
+fn partitions_for(weight: u16) -> u16 {
+    PARTITIONS_PER_BROKER * weight / DEFAULT_WEIGHT
+}
+
+/// Runs the pattern, and then reads all records.
+pub(crate) async fn run(world: &Arc<World>, pattern: Pattern) {
+    let scenario = &world.scenario;
+    let nodes = scenario.all_nodes().map(|(node, _)| node).take(scenario.nodes() as usize);
+    let led = |node| std::iter::repeat_n(node, partitions_for(scenario.weight(node)).into());
+    let leaders: Vec<_> = nodes.flat_map(led).collect();
+    let topic = CreateTopic {
+        name: TOPIC.to_owned(),
+        id: topic_id(world),
+        replication_factor: 1,
+        configs: Vec::new(),
+        leaders: leaders.clone(),
+    };
+    if !until_formed(world).await || !create_topic(world, topic).await {
+        return served_not(world, "no cluster was formed");
+    }
+    world.spawn("looks", looks(world.clone(), LOOK_EVERY));
+    let traffic = Traffic::start(world, &leaders);
+    if let Err(text) = Box::pin(scripts::run(world, &traffic, pattern)).await {
+        return world.trace.violation("the load is balanced", format_args!("{pattern:?}: {text}"));
+    }
+    traffic.stop();
+    if !until(ENDING_LIMIT, || traffic.has_ended()).await {
+        return served_not(world, "producers still wait for their last acknowledgement");
+    }
+    read_partitions(world).await;
+}
