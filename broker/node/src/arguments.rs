@@ -24,6 +24,9 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a local node or cluster for evaluation, with all data in one directory.
     Quickstart(Quickstart),
+    /// Demonstrate a feature on a temporary local cluster.
+    #[command(subcommand)]
+    Demo(DemoCommand),
     /// Check the health of a cluster.
     Cluster(cluster::ClusterArguments),
     /// List, describe, create, alter and delete topics.
@@ -215,6 +218,28 @@ pub(crate) struct Quickstart {
     pub(crate) demo: bool,
     #[command(flatten)]
     pub(crate) overrides: ConfigOverrides,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DemoCommand {
+    /// Show how partitions follow the load. Takes about a minute.
+    ///
+    /// Starts three nodes in a temporary directory, skews the load, adds a fourth node, and verifies every record. Exits
+    /// with 1 if the load does not become balanced, or if a record is lost or duplicated.
+    Balance(BalanceDemo),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BalanceDemo {
+    /// Write a chart of the brokers' load to this file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) svg: Option<PathBuf>,
+    /// Keep the temporary directory, which contains the nodes' logs.
+    #[arg(long)]
+    pub(crate) keep: bool,
+    /// Set a configuration option on all nodes. May be repeated.
+    #[arg(long = "set", value_name = "NAME=VALUE")]
+    pub(crate) assignments: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]

@@ -8,7 +8,7 @@ use aquifer_cli::{Outcome, acl, cluster, config, consume, group, produce, quota,
 use aquifer_daemon::runtime;
 use clap::CommandFactory as _;
 
-use crate::arguments::{Certs, Cli, Command, StoreCommand};
+use crate::arguments::{Certs, Cli, Command, DemoCommand, StoreCommand};
 use crate::certs::{self, HostKeystore};
 use crate::{access_commands, balance, bundle, doctor, manual, node_commands, probe, quickstart, serve};
 
@@ -17,6 +17,7 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
     let done: Outcome = match command {
         Command::Serve(arguments) => serve::serve(&arguments),
         Command::Quickstart(arguments) => quickstart::run(&arguments),
+        Command::Demo(DemoCommand::Balance(arguments)) => ask(quickstart::balance::run(&arguments)),
         Command::Check(arguments) => serve::check(&arguments),
         Command::Bundle(arguments) => bundle::run(&arguments),
         Command::Doctor(arguments) => return doctor::run(&arguments),

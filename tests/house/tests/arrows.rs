@@ -182,6 +182,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "node",
         &[
             "cli",
+            "controller",
             "daemon",
             "disk",
             "kafka-client",

@@ -183,6 +183,8 @@ pub(crate) struct LocalCluster {
     pub(crate) entries: Vec<NodeEntry>,
     children: Vec<Child>,
     dir: PathBuf,
+    /// The internal addresses of the controllers.
+    controllers: Vec<String>,
     /// Held while the nodes run: another cluster in the directory would take their answers for its own.
     _lock: File,
 }
@@ -204,17 +206,10 @@ impl LocalCluster {
         let ports = ports(plan)?;
         let controllers = ports.iter().take(CONTROLLERS).map(|ports| ports.internal.to_string());
         let controllers: Vec<String> = controllers.collect();
-        let mut cluster =
-            Self { entries: Vec::new(), children: Vec::new(), dir: plan.dir.clone(), _lock: lock };
+        let dir = plan.dir.clone();
+        let mut cluster = Self { entries: Vec::new(), children: Vec::new(), dir, controllers, _lock: lock };
         for (id, ports) in (1..).zip(&ports) {
-            let child = spawn(plan, id, ports, &controllers)?;
-            cluster.entries.push(NodeEntry {
-                id,
-                pid: child.id().unwrap_or_default(),
-                kafka: ports.kafka.to_string(),
-                http: ports.http.to_string(),
-            });
-            cluster.children.push(child);
+            cluster.launch(plan, id, ports)?;
         }
         let ready = async {
             cluster.until_ready().await?;
@@ -224,11 +219,38 @@ impl LocalCluster {
             Ok(()) => Ok(cluster),
             Err(error) => {
                 // Those that still start take no signals yet. Nobody was told of any of them.
-                for child in &mut cluster.children {
-                    let _ = child.kill().await;
-                }
+                cluster.kill().await;
                 Err(error)
             }
+        }
+    }
+
+    /// Starts one more broker, and waits until it is ready. The plan must select free ports (port 0).
+    pub(crate) async fn add_broker(&mut self, plan: &Plan) -> Outcome<NodeEntry> {
+        let id = self.entries.last().map_or(1, |last| last.id + 1);
+        self.launch(plan, id, &ports(plan)?[0])?;
+        self.until_ready().await?;
+        self.write()?;
+        Ok(self.entries[self.entries.len() - 1].clone())
+    }
+
+    fn launch(&mut self, plan: &Plan, id: u32, ports: &Ports) -> Outcome<()> {
+        let child = spawn(plan, id, ports, &self.controllers)?;
+        self.entries.push(NodeEntry {
+            id,
+            pid: child.id().unwrap_or_default(),
+            kafka: ports.kafka.to_string(),
+            http: ports.http.to_string(),
+        });
+        self.children.push(child);
+        Ok(())
+    }
+
+    /// Kills all nodes, and waits until they have exited.
+    pub(crate) async fn kill(mut self) {
+        for child in &mut self.children {
+            // The node may have exited already.
+            let _ = child.kill().await;
         }
     }
 

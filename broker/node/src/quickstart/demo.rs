@@ -105,7 +105,7 @@ fn place(batch: u64) -> (i32, u64) {
 }
 
 /// A value that differs for each record and from byte to byte.
-fn value(partition: i32, offset: u64) -> Bytes {
+pub(super) fn value(partition: i32, offset: u64) -> Bytes {
     let mut state = (u64::from(partition.unsigned_abs()) << 40 | offset) + 1;
     let mut bytes = Vec::with_capacity(RECORD_BYTES);
     while bytes.len() < RECORD_BYTES {

@@ -1,6 +1,7 @@
 //! `aquifer quickstart`: one node in this process, or several as processes of their own, with everything under one directory.
 
 mod advice;
+pub(crate) mod balance;
 mod cluster;
 mod demo;
 mod security;

@@ -1,0 +1,40 @@
+//! `aquifer demo balance` with real processes.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// The command, with its temporary directory under `tmp`.
+fn demo(tmp: &Path) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_aquifer"));
+    command.args(["demo", "balance"]).env("TMPDIR", tmp);
+    command
+}
+
+fn is_empty(dir: &Path) -> bool {
+    fs::read_dir(dir).expect("a directory").next().is_none()
+}
+
+#[test]
+fn an_interrupt_stops_the_nodes_and_removes_their_files() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let mut command = demo(tmp.path());
+    // A node that used this variable would not start.
+    command.env("AQUIFER_STORE_URL", "unsupported://store").arg("--svg").arg(tmp.path().join("run.svg"));
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
+    let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
+    let kafka = lines.find_map(|line| Some(line.trim().strip_prefix("Kafka")?.trim().to_owned()));
+    let measured = lines.any(|line| line.contains("MB/s by broker"));
+
+    kill_process(Pid::from_child(&child), Signal::INT).expect("the process exists");
+    let output = child.wait_with_output().expect("it exits");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(measured && errors.contains("interrupted by SIGINT"), "{errors}");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(TcpStream::connect(kafka.expect("an address")).is_err(), "the first node still runs");
+    assert!(is_empty(tmp.path()));
+}
