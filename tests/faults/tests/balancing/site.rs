@@ -200,7 +200,8 @@ impl Site {
         loop {
             // The command fails during an election.
             let output = self.balance(&["status", "--format", "json"]).await;
-            if let Some(status) = serde_json::from_str::<Value>(&output).ok().filter(&condition) {
+            let status: Value = serde_json::from_str(&output).unwrap_or_default();
+            if status["brokers"].is_array() && condition(&status) {
                 return status;
             }
             assert!(Instant::now() < deadline, "expected: {goal}\n{}", self.balance(&["status"]).await);
