@@ -49,6 +49,8 @@ fn brokers(brokers: &[BrokerLoad]) -> Table<10> {
         "",
     ])
     .with_units();
+    // A new active controller has no load of any broker yet.
+    let is_measured = brokers.iter().any(|broker| broker.rates.is_some());
     for broker in brokers {
         let disk = broker.vitals.and_then(|vitals| vitals.disk_latency_ms);
         table.row([
@@ -61,19 +63,19 @@ fn brokers(brokers: &[BrokerLoad]) -> Table<10> {
             broker.partitions.to_string(),
             broker.mirrored_brokers.to_string(),
             cell(disk.map(|ms| format!("{ms:.1} ms"))),
-            notes(broker),
+            notes(broker, is_measured),
         ]);
     }
     table
 }
 
 /// Whatever distinguishes a broker from an ordinary one, the most important first.
-fn notes(broker: &BrokerLoad) -> String {
+fn notes(broker: &BrokerLoad, is_measured: bool) -> String {
     let stalled = broker.vitals.map_or(0.0, |vitals| vitals.stalled_fraction);
     let notes = [
         broker.degraded.map(|symptom| format!("DEGRADED ({symptom})")),
         (!broker.in_service).then(|| "not in service".to_owned()),
-        (broker.in_service && broker.rates.is_none()).then(|| "no load report".to_owned()),
+        (is_measured && broker.in_service && broker.rates.is_none()).then(|| "no load report".to_owned()),
         (stalled >= NOTABLE_STALLS).then(|| format!("stalled {:.0} % of the time", stalled * 100.0)),
         (broker.pinned > 0).then(|| format!("{} pinned", broker.pinned)),
         (broker.weight != DEFAULT_WEIGHT).then(|| format!("weight {}", broker.weight)),

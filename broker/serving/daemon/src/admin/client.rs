@@ -71,7 +71,13 @@ impl AdminClient {
             serde_json::from_slice(&body).map_err(|error| AdminError::Malformed(error.to_string()))?;
         if status != StatusCode::OK {
             let reason = value["error"].as_str().map_or_else(|| value.to_string(), str::to_owned);
-            return Err(AdminError::Refused(reason));
+            let advice = match status {
+                StatusCode::NOT_FOUND => {
+                    "; the node runs a release without this command, so upgrade it or use another node"
+                }
+                _ => "",
+            };
+            return Err(AdminError::Refused(reason + advice));
         }
         serde_json::from_value(value).map_err(|error| AdminError::Malformed(error.to_string()))
     }
