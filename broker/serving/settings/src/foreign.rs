@@ -39,7 +39,7 @@ pub(super) const IGNORED: &[(&str, &str)] = &[
     ("kafka.log4j.dir", "the node logs to standard error"),
     ("kafka.rest.", "there is no REST proxy"),
     ("kafka.timeline.metrics.", METRICS),
-    ("leader.imbalance.", "partitions are rebalanced as soon as the cluster is stable"),
+    ("leader.imbalance.", "the active controller checks the balance every 2 s"),
     ("log.cleanup.interval.mins", "Kafka removed it; set 'log.retention.check.interval.ms'"),
     ("log.initial.task.delay.ms", "data is stored in objects, not in log segments"),
     ("log.message.downconversion.enable", "records always use message format 2"),

@@ -348,7 +348,7 @@ const SINGLE: &[Spec] = &[
         "Java classes cannot be loaded, so new topics would not be checked against the policy; remove the option to run without the policy",
     )),
     kafka("early.start.listeners", Kind::List).idle("all listeners open when the node is ready"),
-    kafka("leader.imbalance.check.interval.seconds", MILLIS).default("300").idle("partitions are rebalanced as soon as the cluster is stable; see 'auto.leader.rebalance.enable'"),
+    kafka("leader.imbalance.check.interval.seconds", MILLIS).default("300").idle("the active controller checks the balance every 2 s; see 'auto.leader.rebalance.enable'"),
     kafka("log.dir", Kind::List).default("/tmp/kafka-logs").effect(Effect::Instead("wal.dir")),
     kafka("log.dirs", Kind::List).effect(Effect::Instead("wal.dir")),
     kafka("max.request.partition.size.limit", POSITIVE).default("2000").idle("requests are limited by size; see 'socket.request.max.bytes'"),

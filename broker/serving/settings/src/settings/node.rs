@@ -48,10 +48,10 @@ options! {
         /// immediately, because its connections close. Must be at least four times `broker.heartbeat.interval.ms`.
         pub(super) session: Duration =
             kafka("broker.session.timeout.ms", Kind::Int { min: 500, max: 600_000 }).default("2000"),
-        /// Whether the active controller balances partitions across the brokers once the cluster has been stable for 10 s. A
+        /// Whether the active controller moves partitions and mirrors to even out the brokers' load, and empties degraded brokers. A
         /// partition with a user-defined replica assignment moves to its first replica that is in service, as in Kafka's preferred
-        /// leader election. All other partitions are spread evenly by count. Partitions are moved off drained and stopping brokers
-        /// regardless of this option. Use the same value on every controller.
+        /// leader election. Partitions are moved off drained and stopping brokers regardless of this option. Use the same value on
+        /// every controller.
         pub(super) rebalance: bool = kafka("auto.leader.rebalance.enable", Kind::Bool).default("true"),
         /// Directory of the metadata quorum's log and snapshots, and of the admin socket `admin.sock`. It must be on a
         /// disk that does not lose synced writes.
