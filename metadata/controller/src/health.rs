@@ -34,6 +34,12 @@ const OVERLOAD_TIMES_PEERS: f64 = 3.0;
 /// How long the load balancer has to relieve an overloaded suspect.
 const OVERLOAD_GRACE_MS: u64 = 120_000;
 
+/// Stalls below this fraction of the time also occur on a healthy broker while its host is busy for a moment.
+const MILD_STALLS: f64 = 0.15;
+
+/// How long a broker with mild stalls must have been a suspect.
+const MILD_STALLS_GRACE_MS: u64 = 60_000;
+
 /// How long the vitals must be normal before a first mark is cleared.
 const RECOVERY_MS: u64 = 30_000;
 const MAX_RECOVERY_MS: u64 = 3_600_000;
@@ -134,8 +140,7 @@ impl Health {
         }
         let due = candidates().filter_map(|(&node, health)| {
             let (symptom, since_ms) = health.suspect?;
-            let overloaded = health.overloaded_ms.is_some_and(|at_ms| now_ms < at_ms + WINDOW_MS);
-            (!overloaded || now_ms >= since_ms + OVERLOAD_GRACE_MS).then_some((since_ms, node, symptom))
+            (now_ms >= since_ms + health.grace_ms(symptom, now_ms)).then_some((since_ms, node, symptom))
         });
         due.min().map(|(_, node, symptom)| MarkDegraded { node, symptom: Some(symptom) })
     }
@@ -235,6 +240,16 @@ impl BrokerHealth {
                 if relapsed { (self.recovery_ms * 2).min(MAX_RECOVERY_MS) } else { RECOVERY_MS };
         }
         (self.epoch, self.mark) = (Some(broker.epoch), mark);
+    }
+
+    /// How long the broker may be a suspect before it is marked.
+    fn grace_ms(&self, symptom: Symptom, now_ms: u64) -> u64 {
+        let is_mild = || self.samples.sustained_stalls().is_none_or(|(fraction, _)| fraction < MILD_STALLS);
+        match symptom {
+            _ if self.overloaded_ms.is_some_and(|at_ms| now_ms < at_ms + WINDOW_MS) => OVERLOAD_GRACE_MS,
+            Symptom::Stalls if is_mild() => MILD_STALLS_GRACE_MS,
+            Symptom::Stalls | Symptom::SlowDisk => 0,
+        }
     }
 
     fn is_fresh(&self, now_ms: u64) -> bool {

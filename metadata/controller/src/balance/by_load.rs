@@ -19,7 +19,7 @@ const OVERSHOOT: f64 = 0.05;
 const SMALLEST_GAP: f64 = 0.05;
 
 /// Displacements cost several moves, so they relieve only brokers above this ratio.
-const DISPLACE_ABOVE: f64 = 1.1;
+const DISPLACE_ABOVE: f64 = 1.08;
 
 /// A partition displaces only partitions of at most this fraction of its size.
 const DISPLACED_SIZE: f64 = 0.8;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use aquifer_image::{Broker, Image};
+use aquifer_image::{Broker, Image, Level};
 use aquifer_types::NodeId;
 
 use super::loads::{Loads, Period};
@@ -132,7 +132,8 @@ impl Balancer {
 
         let fact =
             format!("Broker {} is at {:.2} times its share.", worst.node, worst.load / worst.fair_share);
-        let is_best = standings.iter().all(|standing| standing.outside(Band::TOLERATED).is_none());
+        let is_unavoidable = Band::TOLERATED.high * worst.fair_share < worst.share + worst.exempt
+            || standings.iter().all(|standing| standing.outside(Band::TOLERATED).is_none());
         let (state, reason) = match self.pacing.obstacle() {
             Some(Obstacle::Unsteady) => (
                 BalanceState::Waiting,
@@ -142,7 +143,7 @@ impl Balancer {
                 ),
             ),
             Some(Obstacle::NoPlan) => (BalanceState::Constrained, explain_constraint(image, worst, standings)),
-            None if is_best => (BalanceState::Constrained, explain_constraint(image, worst, standings)),
+            None if is_unavoidable => (BalanceState::Constrained, explain_constraint(image, worst, standings)),
             None => (
                 BalanceState::Waiting,
                 "Partitions move if a broker stays above 1.25 or below 0.70 for 12 s, or above 1.15 or below 0.80 for \
@@ -160,7 +161,12 @@ impl Balancer {
             )
         });
         let all_slow = "Most brokers are slow, so none of them is emptied for that reason.";
-        degraded.chain(self.health.all_slow().then(|| all_slow.to_owned())).collect()
+        let unmarked =
+            format!("Degraded brokers are detected only from aquifer.version {} on.", Level::BALANCING.0);
+        degraded
+            .chain(self.health.all_slow().then(|| all_slow.to_owned()))
+            .chain((image.level() < Level::BALANCING).then_some(unmarked))
+            .collect()
     }
 
     fn brokers(&self, image: &Image, standings: &[Standing]) -> Vec<BrokerLoad> {

@@ -21,7 +21,7 @@ pub(super) const STEPS_IN_A_ROW: u32 = 3;
 /// After this time without a step, steps are followed again.
 const CALM_MS: u64 = 300_000;
 
-/// For this time after a step, one more round may correct a smaller imbalance. The load may still have been rising.
+/// For this time after the first step in a row, one more round may correct a smaller imbalance. The load may still have been rising.
 const CORRECTION_MS: u64 = 60_000;
 
 /// How long the averages must be uneven.
@@ -114,7 +114,8 @@ impl Pacing {
         if round.cause == Cause::Step {
             let is_correction = now_ms < self.correct_until_ms;
             self.steps += u32::from(!is_correction);
-            self.correct_until_ms = if is_correction && !is_partial { 0 } else { now_ms + CORRECTION_MS };
+            let may_correct = is_partial || (!is_correction && self.steps == 1);
+            self.correct_until_ms = if may_correct { now_ms + CORRECTION_MS } else { 0 };
             self.last_step_ms = now_ms;
         }
     }

@@ -125,9 +125,17 @@ fn recurring_stalls_are_marked_until_they_end() {
     for (stalled_ms, period) in [(200, 2), (200, 3), (200, 5), (1_900, 4), (1_000, 6)] {
         let mut cluster = Cluster::new(3);
         let changes = cluster.run(300, first(|second| stalls(stalled_ms, period, second)));
-        assert!(matches!(changes[..], [(14..=24, 1, Some(Symptom::Stalls))]), "{period}: {changes:?}");
+        let due = if stalled_ms == 200 { 74..=84 } else { 14..=24 };
+        let is_marked = matches!(changes[..], [(at, 1, Some(Symptom::Stalls))] if due.contains(&at));
+        assert!(is_marked, "{period}: {changes:?}");
         assert_eq!(cluster.recovery_seconds(), 30);
     }
+}
+
+#[test]
+fn a_minute_of_mild_stalls_marks_no_broker() {
+    let busy = |second| if second % 120 < 60 { stalls(200, 2, second) } else { normal() };
+    assert_eq!(Cluster::new(3).run(600, first(busy)), []);
 }
 
 #[test]

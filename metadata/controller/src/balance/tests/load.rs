@@ -240,3 +240,11 @@ fn nothing_moves_while_a_broker_does_not_report() {
     }
     world.expect_state(BalanceState::Waiting, "Broker 2 has not reported");
 }
+
+#[test]
+fn a_displacement_finishes_what_single_moves_cannot() {
+    let mut world = warm(3, 36);
+    let traffic = |index| if index % 3 == 0 { 150.0 } else { 25.0 };
+    world.run(20, |_, index| traffic(index));
+    assert!(world.peak(traffic) < 1.07, "{:?}", world.ratios(traffic));
+}
