@@ -164,6 +164,7 @@ impl Inner {
                 }
             }
             open.truncate(ROUND);
+            self.barrier.pass().await;
             self.holding.store(true, Ordering::Relaxed);
             for (key, asked_at, partition) in open {
                 partition.hold();

@@ -35,6 +35,7 @@ mod first_batch;
 mod follow;
 mod gaps;
 mod hand_over;
+mod handover_barrier;
 mod lead;
 mod offsets;
 mod partition;
@@ -61,6 +62,7 @@ pub use epochs::EpochStart;
 pub use error::{
     AppendError, DeleteError, EndError, EpochError, LookupError, OpenError, ReadError, Unsettled,
 };
+pub use handover_barrier::{HandoverBarrier, HandoverGuard};
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use partition::{Acks, AppendRequest, Appended, Partition, PartitionId, describe};
 pub use partitions::{Partitions, PartitionsConfig, ProducerConfig};

@@ -21,6 +21,7 @@ use crate::config::{BrokerOptions, ConfigSources, TopicConfig};
 use crate::error::{LookupError, OpenError};
 use crate::expiry::ExpirySchedule;
 use crate::first_batch::DeletedTopics;
+use crate::handover_barrier::HandoverBarrier;
 use crate::lead::LeadershipCheck;
 use crate::partition::{Partition, PartitionId};
 use crate::recent_rejections::RecentRejections;
@@ -103,6 +104,7 @@ pub(crate) struct Inner {
     followed: AtomicU64,
     /// Whether a hand-over holds appends.
     pub(crate) holding: AtomicBool,
+    pub(crate) barrier: HandoverBarrier,
     refusals: Mutex<RecentRejections>,
     deleted_topics: Mutex<DeletedTopics>,
     pub(crate) expiry: Mutex<ExpirySchedule>,
@@ -163,6 +165,7 @@ impl Partitions {
             deleted_topics: Mutex::default(),
             expiry: Mutex::default(),
             holding: AtomicBool::new(false),
+            barrier: HandoverBarrier::default(),
             refusals: Mutex::default(),
             compaction: Compaction::default(),
             shared,
@@ -240,6 +243,11 @@ impl Partitions {
         self.0.holding.load(Ordering::Relaxed)
             || self.0.unopened.load(Ordering::Relaxed) > 0
             || self.0.followed.load(Ordering::Relaxed) != self.0.metadata.image().changed().topics.get()
+    }
+
+    /// Delays handovers between a caller's check of the image and its append.
+    pub fn handover_barrier(&self) -> &HandoverBarrier {
+        &self.0.barrier
     }
 
     /// Waits while a partition that this node leads is about to open, or in the middle of a hand-over. Bound it: afterwards an

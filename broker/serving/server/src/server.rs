@@ -298,8 +298,7 @@ impl Server {
             return Err(rejected("the leader is shutting down"));
         }
         let batches = codec::decode_request(request).ok_or_else(|| rejected("the request is malformed"))?;
-        context.moves.note_forwarded(batches.iter().map(|batch| batch.key));
-        Ok(codec::encode_response(&forwarded::append(context, &batches).await))
+        Ok(codec::encode_response(&forwarded::append_durably(context, &batches).await))
     }
 
     /// What the server counted.

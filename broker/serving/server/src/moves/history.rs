@@ -12,10 +12,18 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::codec::Batch;
 use super::{FORWARDING_PERIOD, Key};
 
-/// How long after a partition's arrival, or after its last forwarded batch, more forwarded batches are expected.
-const EXPECTATION: Duration = Duration::from_secs(5);
+/// How long after a partition's arrival, or after its last forwarded batch, more forwarded batches are expected. kafka-go switches to
+/// the new leader within 6 s.
+const EXPECTATION: Duration = Duration::from_secs(7);
+
+/// A forwarded request with this many bytes or batches without acknowledgements shows that its sender is behind its client.
+const BACKLOG_BYTES: usize = 2 << 20;
+const BACKLOG_BATCHES: usize = 100;
+/// How long after such a request the rest of the backlog is expected.
+const BACKLOG_GAP: Duration = Duration::from_millis(500);
 
 /// Derives the recent moves from the images that this broker sees.
 pub(crate) struct MoveHistory(RwLock<RecentMoves>);
@@ -28,11 +36,14 @@ pub(crate) struct RecentMoves {
     departed: HashMap<Key, Instant>,
     /// When each partition moved here or last received a forwarded batch.
     arrived: HashMap<Key, Instant>,
+    /// Until when the rest of a former leader's backlog is expected for each partition.
+    backlogs: HashMap<Key, Instant>,
 }
 
 impl MoveHistory {
     pub(crate) fn new(node: NodeId, image: Arc<Image>) -> Self {
-        Self(RwLock::new(RecentMoves { node, image, departed: HashMap::new(), arrived: HashMap::new() }))
+        let (departed, arrived, backlogs) = Default::default();
+        Self(RwLock::new(RecentMoves { node, image, departed, arrived, backlogs }))
     }
 
     /// Records moves when they happen, until `stopping` is cancelled.
@@ -61,10 +72,22 @@ impl MoveHistory {
         self.0.read()
     }
 
-    /// Records that other brokers forwarded batches for these partitions.
-    pub(crate) fn note_forwarded(&self, keys: impl Iterator<Item = Key>) {
-        let now = Instant::now();
-        self.0.write().arrived.extend(keys.map(|key| (key, now)));
+    /// Records that another broker forwarded these batches in one request.
+    pub(crate) fn note_forwarded(&self, batches: &[Batch]) {
+        let unacknowledged = || batches.iter().filter(|batch| batch.acks == 0);
+        let is_backlog = unacknowledged().count() >= BACKLOG_BATCHES
+            || unacknowledged().map(|batch| batch.records.len()).sum::<usize>() >= BACKLOG_BYTES;
+        let (mut moves, now) = (self.0.write(), Instant::now());
+        moves.arrived.extend(batches.iter().map(|batch| (batch.key, now)));
+        if is_backlog {
+            moves.backlogs.extend(unacknowledged().map(|batch| (batch.key, now + BACKLOG_GAP)));
+        }
+    }
+
+    /// Until when the rest of a former leader's backlog is expected for one of the partitions. `None` if there is no backlog.
+    pub(crate) fn backlog_until(&self, keys: impl Iterator<Item = Key>) -> Option<Instant> {
+        let moves = self.0.read();
+        keys.filter_map(|key| moves.backlogs.get(&key).copied()).max().filter(|until| Instant::now() < *until)
     }
 }
 
@@ -90,6 +113,7 @@ impl RecentMoves {
         let (node, now) = (Some(self.node), Instant::now());
         self.departed.retain(|_, at| now - *at < FORWARDING_PERIOD);
         self.arrived.retain(|_, at| now - *at < EXPECTATION);
+        self.backlogs.retain(|_, until| now < *until);
         for change in image.partition_changes(&older) {
             let key = (change.topic, change.index);
             let (Some(old), Some(new)) = (change.old, change.new) else { continue };

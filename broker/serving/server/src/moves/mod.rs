@@ -34,6 +34,10 @@ pub(crate) const FORWARDING_PERIOD: Duration = Duration::from_secs(15 * 60);
 /// clients that refresh their metadata on a short timer.
 pub(crate) const IDEMPOTENT_FORWARDING_PERIOD: Duration = Duration::from_secs(30);
 
+/// The same for all batches with acknowledgements while this broker is degraded. One retriable error costs their producers less than
+/// minutes of slow writes. The period covers kafka-go, which refreshes its metadata within 6 s but retries slowly.
+pub(crate) const DEGRADED_FORWARDING_PERIOD: Duration = Duration::from_secs(10);
+
 /// Carries produced batches to other brokers.
 pub trait Forwarder: Send + Sync {
     /// Passes `request` to [`Server::append_forwarded`](crate::Server::append_forwarded) on `leader`, and returns its result.

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::Image;
+use aquifer_partition::CommitTicket;
 use aquifer_runtime::{CancellationToken, OnEnd};
 use aquifer_types::NodeId;
 use futures::future::join_all;
 use kafka_protocol::ResponseError as Code;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
 use super::codec::{self, Batch, Delivery, Position};
@@ -40,16 +41,22 @@ const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 /// How long a connection's first batch for a partition that has moved here waits. Its client may have sent earlier batches to the former
 /// leader, which must be appended first.
 const HEAD_START: Duration = Duration::from_millis(100);
+/// How much longer that batch waits at most if it has acks=0, while the former leader forwards a backlog of such batches.
+const BACKLOG_LIMIT: Duration = Duration::from_secs(5);
 /// How long a partition's batches are not forwarded after one was rejected: those in flight behind it must not overtake its retry.
 const REJECTION_WINDOW: Duration = Duration::from_secs(5);
 /// Unused partitions are removed whenever the number of partitions is a multiple of this.
 const PRUNE_INTERVAL: usize = 1_024;
 
+/// A batch that was appended on this broker has a ticket. Its request waits for durability, so that the queue does not: a client that
+/// always has requests in flight would otherwise never empty the queue, and never return to direct appends.
+type BatchResult = Result<(Position, Option<CommitTicket>), BatchFailure>;
+
 /// The result of a queued batch.
-pub(crate) struct PendingResult(oneshot::Receiver<Result<Position, BatchFailure>>);
+pub(crate) struct PendingResult(oneshot::Receiver<BatchResult>);
 
 impl PendingResult {
-    pub(crate) async fn wait(self) -> Result<Position, BatchFailure> {
+    pub(crate) async fn wait(self) -> BatchResult {
         self.0.await.unwrap_or_else(|_| Err(unknown_outcome("forwarding was interrupted").into()))
     }
 }
@@ -110,7 +117,7 @@ struct Queued {
     deadline: Instant,
     /// [`Usage::failures`] when the batch was queued.
     failures: u64,
-    result: oneshot::Sender<Result<Position, BatchFailure>>,
+    result: oneshot::Sender<BatchResult>,
 }
 
 impl Queued {
@@ -189,7 +196,7 @@ impl State {
         self.partitions.entry(key).or_default()
     }
 
-    fn finish(&mut self, queued: Queued, result: Result<Position, BatchFailure>) {
+    fn finish(&mut self, queued: Queued, result: BatchResult) {
         self.bytes -= queued.bytes();
         self.usage(queued.batch.key).pending -= 1;
         // The connection may be closing.
@@ -268,7 +275,8 @@ impl Sender {
                 Ok(forwarded::append(&self.context, &batches).await)
             }
             Some(leader) if is_live(image, leader) && accepts_forwarding(image, leader) => {
-                self.forward(leader, &batches).await
+                let deliveries = self.forward(leader, &batches).await;
+                deliveries.map(|deliveries| deliveries.into_iter().map(|delivery| (delivery, None)).collect())
             }
             _ => Err(ForwardError::NotDelivered("no leader accepts forwarded batches".to_owned())),
         };
@@ -293,6 +301,11 @@ impl Sender {
             let early = arrived.iter().map(|batch| (batch.key, batch.leader_epoch)).collect();
             arrival::hold(&self.context, early).await;
             sleep(HEAD_START).await;
+            let limit = Instant::now() + BACKLOG_LIMIT;
+            let keys = || arrived.iter().filter(|batch| batch.acks == 0).map(|batch| batch.key);
+            while let Some(until) = self.context.moves.backlog_until(keys()).filter(|until| *until < limit) {
+                sleep_until(until).await;
+            }
         }
     }
 
@@ -320,11 +333,11 @@ impl Sender {
         Ok(deliveries)
     }
 
-    fn complete(&self, group: Vec<Queued>, deliveries: Vec<Delivery>) -> Vec<Queued> {
+    fn complete(&self, group: Vec<Queued>, deliveries: Vec<(Delivery, Option<CommitTicket>)>) -> Vec<Queued> {
         let (mut state, mut returned) = (self.shared.state.lock(), Vec::new());
-        for (queued, delivery) in group.into_iter().zip(deliveries) {
+        for (queued, (delivery, ticket)) in group.into_iter().zip(deliveries) {
             match delivery {
-                Delivery::Appended(position) => state.finish(queued, Ok(position)),
+                Delivery::Appended(position) => state.finish(queued, Ok((position, ticket))),
                 Delivery::Failed(failure, records) => {
                     state.finish(queued, Err(BatchFailure { failure, records, leader: None }));
                 }

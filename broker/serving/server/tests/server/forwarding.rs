@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use aquifer_image::{MovePartition, MovePartitions};
+use aquifer_image::{DeleteTopic, MarkDegraded, MovePartition, MovePartitions, Symptom};
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord};
 use aquifer_server::{ForwardError, Forwarder, Server, ServerConfig};
 use aquifer_types::{NodeId, TopicId};
@@ -15,7 +15,7 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use crate::client::{Client, batch, fetch, produce};
@@ -30,6 +30,7 @@ const NOT_LEADER: i16 = 6;
 struct Network {
     servers: Mutex<BTreeMap<NodeId, Server>>,
     calls: AtomicUsize,
+    extra_latency: Mutex<Duration>,
     /// The result of the next call.
     fault: Mutex<Option<ForwardError>>,
 }
@@ -43,7 +44,8 @@ impl Forwarder for Network {
     ) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
         Box::pin(async move {
             self.calls.fetch_add(1, Ordering::Relaxed);
-            sleep(LATENCY).await;
+            let latency = LATENCY + *self.extra_latency.lock();
+            sleep(latency).await;
             let (server, fault) = (self.servers.lock()[&leader].clone(), self.fault.lock().take());
             match fault {
                 None => server.append_forwarded(request).await,
@@ -188,6 +190,101 @@ async fn waiting_batches_share_a_round_trip_and_are_not_overtaken_at_the_new_lea
     let samples = cluster.nodes[0].server.metrics().samples();
     let forwarded = samples.iter().find(|sample| sample.name == "aquifer_server_forwarded_batches_total");
     assert_eq!(forwarded.map(|sample| sample.value), Some(100));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_without_acknowledgements_is_not_overtaken_at_the_new_leader() {
+    // A connection has at most 256 requests in progress, so forwarding these takes longer than the head start.
+    const COUNT: i32 = 3_000;
+    let cluster = Cluster::start().await;
+    let (mut former, mut present) = (cluster.client(1), cluster.client(2));
+    cluster.move_to(2).await;
+    *cluster.network.extra_latency.lock() = Duration::from_millis(20);
+    for number in 0..COUNT {
+        former.send(8, &numbered(0, false, number)).await;
+    }
+    present.send(8, &numbered(0, false, COUNT)).await;
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(cluster.values(2).await, Vec::from_iter(0..=COUNT));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handover_waits_for_a_request_between_its_routing_and_its_append() {
+    let cluster = Cluster::start().await;
+    let partitions = &cluster.nodes[0].partitions;
+    let guard = partitions.handover_barrier().try_enter().expect("no handover is waiting");
+    assert!(timeout(Duration::from_secs(1), cluster.move_to(2)).await.is_err());
+    assert!(!partitions.get(TopicId(cluster.topic), 0).expect("it is open").is_held());
+    // This request arrives while the handover waits, and partition 1 does not move.
+    let mut client = cluster.client(1);
+    let id = client.send(9, &produce(9, "t", Uuid::nil(), 1, 1, batch(&["a"]))).await;
+    client.send(9, &numbered(0, false, 0)).await;
+    sleep(LATENCY).await;
+    drop(guard);
+    assert_eq!(
+        client.receive::<ProduceRequest>(9, id).await.responses[0].partition_responses[0].error_code,
+        0
+    );
+    assert_eq!(cluster.values(2).await, [0]);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_new_leader_appends_pipelined_batches_without_waiting_for_the_durability_of_earlier_ones() {
+    let cluster = Cluster::start().await;
+    let (leader, mut client) = (&cluster.nodes[1], cluster.client(2));
+    cluster.move_to(2).await;
+    sleep(Duration::from_secs(1)).await;
+    leader.disk.set_latency_ms(400);
+    let partition = leader.partitions.get(TopicId(cluster.topic), 0).expect("it is open");
+    let first = client.send(9, &numbered(-1, true, 0)).await;
+    while partition.log_end_offset() == 0 {
+        sleep(Duration::from_millis(1)).await;
+    }
+    let second = client.send(9, &numbered(-1, true, 1)).await;
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!((partition.high_watermark(), partition.log_end_offset()), (0, 2));
+    for (offset, id) in [(0, first), (1, second)] {
+        let response = client.receive::<ProduceRequest>(9, id).await;
+        assert_eq!(response.responses[0].partition_responses[0].base_offset, offset);
+        assert!(partition.high_watermark() > offset, "the response waits for durability");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_deleted_during_forwarding_is_reported_by_name() {
+    let cluster = Cluster::start().await;
+    let mut client = cluster.client(1);
+    cluster.move_to(2).await;
+    *cluster.network.extra_latency.lock() = Duration::from_millis(500);
+    let (request, began) = (numbered(-1, false, 0), Instant::now());
+    let deleting = async {
+        sleep(LATENCY).await;
+        let command = DeleteTopic { id: TopicId(cluster.topic), now_ms: NOW_MS };
+        cluster.nodes[0].metadata.propose(command).await.expect("the topic exists");
+    };
+    assert_eq!(
+        tokio::join!(code(&mut client, 7, &request), deleting).0,
+        Code::UnknownTopicOrPartition.code()
+    );
+    assert!(began.elapsed() < Duration::from_secs(1));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_degraded_broker_soon_sends_producers_that_can_retry_to_the_new_leader() {
+    let cluster = Cluster::start().await;
+    let mark = MarkDegraded { node: NodeId(1), symptom: Some(Symptom::Stalls) };
+    cluster.nodes[0].metadata.propose(mark).await.expect("the broker is registered");
+    cluster.move_to(2).await;
+    assert_eq!(code(&mut cluster.client(1), 9, &numbered(1, false, 0)).await, 0);
+    sleep(Duration::from_secs(11)).await;
+    assert_eq!(code(&mut cluster.client(1), 9, &numbered(1, false, 1)).await, NOT_LEADER);
+    cluster.client(1).send(9, &numbered(0, false, 2)).await;
+    assert_eq!(cluster.values(2).await, [0, 2]);
     cluster.stop().await;
 }
 

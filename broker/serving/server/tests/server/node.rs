@@ -36,6 +36,7 @@ pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 pub(crate) struct Node {
     pub(crate) server: Server,
     pub(crate) metadata: MetadataClient,
+    pub(crate) partitions: Partitions,
     pub(crate) tasks: TaskGroup,
     /// The disk of its WAL.
     pub(crate) disk: SimulatedDisk,
@@ -142,7 +143,7 @@ impl Node {
             clock,
             random,
             metadata: metadata_client,
-            partitions,
+            partitions: partitions.clone(),
             transactions,
             loggers: Arc::new(StoredLevels::default()),
             decommissioner: Arc::new(Drainer(metadata.clone())),
@@ -154,7 +155,7 @@ impl Node {
         };
         let apis = ApiTable::core().with(GROUP_APIS, groups);
         let server = Server::start(config, apis, Vec::new(), services, &tasks);
-        Self { server, metadata, tasks, disk }
+        Self { server, metadata, partitions, tasks, disk }
     }
 
     /// A client with a connection of its own.

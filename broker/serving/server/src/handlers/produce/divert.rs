@@ -4,15 +4,20 @@ use std::sync::Arc;
 
 use aquifer_guard::produce::{ProduceRequest, TopicKey};
 use aquifer_image::Image;
-use aquifer_partition::LookupError;
+use aquifer_partition::{CommitTicket, LookupError};
 
 use super::{PartitionOutcome, Target, is_idempotent, respond};
 use crate::dispatch::Call;
 use crate::moves::codec::Batch;
 use crate::moves::{
-    FORWARDING_PERIOD, IDEMPOTENT_FORWARDING_PERIOD, Key, PendingResult, RecentMoves, accepts_forwarding,
-    arrival, is_live,
+    DEGRADED_FORWARDING_PERIOD, FORWARDING_PERIOD, IDEMPOTENT_FORWARDING_PERIOD, Key, PendingResult,
+    RecentMoves, accepts_forwarding, arrival,
 };
+
+/// Whether the client's batches are forwarded after a move. Other clients learn the new leader from the response.
+pub(super) fn applies(call: &Call, acks: i16) -> bool {
+    call.context.services.forwarder.is_some() && (acks == 0 || call.version < respond::LEADERS_FROM)
+}
 
 /// The batches of one request that went to the connection's queue.
 #[derive(Default)]
@@ -62,12 +67,16 @@ impl Diverted {
         self.0.is_empty()
     }
 
-    /// Waits for the results, and adds them to those of the batches that were appended directly.
-    pub(super) async fn collect(self, topics: &mut [(TopicKey, Vec<PartitionOutcome>)]) {
+    /// Waits for the results, and adds them to those of the batches that were appended directly. Returns the tickets of the batches
+    /// that the queue appended on this broker.
+    pub(super) async fn collect(self, topics: &mut [(TopicKey, Vec<PartitionOutcome>)]) -> Vec<CommitTicket> {
+        let mut tickets = Vec::new();
         for DivertedBatch { topic, index, result } in self.0 {
-            let result = result.wait().await.map(|position| (position, None));
+            let result = result.wait().await;
+            tickets.extend(result.as_ref().ok().and_then(|(_, ticket)| ticket.clone()));
             topics[topic].1.push(PartitionOutcome { index, result });
         }
+        tickets
     }
 }
 
@@ -83,17 +92,23 @@ impl Router<'_> {
     fn is_queued(&self, key: Key, records: &[u8]) -> bool {
         let Self { call, image, moves, acks } = *self;
         let usage = call.peer.forward_queue().usage(key);
-        let gets_hints = acks != 0 && call.version >= respond::LEADERS_FROM;
-        if gets_hints && usage.pending == 0 {
+        if !applies(call, acks) && usage.pending == 0 {
             return false;
         }
         let Some(partition) = image.partition(key.0, key.1) else { return false };
         let (node, next) = (call.context.config.node, partition.moving.map(|moving| moving.to));
         if partition.leader == Some(node) {
-            // The image names the next leader before appends are held. From then on, a batch must survive a failed append.
-            let is_leaving = next.is_some_and(|next| is_live(image, next) && accepts_forwarding(image, next));
+            let partitions = &call.context.services.partitions;
+            // The image names the next leader before appends are held. From then on, a batch must survive a failed append. The hold
+            // can outlast a move that is withdrawn, or whose next leader has failed.
+            let is_leaving = match next {
+                Some(next) => accepts_forwarding(image, next),
+                None => {
+                    partitions.holds_any() && partitions.get(key.0, key.1).is_ok_and(|open| open.is_held())
+                }
+            };
             let is_arriving = || {
-                let opening = || call.context.services.partitions.get(key.0, key.1).err();
+                let opening = || partitions.get(key.0, key.1).err();
                 moves.expects_forwarded(key)
                     && (usage.waited_in_epoch != Some(partition.leader_epoch.0)
                         || matches!(opening(), Some(LookupError::Opening)))
@@ -105,7 +120,13 @@ impl Router<'_> {
         {
             return false;
         }
-        let period = if is_idempotent(records) { IDEMPOTENT_FORWARDING_PERIOD } else { FORWARDING_PERIOD };
+        let period = if acks != 0 && image.degraded(node).is_some() {
+            DEGRADED_FORWARDING_PERIOD
+        } else if is_idempotent(records) {
+            IDEMPOTENT_FORWARDING_PERIOD
+        } else {
+            FORWARDING_PERIOD
+        };
         next == Some(node) || moves.departed_within(key, period) || (acks == 0 && usage.is_active())
     }
 }

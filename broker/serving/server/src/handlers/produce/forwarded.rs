@@ -10,8 +10,8 @@ use bytes::BytesMut;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
-    BatchFailure, HOLD_LIMIT, append_request, durability_limit, durable, hold_limit, position, time_limit,
-    transaction,
+    BatchFailure, HOLD_LIMIT, IDS_FROM, append_request, durability_limit, durable, hold_limit, position,
+    time_limit, transaction,
 };
 use crate::errors::ApiError;
 use crate::moves::arrival;
@@ -31,8 +31,8 @@ impl From<ApiError> for NotAppended {
     }
 }
 
-/// Appends the batches in order, and waits until they are as durable as their producer requested.
-pub(crate) async fn append(context: &Context, batches: &[Batch]) -> Vec<Delivery> {
+/// Appends the batches in order. An appended batch comes with its ticket, because it may not be durable yet.
+pub(crate) async fn append(context: &Context, batches: &[Batch]) -> Vec<(Delivery, Option<CommitTicket>)> {
     let began = Instant::now();
     let mut results = Vec::with_capacity(batches.len());
     let mut not_served = BTreeSet::new();
@@ -41,31 +41,39 @@ pub(crate) async fn append(context: &Context, batches: &[Batch]) -> Vec<Delivery
             true => Err(NotAppended::NotServed),
             false => append_one(context, batch, began).await,
         };
-        if matches!(result, Err(NotAppended::NotServed)) {
-            not_served.insert(batch.key);
-        }
-        results.push(result);
+        results.push(match result {
+            Ok((position, ticket)) => (Delivery::Appended(position), Some(ticket)),
+            Err(NotAppended::NotServed) => {
+                not_served.insert(batch.key);
+                (Delivery::Returned, None)
+            }
+            Err(NotAppended::Failed(failed)) => (Delivery::Failed(failed.failure, failed.records), None),
+        });
     }
+    results
+}
+
+/// Appends the batches of another broker, and waits until they are as durable as their producer requested.
+pub(crate) async fn append_durably(context: &Context, batches: &[Batch]) -> Vec<Delivery> {
+    let began = Instant::now();
+    context.moves.note_forwarded(batches);
+    let results = append(context, batches).await;
     // The sender's next round waits for this response, which slows its client down as muting the connection would.
     let pause = context.services.partitions.produce_pause();
     if !pause.is_zero() {
         sleep(pause).await;
     }
     let mut deliveries = Vec::with_capacity(batches.len());
-    for (batch, result) in batches.iter().zip(results) {
-        deliveries.push(match result {
-            Ok((position, _)) if batch.acks == 0 => Delivery::Appended(position),
-            Ok((position, ticket)) => {
-                let limit = durability_limit(batch.acks, batch.timeout_ms).saturating_sub(began.elapsed());
-                match durable(ticket, limit).await {
-                    None => Delivery::Appended(position),
-                    Some(error) => Delivery::Failed(error, Vec::new()),
-                }
-            }
-            Err(NotAppended::NotServed) => Delivery::Returned,
-            Err(NotAppended::Failed(failed)) => Delivery::Failed(failed.failure, failed.records),
-        });
+    for (batch, (delivery, ticket)) in batches.iter().zip(results) {
+        let limit = durability_limit(batch.acks, batch.timeout_ms).saturating_sub(began.elapsed());
+        let late = match ticket.filter(|_| batch.acks != 0) {
+            Some(ticket) => durable(ticket, limit).await,
+            None => None,
+        };
+        deliveries.push(late.map_or(delivery, |error| Delivery::Failed(error, Vec::new())));
     }
+    // The next round starts only now.
+    context.moves.note_forwarded(batches);
     deliveries
 }
 
@@ -83,6 +91,10 @@ async fn append_one(
     let _ = timeout_at(began + HOLD_LIMIT, settled).await;
     let partition = partitions.get_for_append(topic, index).map_err(|error| match error {
         LookupError::NotLeader { .. } | LookupError::Opening => NotAppended::NotServed,
+        // A client that names topics does not know UNKNOWN_TOPIC_ID.
+        LookupError::UnknownTopicId if batch.version < IDS_FROM => {
+            ApiError::from(LookupError::UnknownTopic).into()
+        }
         error => ApiError::from(error).into(),
     })?;
     let admitted = verify(context, &partition, batch).await;

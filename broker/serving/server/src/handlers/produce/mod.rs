@@ -29,6 +29,9 @@ use crate::view;
 use divert::Diverted;
 use transaction::Verified;
 
+/// From this version on, requests name topics by id.
+const IDS_FROM: i16 = 13;
+
 /// From here on batches may be compressed with zstd.
 const ZSTD_FROM: i16 = 7;
 
@@ -111,14 +114,18 @@ pub(super) fn handle(mut call: Call) -> Answer {
         }
     };
     let targets = resolve(&call, &request);
+    let partitions = &call.context.services.partitions;
+    // A batch that is not diverted must be appended before a handover holds its partition, or it would be rejected.
+    let needs_guard = divert::applies(&call, request.acks);
+    let guard = needs_guard.then(|| partitions.handover_barrier().try_enter());
     let mut diverted = Diverted::default();
     diverted.take_from(&call, &mut request, &targets);
-    let partitions = &call.context.services.partitions;
     let is_early = is_early(&call, &request, &targets);
     let (batches, bytes) = request.size();
     let unverified = transaction::unverified(&call, &request, &targets);
     if unverified.is_none()
         && !is_early
+        && !matches!(guard, Some(None))
         && !partitions.holds_any()
         && let Some(_room) = partitions.take_room(batches, bytes)
     {
@@ -137,6 +144,10 @@ pub(super) fn handle(mut call: Call) -> Answer {
         let partitions = &call.context.services.partitions;
         let _room = match leads_any(&call, &request, &targets) {
             true => timeout_at(until, partitions.room(batches, bytes)).await.ok(),
+            false => None,
+        };
+        let _guard = match needs_guard {
+            true => Some(partitions.handover_barrier().enter().await),
             false => None,
         };
         // A move may have begun during the waits.
@@ -227,11 +238,11 @@ fn append(
         return Answer::Ready(respond::respond(&call, topics, None, pause));
     }
     let reply = Box::pin(async move {
+        let ticket = ticket.into_iter().chain(diverted.collect(&mut topics).await).reduce(CommitTicket::join);
         let late = match ticket.filter(|_| acks != 0) {
             Some(ticket) => durable(ticket, durability_limit(acks, timeout_ms)).await,
             None => None,
         };
-        diverted.collect(&mut topics).await;
         match acks {
             0 => check_unacknowledged(&topics).map(|()| Reply::none()),
             _ => respond::respond(&call, topics, late.as_ref(), pause),
