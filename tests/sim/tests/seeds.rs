@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use aquifer_sim::{Pattern, Planted, Scenario, Tier, WalMode};
+use aquifer_sim::{Planted, Scenario, Tier, WalMode};
 
 fn simulate(arguments: &[&str]) -> (Output, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_aquifer-sim")).args(arguments).output().expect("it runs");
@@ -43,14 +43,6 @@ fn a_dozen_seeds_break_no_rule() {
             "no seed reached {tier:?}: {said}"
         );
     }
-}
-
-#[test]
-fn a_new_broker_takes_its_share_of_the_load() {
-    // `tests/run sim` runs all patterns, with several seeds each.
-    assert_eq!(Scenario::balancing(8, None).pattern, Some(Pattern::ScaleOut));
-    let (output, said) = simulate(&["--balancing", "--seeds", "8..9"]);
-    assert!(output.status.success(), "{said}");
 }
 
 #[test]

@@ -26,6 +26,8 @@ const RECOVERY_SECONDS: u64 = 60;
 const MEASURED_SECONDS: u64 = 13;
 /// The seconds that a phase lasts after its deadline if the balancer's long-term averages must have their turn.
 const STEADY_SECONDS: u64 = 93;
+/// The seconds within which the moves that a crash has caused or interrupted must have ended after the restart.
+const FINISHING_SECONDS: u64 = 3;
 /// How long a producer may wait in a cluster without faults.
 const WAIT_LIMIT: Duration = Duration::from_secs(2);
 /// The number of partitions that become hot together.
@@ -208,8 +210,12 @@ impl Script<'_> {
         let is_back = until(Duration::from_secs(30), || machine.process().is_some()).await;
         step.require(is_back, || self.world.states())?;
         let restart = self.phase("restart of the controller");
-        wait(JOIN_SECONDS + MEASURED_SECONDS).await;
-        restart.moved_at_most(self.partitions / 2, 1)?;
+        // The takeover and the interrupted round may still be moving partitions. They do not count as a response to the restart.
+        wait(FINISHING_SECONDS).await;
+        let response = self.phase("response to the restart");
+        wait(JOIN_SECONDS + MEASURED_SECONDS - FINISHING_SECONDS).await;
+        step.moved_at_most(self.partitions * 3 / 2, 3)?;
+        response.moved_at_most(self.partitions / 2, 1)?;
         restart.balanced_after(JOIN_SECONDS, &self.brokers)
     }
 
