@@ -23,8 +23,12 @@ const SMALLEST_WORK: f64 = 0.05;
 /// The time between two rolls of one owner. The previous segment must be uploaded first.
 const OWNER_REST_MS: u64 = 3_000;
 
-/// The time before an owner is offered the same mirror again. It may have found that mirror unreachable or slow.
-const REPEAT_AFTER_MS: u64 = 600_000;
+/// The time before an owner is offered the same mirror a second time. It doubles with each offer: an owner ignores a request while it
+/// is busy with an earlier roll, but also if it has found that mirror unreachable or slow.
+const FIRST_REPEAT_MS: u64 = 6_000;
+
+/// The longest such time.
+const LONGEST_REPEAT_MS: u64 = 600_000;
 
 /// A request to the owner of a WAL segment to continue with another mirror.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,10 +51,16 @@ pub(super) fn open_segments(image: &Image) -> impl Iterator<Item = &Segment> {
 /// The swaps that were requested recently.
 #[derive(Debug, Default)]
 pub(super) struct Swaps {
-    /// When each owner was offered each mirror.
-    offers: BTreeMap<(NodeId, NodeId), u64>,
+    /// By owner and offered mirror.
+    offers: BTreeMap<(NodeId, NodeId), Offer>,
     /// The last change of the brokers when the offers were made.
     brokers: LogIndex,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Offer {
+    at_ms: u64,
+    repeat_after_ms: u64,
 }
 
 impl Swaps {
@@ -58,9 +68,9 @@ impl Swaps {
     pub(super) fn plan(&self, image: &Image, loads: &Loads, now_ms: u64) -> Vec<MirrorSwap> {
         let disks = Disks::new(image, loads);
         let offers = self.offers.iter().filter(|_| self.brokers == image.changed().brokers);
-        let offers = offers.map(|(pair, at_ms)| (*pair, now_ms.saturating_sub(*at_ms)));
-        let offers: BTreeMap<_, _> = offers.filter(|(_, age_ms)| *age_ms < REPEAT_AFTER_MS).collect();
-        let resting = offers.iter().filter(|(_, age_ms)| **age_ms < OWNER_REST_MS);
+        let offers: BTreeMap<_, _> =
+            offers.filter(|(_, it)| now_ms < it.at_ms + it.repeat_after_ms).collect();
+        let resting = offers.iter().filter(|(_, offer)| now_ms < offer.at_ms + OWNER_REST_MS);
         let mut busy_owners: BTreeSet<NodeId> = resting.map(|((owner, _), _)| *owner).collect();
 
         let mut receivers = disks.least_loaded_first(image);
@@ -94,8 +104,12 @@ impl Swaps {
 
     pub(super) fn record(&mut self, image: &Image, swaps: &[MirrorSwap], now_ms: u64) {
         let is_current = std::mem::replace(&mut self.brokers, image.changed().brokers) == self.brokers;
-        self.offers.retain(|_, at_ms| is_current && now_ms.saturating_sub(*at_ms) < REPEAT_AFTER_MS);
-        self.offers.extend(swaps.iter().map(|swap| ((swap.owner, swap.joining), now_ms)));
+        self.offers.retain(|_, offer| is_current && now_ms < offer.at_ms + 2 * LONGEST_REPEAT_MS);
+        for pair in swaps.iter().map(|swap| (swap.owner, swap.joining)) {
+            let doubled = self.offers.get(&pair).map(|earlier| 2 * earlier.repeat_after_ms);
+            let repeat_after_ms = doubled.unwrap_or(FIRST_REPEAT_MS).min(LONGEST_REPEAT_MS);
+            self.offers.insert(pair, Offer { at_ms: now_ms, repeat_after_ms });
+        }
     }
 }
 

@@ -71,7 +71,7 @@ fn a_degraded_broker_stops_mirroring_and_resumes_after_it_has_recovered() {
 }
 
 #[test]
-fn an_owner_is_not_offered_the_same_mirror_again_soon() {
+fn an_ignored_request_is_repeated_at_growing_intervals() {
     let mut world = cluster(&["a"; 3]);
     start(&mut world.image, &["a"]);
     world.idle(10);
@@ -79,10 +79,10 @@ fn an_owner_is_not_offered_the_same_mirror_again_soon() {
     for _ in 0..200 {
         let reports = world.reports(|_| 0.0);
         world.balancer.observe(&world.image, &reports, world.now_ms);
-        offers.extend(world.balancer.swap_mirrors(&world.image, world.now_ms));
+        let swaps = world.balancer.swap_mirrors(&world.image, world.now_ms);
+        offers.extend(swaps.iter().filter(|(swap, _)| swap.owner == NodeId(1)).map(|_| world.now_ms / 1000));
         world.now_ms += SAMPLE_INTERVAL_MS;
     }
-    let mut pairs: Vec<_> = offers.iter().map(|(swap, _)| (swap.owner, swap.joining)).collect();
-    pairs.sort_unstable();
-    assert!(!pairs.is_empty() && pairs.windows(2).all(|two| two[0] != two[1]), "{pairs:?}");
+    let gaps: Vec<u64> = offers.windows(2).map(|two| two[1] - two[0]).collect();
+    assert!(gaps.len() == 6 && gaps[0] <= 10 && gaps[5] >= 192, "{gaps:?}");
 }
