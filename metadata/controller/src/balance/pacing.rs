@@ -11,7 +11,7 @@ use aquifer_types::NodeId;
 use super::by_load;
 use super::loads::{Loads, Period, RECENT, SAMPLES};
 use super::round::{Cause, Round, Transfer};
-use super::shares::{Band, Side, Standing, imbalance, shift, standings};
+use super::shares::{Band, Side, Standing, imbalance, shift, standings_over};
 use crate::PartitionKey;
 use crate::status::MoveReason;
 
@@ -79,10 +79,9 @@ impl Pacing {
             self.steps = 0;
         }
         let is_correction = now_ms < self.correct_until_ms;
-        let is_step =
-            is_step(image, loads, if is_correction { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY });
-        let averages = standings(image, loads, Period::Average);
-        let is_drift = self.is_drift(&averages, now_ms);
+        let view = View::of(image, loads);
+        let is_step = view.is_step(if is_correction { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY });
+        let is_drift = self.is_drift(&view.averages, now_ms);
         if !is_step && !is_drift {
             self.obstacle = None;
             return None;
@@ -92,13 +91,13 @@ impl Pacing {
         }
 
         let mut obstacle = Obstacle::NoPlan;
-        if is_step && let Some(round) = self.for_step(image, loads) {
+        if is_step && let Some(round) = self.for_step(image, loads, &view) {
             if is_correction || self.steps < STEPS_IN_A_ROW {
                 return Some(round);
             }
             (self.last_step_ms, obstacle) = (now_ms, Obstacle::Unsteady);
         }
-        if is_drift && let Some(round) = self.for_drift(image, loads, averages) {
+        if is_drift && let Some(round) = self.for_drift(image, loads, &view) {
             return Some(round);
         }
         (self.obstacle, self.replan_at_ms) = (Some(obstacle), now_ms + REPLAN_MS);
@@ -132,7 +131,7 @@ impl Pacing {
                 plan = with_resting;
             }
         }
-        if gain(recent.to_vec(), &plan, loads, Period::Recent) >= SMALLEST_GAIN { plan } else { Vec::new() }
+        if gain(recent, &plan, loads, Period::Recent) >= SMALLEST_GAIN { plan } else { Vec::new() }
     }
 
     /// Whether the average of a broker has been out of balance, on the same side, for long enough.
@@ -149,41 +148,53 @@ impl Pacing {
     /// A burst can distort the recent load, so the plan must have helped in each of the recent samples. While an imbalance cannot
     /// be corrected, plans are tried again and again, and noise would sooner or later make one of them look good. A plan must then
     /// have a large gain, or the averages must confirm it.
-    fn for_step(&self, image: &Image, loads: &Loads) -> Option<Round> {
-        let before = standings(image, loads, Period::Recent);
-        let transfers = Some(self.best_plan(image, loads, &before)).filter(|plan| !plan.is_empty())?;
-        let gain = |period| gain(standings(image, loads, period), &transfers, loads, period);
+    fn for_step(&self, image: &Image, loads: &Loads, view: &View) -> Option<Round> {
+        let transfers = Some(self.best_plan(image, loads, &view.recent)).filter(|plan| !plan.is_empty())?;
+        let gain = |standings, period| gain(standings, &transfers, loads, period);
         let is_significant = || {
-            let recent = gain(Period::Recent);
-            recent >= LARGE_GAIN || gain(Period::Average) >= recent / 2.0
+            let recent = gain(&view.recent, Period::Recent);
+            recent >= LARGE_GAIN || gain(&view.averages, Period::Average) >= recent / 2.0
         };
-        let helps = (0..RECENT).all(|age| gain(Period::Sample(age)) > MINUTE_GAIN)
+        let helps = (0..RECENT).all(|age| gain(&view.samples[age], Period::Sample(age)) > MINUTE_GAIN)
             && (self.obstacle != Some(Obstacle::NoPlan) || is_significant());
-        helps.then_some(Round { cause: Cause::Step, transfers, before })
+        helps.then(|| Round { cause: Cause::Step, transfers, before: view.recent.clone() })
     }
 
     /// The averages remember load that has ended, so the plan must help with the recent load too.
-    fn for_drift(&self, image: &Image, loads: &Loads, before: Vec<Standing>) -> Option<Round> {
+    fn for_drift(&self, image: &Image, loads: &Loads, view: &View) -> Option<Round> {
         let is_rested = |key| !self.moved.contains_key(&key);
-        let transfers = by_load::plan(image, loads, Period::Average, &before, is_rested);
-        let recent = standings(image, loads, Period::Recent);
-        let helps = gain(before.clone(), &transfers, loads, Period::Average) >= SMALLEST_GAIN
-            && gain(recent, &transfers, loads, Period::Recent) > MINUTE_GAIN;
-        helps.then_some(Round { cause: Cause::Drift, transfers, before })
+        let transfers = by_load::plan(image, loads, Period::Average, &view.averages, is_rested);
+        let helps = gain(&view.averages, &transfers, loads, Period::Average) >= SMALLEST_GAIN
+            && gain(&view.recent, &transfers, loads, Period::Recent) > MINUTE_GAIN;
+        helps.then(|| Round { cause: Cause::Drift, transfers, before: view.averages.clone() })
     }
 }
 
-/// Whether a broker has been outside the band, on the same side, in every sample.
-fn is_step(image: &Image, loads: &Loads, band: Band) -> bool {
-    let sides = |age| standings(image, loads, Period::Sample(age)).into_iter().map(|it| it.outside(band));
-    let mut lasting: Vec<_> = sides(0).collect();
-    for age in 1..SAMPLES {
-        if lasting.iter().all(Option::is_none) {
-            return false;
-        }
-        lasting = lasting.into_iter().zip(sides(age)).map(|(new, old)| new.filter(|_| new == old)).collect();
+/// The standings over all periods.
+struct View {
+    recent: Vec<Standing>,
+    averages: Vec<Standing>,
+    /// By age.
+    samples: [Vec<Standing>; SAMPLES],
+}
+
+impl View {
+    fn of(image: &Image, loads: &Loads) -> Self {
+        let periods: [Period; SAMPLES + 2] = std::array::from_fn(|at| match at {
+            0 => Period::Recent,
+            1 => Period::Average,
+            _ => Period::Sample(at - 2),
+        });
+        let [recent, averages, samples @ ..] = standings_over(image, loads, periods);
+        Self { recent, averages, samples }
     }
-    lasting.iter().any(Option::is_some)
+
+    /// Whether a broker has been outside the band, on the same side, in every sample.
+    fn is_step(&self, band: Band) -> bool {
+        let lasts =
+            |at: usize, side| self.samples.iter().all(|sample| sample[at].outside(band) == Some(side));
+        (0..self.recent.len()).any(|at| lasts(at, Side::Above) || lasts(at, Side::Below))
+    }
 }
 
 /// The standings of a period, if the partitions had been moved before it.
@@ -199,6 +210,6 @@ pub(super) fn after(
     standings
 }
 
-fn gain(standings: Vec<Standing>, transfers: &[Transfer], loads: &Loads, period: Period) -> f64 {
-    imbalance(&standings) - imbalance(&after(standings, transfers, loads, period))
+fn gain(standings: &[Standing], transfers: &[Transfer], loads: &Loads, period: Period) -> f64 {
+    imbalance(standings) - imbalance(&after(standings.to_vec(), transfers, loads, period))
 }

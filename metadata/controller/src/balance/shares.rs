@@ -1,6 +1,6 @@
 //! How much load each broker should carry, and how far it is from that.
 
-use aquifer_image::{Broker, Image};
+use aquifer_image::Image;
 use aquifer_types::NodeId;
 
 use super::loads::{Loads, Period};
@@ -103,27 +103,44 @@ impl<'a> Mobility<'a> {
 
 /// The standings of the brokers that may receive partitions, by node id.
 pub(super) fn standings(image: &Image, loads: &Loads, period: Period) -> Vec<Standing> {
-    let mobility = Mobility::new(image);
-    let brokers: Vec<&Broker> = healthy_takers(image).collect();
-    let weights: Vec<f64> = brokers.iter().map(|broker| f64::from(broker.weight())).collect();
-    let mut standings: Vec<Standing> =
-        brokers.iter().map(|broker| measure(broker.node, loads, period, &mobility)).collect();
+    let [standings] = standings_over(image, loads, [period]);
+    standings
+}
 
+/// The same for several periods, in one pass over the partitions.
+pub(super) fn standings_over<const N: usize>(
+    image: &Image,
+    loads: &Loads,
+    periods: [Period; N],
+) -> [Vec<Standing>; N] {
+    let mobility = Mobility::new(image);
+    let weights: Vec<f64> = healthy_takers(image).map(|broker| f64::from(broker.weight())).collect();
+    let sums: Vec<[Standing; N]> =
+        healthy_takers(image).map(|broker| measure(broker.node, loads, periods, &mobility)).collect();
+    std::array::from_fn(|period| with_shares(sums.iter().map(|sums| sums[period]).collect(), &weights))
+}
+
+fn with_shares(mut standings: Vec<Standing>, weights: &[f64]) -> Vec<Standing> {
     let total: f64 = standings.iter().map(|standing| standing.load).sum();
     let per_weight = total / weights.iter().sum::<f64>();
     let heaviest = weights.iter().copied().fold(0.0, f64::max);
-    for (standing, weight) in standings.iter_mut().zip(&weights) {
+    for (standing, weight) in standings.iter_mut().zip(weights) {
         standing.fair_share = per_weight * weight;
         let fits_nowhere = |load: f64| load > per_weight * heaviest && weight * MUCH_HEAVIER > heaviest;
         standing.oversized = standing.oversized.filter(|(_, load)| fits_nowhere(*load));
     }
-    fill(&mut standings, &weights, total);
+    fill(&mut standings, weights, total);
     standings
 }
 
 /// Sums a broker's partitions. `oversized` is its largest movable partition so far.
-fn measure(node: NodeId, loads: &Loads, period: Period, mobility: &Mobility<'_>) -> Standing {
-    let mut sum = Standing {
+fn measure<const N: usize>(
+    node: NodeId,
+    loads: &Loads,
+    periods: [Period; N],
+    mobility: &Mobility<'_>,
+) -> [Standing; N] {
+    let empty = Standing {
         node,
         load: 0.0,
         fair_share: 0.0,
@@ -132,16 +149,20 @@ fn measure(node: NodeId, loads: &Loads, period: Period, mobility: &Mobility<'_>)
         immovable: 0.0,
         oversized: None,
     };
+    let mut sums = [empty; N];
     for (key, track) in loads.of(node) {
-        let load = track.over(period).load();
-        sum.load += load;
-        if !mobility.allows(key) {
-            sum.immovable += load;
-        } else if sum.oversized.is_none_or(|(_, largest)| load > largest) {
-            sum.oversized = Some((key, load));
+        let may_move = mobility.allows(key);
+        for (sum, period) in sums.iter_mut().zip(periods) {
+            let load = track.over(period).load();
+            sum.load += load;
+            if !may_move {
+                sum.immovable += load;
+            } else if sum.oversized.is_none_or(|(_, largest)| load > largest) {
+                sum.oversized = Some((key, load));
+            }
         }
     }
-    sum
+    sums
 }
 
 /// Sets the shares. A broker whose fixed load exceeds its part keeps just that load, and the others divide the rest by weight.
