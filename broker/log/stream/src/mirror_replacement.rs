@@ -33,7 +33,7 @@ impl Streams {
     /// - `leaving` is not a mirror of the segment, or `joining` already is one.
     /// - `joining` or one of the remaining mirrors is out of service or has no free slot.
     /// - The log is recovering from a mirror failure, is about to roll anyway, or has not yet uploaded an earlier segment.
-    /// - A recent replacement with `joining` failed.
+    /// - A recent replacement with `joining` failed, and that broker has neither restarted nor been marked as degraded since.
     pub fn replace_mirror(&self, segment: SegmentId, leaving: NodeId, joining: NodeId) {
         self.0.signals.replacement.send_replace(Some(Replacement { segment, leaving, joining }));
     }
@@ -79,6 +79,12 @@ impl FailedReplacements {
         if joined_at.elapsed() < TRIAL {
             self.0.insert(node, (image.broker_epoch(node), Instant::now()));
         }
+    }
+
+    /// Forgets the failures of degraded brokers. The mark explains such a failure, and the controller requests the broker as a mirror
+    /// again only after it has recovered.
+    pub(crate) fn forget_degraded(&mut self, image: &Image) {
+        self.0.retain(|node, _| image.degraded(*node).is_none());
     }
 
     /// Whether requests for this mirror are ignored. A restart of its broker ends that early.

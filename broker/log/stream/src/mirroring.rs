@@ -254,6 +254,7 @@ impl Roller {
             let requested = request.take();
             let present = health.borrow_and_update().clone();
             let image = images.borrow_and_update().clone();
+            self.failed_replacements.forget_degraded(&image);
             let may_roll_at = self.may_roll_at(&present, &image);
             let delayed = Instant::now() < may_roll_at;
             if !delayed && let Some(without) = self.failed_members(&present, &image) {

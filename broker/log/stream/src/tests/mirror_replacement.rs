@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{DrainBroker, OfferMirror, OpenSegment, SegmentMember, SegmentState, StopBroker};
+use aquifer_image::{
+    DrainBroker, MarkDegraded, OfferMirror, OpenSegment, SegmentMember, SegmentState, StopBroker, Symptom,
+};
 use aquifer_types::{DiskId, NodeId, SegmentId};
 use aquifer_wal::{Member, Mirror, MirrorAcks};
 use bytes::Bytes;
@@ -195,4 +197,21 @@ async fn the_log_recovers_quickly_from_a_new_mirror_that_fails_and_then_avoids_i
         assert_eq!(site.rolls(), 5, "the failed mirror is tried again later");
         site.end().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_mirror_is_tried_again_after_its_broker_was_degraded_and_has_recovered() {
+    let site = Site::new(None).await;
+    site.write_for(1).await;
+    site.request(2, REFUSING);
+    site.write_for(13).await;
+    assert_eq!(site.rolls(), 2);
+    for symptom in [Some(Symptom::SlowDisk), None] {
+        site.node.metadata.propose(MarkDegraded { node: NodeId(REFUSING), symptom }).await.expect("accepted");
+        site.write_for(30).await;
+    }
+    site.request(site.open().1[0], REFUSING);
+    site.write_for(2).await;
+    assert_eq!(site.rolls(), 4);
+    site.end().await;
 }
