@@ -154,6 +154,14 @@ impl Health {
         })
     }
 
+    /// Whether a broker is a suspect, or its disk has just become much slower than its peers' disks.
+    pub(crate) fn looks_slow(&self, node: NodeId) -> bool {
+        let peers_us = self.peer_median(node, Samples::disk_us).unwrap_or(0.0);
+        let limit_us = SUSPECT.disk_us.max(peers_us * SUSPECT.times_peers);
+        let health = self.brokers.get(&node);
+        health.is_some_and(|health| health.suspect.is_some() || health.samples.disk_is_slow_again(limit_us))
+    }
+
     /// Whether more than half of the brokers in service, and at least two, are slow in absolute terms. No broker is marked then.
     pub fn all_slow(&self) -> bool {
         let reporting =

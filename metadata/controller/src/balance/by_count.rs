@@ -8,7 +8,7 @@ use aquifer_types::{NodeId, TopicId};
 
 use super::by_load::improves;
 use super::round::Transfer;
-use super::shares::{Mobility, NEGLIGIBLE_LOAD, Standing, shift};
+use super::shares::{Band, Mobility, NEGLIGIBLE_LOAD, Standing, shift};
 use crate::PartitionKey;
 use crate::placement::InternalTopics;
 use crate::status::MoveReason;
@@ -21,6 +21,9 @@ const CHOICES: usize = 16;
 
 /// Partitions below this load are equally light.
 const LIGHT_LOAD: f64 = NEGLIGIBLE_LOAD / 20.0;
+
+/// Partitions with traffic move for their number if two brokers differ by more than this fraction of a fair count, and two more.
+const TOLERATED_GAP: f64 = 0.5;
 
 /// Some clients rebalance their group when its coordinator moves. Internal topics are therefore spread only if one broker leads
 /// this multiple of its share of their partitions.
@@ -103,8 +106,7 @@ impl Counts {
                     let node = self.standings[at].node;
                     stocks.entry(at).or_insert_with(|| Stock::of(image, node, &may_move, &load_of));
                 }
-                let choice =
-                    stocks[&from].choose(&stocks[&to], |load| self.keeps_load_even(from, to, load))?;
+                let choice = stocks[&from].choose(&stocks[&to], |load| self.may_take(from, to, load))?;
                 Some((from, choice))
             });
             let Some((from, choice)) = found else {
@@ -121,11 +123,17 @@ impl Counts {
         transfers
     }
 
-    fn keeps_load_even(&self, from: usize, to: usize, load: f64) -> bool {
+    /// Whether a partition with this load may move. Where the load matters, a partition with traffic does not move for a small
+    /// difference of the counts. Otherwise every new examination could find such a move in the noise.
+    fn may_take(&self, from: usize, to: usize, load: f64) -> bool {
         let (donor, receiver) = (&self.standings[from], &self.standings[to]);
-        let is_negligible = donor.counted() - load >= donor.share - NEGLIGIBLE_LOAD / 2.0
+        let improves = improves(load, donor.ratio(), receiver.counted(), receiver.share);
+        let is_harmless = donor.counted() - load >= donor.share - NEGLIGIBLE_LOAD / 2.0
             && receiver.counted() + load <= receiver.share + NEGLIGIBLE_LOAD / 2.0;
-        load < 1.0 || is_negligible || improves(load, donor.ratio(), receiver.counted(), receiver.share)
+        let is_load_uneven = donor.ratio() > Band::TOLERATED.high || receiver.ratio() < Band::TOLERATED.low;
+        let counts_matter = donor.share < NEGLIGIBLE_LOAD
+            || self.surplus[from] - self.surplus[to] > 2.0 + TOLERATED_GAP * self.fair[from];
+        load < 1.0 || (improves && is_load_uneven) || (counts_matter && (improves || is_harmless))
     }
 }
 

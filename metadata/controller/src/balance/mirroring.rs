@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::loads::{Loads, Period};
 use super::shares::NEGLIGIBLE_LOAD;
+use crate::health::Health;
 use crate::mirrors::{may_replace, offered};
 use crate::placement::healthy_takers;
 
@@ -65,7 +66,7 @@ struct Offer {
 
 impl Swaps {
     /// Plans swaps in which no broker takes part twice as an owner, or twice as a mirror.
-    pub(super) fn plan(&self, image: &Image, loads: &Loads, now_ms: u64) -> Vec<MirrorSwap> {
+    pub(super) fn plan(&self, image: &Image, loads: &Loads, health: &Health, now_ms: u64) -> Vec<MirrorSwap> {
         let disks = Disks::new(image, loads);
         let offers = self.offers.iter().filter(|_| self.brokers == image.changed().brokers);
         let offers: BTreeMap<_, _> =
@@ -76,6 +77,8 @@ impl Swaps {
         let mut receivers = disks.least_loaded_first(image);
         let degraded = image.degraded_brokers().map(|(node, _)| node);
         let donors: Vec<NodeId> = degraded.chain(receivers.iter().rev().copied()).collect();
+        // Owners drop a slow mirror before it is marked as degraded, which makes it look idle.
+        receivers.retain(|node| !health.looks_slow(*node));
         let mut swaps: Vec<MirrorSwap> = Vec::new();
         for leaving in donors {
             if swaps.iter().any(|swap| swap.joining == leaving) {

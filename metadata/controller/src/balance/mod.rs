@@ -215,7 +215,7 @@ impl Balancer {
         let describe = |swap: MirrorSwap| {
             (swap, describe_swap(image, &swap, self.loads.broker(swap.owner, Period::Recent).written))
         };
-        self.swaps.plan(image, &self.loads, now_ms).into_iter().map(describe).collect()
+        self.swaps.plan(image, &self.loads, &self.health, now_ms).into_iter().map(describe).collect()
     }
 
     /// Takes note of a changed image that needs no urgent move.

@@ -226,6 +226,10 @@ fn a_new_controller_leaves_a_balanced_cluster_alone() {
     world.run(60, |_, index| four_hot(index));
     world.balancer = Balancer::new(true);
     assert_eq!(world.run(600, |_, index| four_hot(index)), NEVER);
+
+    // The counts are 12, 10 and 8, and a light partition could move without harm to the load.
+    let mut world = World::new(3, &[[1; 12].as_slice(), &[2; 10], &[3; 8]].concat());
+    assert_eq!(world.run(60, |_, index| if [0, 12, 22].contains(&index) { 500.0 } else { 2.0 }), NEVER);
 }
 
 #[test]
