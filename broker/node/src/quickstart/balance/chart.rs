@@ -85,20 +85,21 @@ fn axes(scale: &Scale) -> Vec<String> {
     rates.chain(times).collect()
 }
 
-/// A vertical line for each event, with its label in the highest row that has space.
+/// A vertical line for each event, latest first. Its label is above the lines of later events, so that no line
+/// crosses a label.
 fn markers(events: &[Event], scale: &Scale) -> Vec<String> {
     let mut events: Vec<&Event> = events.iter().collect();
-    events.sort_by(|a, b| a.at.total_cmp(&b.at));
-    let mut row_ends = [0.0; ROWS];
+    events.sort_by(|a, b| b.at.total_cmp(&a.at));
+    let mut row_starts = [f64::INFINITY; ROWS];
     let marker = |Event { at, label }: &Event| {
         let (x, width) = (scale.x(*at), label.len() as f64 * CHARACTER_WIDTH);
-        let start = (x + 5.0).min(WIDTH - width);
-        let row = row_ends.iter().position(|&end| end <= start).unwrap_or(ROWS - 1);
-        row_ends[row] = start + width;
-        let y = TOP - 8.0 - ROW_HEIGHT * (ROWS - 1 - row) as f64;
+        let start = (x - 3.0).min(WIDTH - width);
+        let row = row_starts.iter().rposition(|&next| next < start + width).map_or(0, |row| (row + 1) % ROWS);
+        row_starts[row] = start;
+        let y = TOP - 8.0 - ROW_HEIGHT * row as f64;
         format!(
             r#"<path d="M{x:.0} {}V{BOTTOM}" stroke="{GRAY}" stroke-dasharray="3 4"/><text x="{start:.0}" y="{y}">{label}</text>"#,
-            y - 10.0
+            y + 4.0
         )
     };
     events.into_iter().map(marker).collect()
@@ -148,7 +149,7 @@ mod tests {
         let markers = markers(&events, &Scale { seconds: 60.0, rate_steps: 1 });
         let rows: Vec<_> =
             markers.iter().map(|marker| marker.split_once(" y=").expect("a label").1).collect();
-        assert!(rows[0] != rows[1] && rows[0] == rows[2], "{rows:?}");
+        assert!(rows[0] == rows[1] && rows[1] != rows[2], "{rows:?}");
     }
 
     #[test]
