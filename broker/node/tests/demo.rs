@@ -38,3 +38,18 @@ fn an_interrupt_stops_the_nodes_and_removes_their_files() {
     assert!(TcpStream::connect(kafka.expect("an address")).is_err(), "the first node still runs");
     assert!(is_empty(tmp.path()));
 }
+
+#[test]
+fn the_load_becomes_balanced_twice_and_no_record_is_lost() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let chart = tmp.path().join("run.svg");
+    let output = demo(tmp.path()).arg("--svg").arg(&chart).output().expect("the binary runs");
+    let (text, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{text}{errors}");
+    for expected in ["for load (broker ", "after the skew", "after the new node", "none lost"] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+    assert_eq!(fs::read_to_string(&chart).expect("a chart").matches("<polyline").count(), 4);
+    fs::remove_file(chart).expect("removed");
+    assert!(is_empty(tmp.path()));
+}
