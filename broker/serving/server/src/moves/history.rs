@@ -19,11 +19,13 @@ use super::{FORWARDING_PERIOD, Key};
 /// the new leader within 6 s.
 const EXPECTATION: Duration = Duration::from_secs(7);
 
-/// A forwarded request with this many bytes or batches without acknowledgements shows that its sender is behind its client.
+/// A forwarded request with this many bytes or batches without acknowledgements, or one that takes this long, shows that
+/// its sender is behind its client.
 const BACKLOG_BYTES: usize = 2 << 20;
 const BACKLOG_BATCHES: usize = 100;
-/// How long after such a request the rest of the backlog is expected.
-const BACKLOG_GAP: Duration = Duration::from_millis(500);
+const BACKLOG_DURATION: Duration = Duration::from_millis(100);
+/// How long after such a request the rest of the backlog is expected. The sender may mute its client for 500 ms.
+const BACKLOG_GAP: Duration = Duration::from_millis(750);
 
 /// Derives the recent moves from the images that this broker sees.
 pub(crate) struct MoveHistory(RwLock<RecentMoves>);
@@ -36,8 +38,7 @@ pub(crate) struct RecentMoves {
     departed: HashMap<Key, Instant>,
     /// When each partition moved here or last received a forwarded batch.
     arrived: HashMap<Key, Instant>,
-    /// Until when the rest of a former leader's backlog is expected for each partition.
-    backlogs: HashMap<Key, Instant>,
+    backlogs: HashMap<Key, Backlog>,
 }
 
 impl MoveHistory {
@@ -72,22 +73,66 @@ impl MoveHistory {
         self.0.read()
     }
 
-    /// Records that another broker forwarded these batches in one request.
-    pub(crate) fn note_forwarded(&self, batches: &[Batch]) {
-        let unacknowledged = || batches.iter().filter(|batch| batch.acks == 0);
-        let is_backlog = unacknowledged().count() >= BACKLOG_BATCHES
-            || unacknowledged().map(|batch| batch.records.len()).sum::<usize>() >= BACKLOG_BYTES;
-        let (mut moves, now) = (self.0.write(), Instant::now());
-        moves.arrived.extend(batches.iter().map(|batch| (batch.key, now)));
-        if is_backlog {
-            moves.backlogs.extend(unacknowledged().map(|batch| (batch.key, now + BACKLOG_GAP)));
+    /// Records that another broker has forwarded these batches in one request, which is in progress until the result is dropped.
+    pub(crate) fn begin_forwarded<'a>(&'a self, batches: &'a [Batch]) -> ForwardedRequest<'a> {
+        let request = ForwardedRequest { history: self, batches, began: Instant::now() };
+        let mut moves = self.0.write();
+        moves.arrived.extend(batches.iter().map(|batch| (batch.key, request.began)));
+        for batch in request.unacknowledged() {
+            moves.backlogs.entry(batch.key).or_default().in_progress += 1;
         }
+        drop(moves);
+        request
     }
 
-    /// Until when the rest of a former leader's backlog is expected for one of the partitions. `None` if there is no backlog.
-    pub(crate) fn backlog_until(&self, keys: impl Iterator<Item = Key>) -> Option<Instant> {
-        let moves = self.0.read();
-        keys.filter_map(|key| moves.backlogs.get(&key).copied()).max().filter(|until| Instant::now() < *until)
+    /// Whether a former leader probably still has batches with acks=0 for the partition.
+    pub(crate) fn has_backlog(&self, key: Key) -> bool {
+        self.0.read().backlogs.get(&key).is_some_and(Backlog::exists)
+    }
+}
+
+/// The forwarding of one partition's batches with acks=0.
+#[derive(Default)]
+struct Backlog {
+    /// The number of batches in requests that are in progress.
+    in_progress: usize,
+    /// Until when further batches are expected.
+    until: Option<Instant>,
+}
+
+impl Backlog {
+    fn exists(&self) -> bool {
+        self.in_progress > 0 || self.until.is_some_and(|until| Instant::now() < until)
+    }
+}
+
+/// A forwarded request that is in progress.
+pub(crate) struct ForwardedRequest<'a> {
+    history: &'a MoveHistory,
+    batches: &'a [Batch],
+    began: Instant,
+}
+
+impl ForwardedRequest<'_> {
+    fn unacknowledged(&self) -> impl Iterator<Item = &Batch> {
+        self.batches.iter().filter(|batch| batch.acks == 0)
+    }
+}
+
+impl Drop for ForwardedRequest<'_> {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        let is_behind = now - self.began >= BACKLOG_DURATION
+            || self.unacknowledged().count() >= BACKLOG_BATCHES
+            || self.unacknowledged().map(|batch| batch.records.len()).sum::<usize>() >= BACKLOG_BYTES;
+        let mut moves = self.history.0.write();
+        moves.arrived.extend(self.batches.iter().map(|batch| (batch.key, now)));
+        for batch in self.unacknowledged() {
+            let backlog =
+                moves.backlogs.get_mut(&batch.key).expect("it is kept while a batch is in progress");
+            backlog.in_progress -= 1;
+            backlog.until = backlog.until.max(is_behind.then(|| now + BACKLOG_GAP));
+        }
     }
 }
 
@@ -113,7 +158,7 @@ impl RecentMoves {
         let (node, now) = (Some(self.node), Instant::now());
         self.departed.retain(|_, at| now - *at < FORWARDING_PERIOD);
         self.arrived.retain(|_, at| now - *at < EXPECTATION);
-        self.backlogs.retain(|_, until| now < *until);
+        self.backlogs.retain(|_, backlog| backlog.exists());
         for change in image.partition_changes(&older) {
             let key = (change.topic, change.index);
             let (Some(old), Some(new)) = (change.old, change.new) else { continue };

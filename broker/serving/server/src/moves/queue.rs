@@ -17,7 +17,7 @@ use futures::future::join_all;
 use kafka_protocol::ResponseError as Code;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::codec::{self, Batch, Delivery, Position};
@@ -302,9 +302,9 @@ impl Sender {
             arrival::hold(&self.context, early).await;
             sleep(HEAD_START).await;
             let limit = Instant::now() + BACKLOG_LIMIT;
-            let keys = || arrived.iter().filter(|batch| batch.acks == 0).map(|batch| batch.key);
-            while let Some(until) = self.context.moves.backlog_until(keys()).filter(|until| *until < limit) {
-                sleep_until(until).await;
+            let must_wait = |batch: &&Batch| batch.acks == 0 && self.context.moves.has_backlog(batch.key);
+            while Instant::now() < limit && arrived.iter().any(must_wait) {
+                sleep(RETRY_PAUSE).await;
             }
         }
     }

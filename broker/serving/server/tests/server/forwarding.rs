@@ -23,6 +23,7 @@ use crate::node::{NOW_MS, Node, Setup, open_store};
 use crate::transactions;
 
 const LATENCY: Duration = Duration::from_millis(5);
+const HEAD_START: Duration = Duration::from_millis(100);
 const NOT_LEADER: i16 = 6;
 
 /// The network between the brokers.
@@ -207,6 +208,28 @@ async fn a_backlog_without_acknowledgements_is_not_overtaken_at_the_new_leader()
     present.send(8, &numbered(0, false, COUNT)).await;
     sleep(Duration::from_secs(1)).await;
     assert_eq!(cluster.values(2).await, Vec::from_iter(0..=COUNT));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_behind_a_slow_forwarded_request_are_not_overtaken_at_the_new_leader() {
+    let cluster = Cluster::start().await;
+    let (mut former, mut present) = (cluster.client(1), cluster.client(2));
+    cluster.move_to(2).await;
+    sleep(Duration::from_secs(1)).await;
+    cluster.nodes[1].disk.set_latency_ms(2_000);
+    // The batch with acks=all keeps the first forwarded request in progress.
+    former.send(8, &numbered(0, false, 0)).await;
+    former.send(8, &numbered(-1, false, 1)).await;
+    sleep(LATENCY * 2).await;
+    former.send(8, &numbered(0, false, 2)).await;
+    present.send(8, &numbered(0, false, 3)).await;
+    sleep(HEAD_START * 2).await;
+    let partition = cluster.nodes[1].partitions.get(TopicId(cluster.topic), 0).expect("it is open");
+    assert_eq!((partition.high_watermark(), partition.log_end_offset()), (0, 2));
+    cluster.nodes[1].disk.set_latency_ms(0);
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(cluster.values(2).await, [0, 1, 2, 3]);
     cluster.stop().await;
 }
 

@@ -56,7 +56,7 @@ pub(crate) async fn append(context: &Context, batches: &[Batch]) -> Vec<(Deliver
 /// Appends the batches of another broker, and waits until they are as durable as their producer requested.
 pub(crate) async fn append_durably(context: &Context, batches: &[Batch]) -> Vec<Delivery> {
     let began = Instant::now();
-    context.moves.note_forwarded(batches);
+    let _in_progress = context.moves.begin_forwarded(batches);
     let results = append(context, batches).await;
     // The sender's next round waits for this response, which slows its client down as muting the connection would.
     let pause = context.services.partitions.produce_pause();
@@ -72,8 +72,6 @@ pub(crate) async fn append_durably(context: &Context, batches: &[Batch]) -> Vec<
         };
         deliveries.push(late.map_or(delivery, |error| Delivery::Failed(error, Vec::new())));
     }
-    // The next round starts only now.
-    context.moves.note_forwarded(batches);
     deliveries
 }
 
