@@ -79,7 +79,7 @@ fn notes(broker: &BrokerLoad, is_measured: bool) -> String {
         (stalled >= NOTABLE_STALLS).then(|| format!("stalled {:.0} % of the time", stalled * 100.0)),
         (broker.pinned > 0).then(|| format!("{} pinned", broker.pinned)),
         (broker.weight != DEFAULT_WEIGHT).then(|| format!("weight {}", broker.weight)),
-        broker.rack.as_ref().map(|rack| format!("rack {rack}")),
+        broker.rack.as_ref().map(|rack| format!("rack={rack}")),
     ];
     notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

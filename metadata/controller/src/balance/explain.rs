@@ -138,16 +138,16 @@ impl Balancer {
             Some(Obstacle::Unsteady) => (
                 BalanceState::Waiting,
                 format!(
-                    "The load has shifted {STEPS_IN_A_ROW} times within a few minutes, so partitions now move only if the \
-                     average over 2 minutes is uneven."
+                    "The load has shifted {STEPS_IN_A_ROW} times within a few minutes, so an imbalance must now last \
+                     90 s before partitions move."
                 ),
             ),
             Some(Obstacle::NoPlan) => (BalanceState::Constrained, explain_constraint(image, worst, standings)),
             None if is_unavoidable => (BalanceState::Constrained, explain_constraint(image, worst, standings)),
             None => (
                 BalanceState::Waiting,
-                "Partitions move if a broker stays above 1.25 or below 0.70 for 12 s, or above 1.15 or below 0.80 for \
-                 a few minutes."
+                "Partitions move if a broker stays above 1.25 or below 0.70 for 12 s, or above 1.15 or below \
+                 0.80 for 90 s."
                     .to_owned(),
             ),
         };
@@ -163,7 +163,9 @@ impl Balancer {
         let all_slow = "Most brokers are slow, so none of them is emptied for that reason.";
         let unmarked =
             format!("Degraded brokers are detected only from aquifer.version {} on.", Level::BALANCING.0);
+        let down = image.brokers().filter(|broker| !broker.is_live());
         degraded
+            .chain(down.map(|broker| format!("Broker {} is down.", broker.node)))
             .chain(self.health.all_slow().then(|| all_slow.to_owned()))
             .chain((image.level() < Level::BALANCING).then_some(unmarked))
             .collect()

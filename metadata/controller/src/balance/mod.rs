@@ -71,6 +71,8 @@ pub struct Balancer {
     has_new_sample: bool,
     /// Whether the assignments and the counts must be examined.
     has_new_layout: bool,
+    /// The number of pinned partitions.
+    pins: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,6 +115,7 @@ impl Balancer {
             is_moving: false,
             has_new_sample: false,
             has_new_layout: true,
+            pins: 0,
         }
     }
 
@@ -224,6 +227,11 @@ impl Balancer {
         if !has_same_brokers {
             // The past rounds were planned for another cluster.
             (self.pacing, self.quiet_since_ms, self.is_moving) = (Pacing::default(), None, false);
+        }
+        let pins = image.assigned_partitions().count();
+        if pins < std::mem::replace(&mut self.pins, pins) {
+            // An operator who unpins partitions expects them to move, whatever has happened before.
+            self.pacing = Pacing::default();
         }
         if !self.is_moving {
             self.has_new_layout = true;

@@ -1,7 +1,7 @@
 //! When an uneven load is corrected.
 //!
 //! A *step* is an imbalance that every recent sample shows. It is corrected at once, but only a few times in a row, so that waves
-//! do not keep partitions moving. A *drift* is an imbalance of the long-term averages, and is corrected after it has lasted.
+//! do not keep partitions moving. Further steps, and smaller ones, must last for a while. A *drift* is an imbalance of the long-term averages, and is corrected after it has lasted.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,9 @@ const CALM_MS: u64 = 300_000;
 
 /// For this time after the first step in a row, one more round may correct a smaller imbalance. The load may still have been rising.
 const CORRECTION_MS: u64 = 60_000;
+
+/// How long a step must last if it is small, or if too many have preceded it. That exceeds half of the period of a short wave.
+const LASTING_STEP_MS: u64 = 80_000;
 
 /// How long the averages must be uneven.
 const DRIFT_MS: u64 = 60_000;
@@ -59,8 +62,10 @@ pub(super) struct Pacing {
     /// When a step was last followed or refused.
     last_step_ms: u64,
     correct_until_ms: u64,
-    /// The brokers whose averages are out of balance, and since when.
-    drifting: BTreeMap<NodeId, (Side, u64)>,
+    /// The brokers that are out of balance in all samples.
+    stepping: Spells,
+    /// The brokers whose averages are out of balance.
+    drifting: Spells,
     replan_at_ms: u64,
     /// When each resting partition was moved.
     moved: BTreeMap<PartitionKey, u64>,
@@ -80,8 +85,14 @@ impl Pacing {
         }
         let is_correction = now_ms < self.correct_until_ms;
         let view = View::of(image, loads);
-        let is_step = view.is_step(if is_correction { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY });
-        let is_drift = self.is_drift(&view.averages, now_ms);
+        let band = if is_correction { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY };
+        let is_lasting =
+            self.stepping.update(view.always_outside(Band::TOLERATED), now_ms) >= LASTING_STEP_MS;
+        let is_step = is_lasting || view.always_outside(band).next().is_some();
+        let drifting = view.averages.iter().filter_map(|it| Some((it.node, it.outside(Band::TOLERATED)?)));
+        // The averages lag behind a step that is still being watched, and would correct only a part of it.
+        let is_watched = !is_lasting && !self.stepping.0.is_empty();
+        let is_drift = self.drifting.update(drifting, now_ms) >= DRIFT_MS && !is_watched;
         if !is_step && !is_drift {
             self.obstacle = None;
             return None;
@@ -92,7 +103,7 @@ impl Pacing {
 
         let mut obstacle = Obstacle::NoPlan;
         if is_step && let Some(round) = self.for_step(image, loads, &view) {
-            if is_correction || self.steps < STEPS_IN_A_ROW {
+            if is_correction || is_lasting || self.steps < STEPS_IN_A_ROW {
                 return Some(round);
             }
             (self.last_step_ms, obstacle) = (now_ms, Obstacle::Unsteady);
@@ -109,7 +120,7 @@ impl Pacing {
         let for_load = round.transfers.iter().filter(|transfer| transfer.reason == MoveReason::Load);
         let is_partial = for_load.clone().count() >= MAX_MOVES_PER_COMMAND;
         self.moved.extend(for_load.map(|transfer| (transfer.key, now_ms)));
-        (self.drifting, self.obstacle) = (BTreeMap::new(), None);
+        (self.stepping, self.drifting, self.obstacle) = Default::default();
         if round.cause == Cause::Step {
             let is_correction = now_ms < self.correct_until_ms;
             self.steps += u32::from(!is_correction);
@@ -132,17 +143,6 @@ impl Pacing {
             }
         }
         if gain(recent, &plan, loads, Period::Recent) >= SMALLEST_GAIN { plan } else { Vec::new() }
-    }
-
-    /// Whether the average of a broker has been out of balance, on the same side, for long enough.
-    fn is_drift(&mut self, averages: &[Standing], now_ms: u64) -> bool {
-        let drifting = averages.iter().filter_map(|standing| {
-            let side = standing.outside(Band::TOLERATED)?;
-            let earlier = self.drifting.get(&standing.node).filter(|(earlier, _)| *earlier == side);
-            Some((standing.node, earlier.copied().unwrap_or((side, now_ms))))
-        });
-        self.drifting = drifting.collect();
-        self.drifting.values().any(|(_, since_ms)| now_ms >= since_ms + DRIFT_MS)
     }
 
     /// A burst can distort the recent load, so the plan must have helped in each of the recent samples. While an imbalance cannot
@@ -189,11 +189,31 @@ impl View {
         Self { recent, averages, samples }
     }
 
-    /// Whether a broker has been outside the band, on the same side, in every sample.
-    fn is_step(&self, band: Band) -> bool {
-        let lasts =
-            |at: usize, side| self.samples.iter().all(|sample| sample[at].outside(band) == Some(side));
-        (0..self.recent.len()).any(|at| lasts(at, Side::Above) || lasts(at, Side::Below))
+    /// The brokers that have been outside the band, on the same side, in every sample.
+    fn always_outside(&self, band: Band) -> impl Iterator<Item = (NodeId, Side)> {
+        self.samples[0].iter().enumerate().filter_map(move |(at, newest)| {
+            let side = newest.outside(band)?;
+            self.samples
+                .iter()
+                .all(|sample| sample[at].outside(band) == Some(side))
+                .then_some((newest.node, side))
+        })
+    }
+}
+
+/// Since when brokers have been out of balance on the same side.
+#[derive(Debug, Default)]
+struct Spells(BTreeMap<NodeId, (Side, u64)>);
+
+impl Spells {
+    /// Records the brokers that are out of balance now, and returns the duration of the longest spell.
+    fn update(&mut self, outside: impl Iterator<Item = (NodeId, Side)>, now_ms: u64) -> u64 {
+        let spells = outside.map(|(node, side)| {
+            let earlier = self.0.get(&node).filter(|(earlier, _)| *earlier == side);
+            (node, earlier.copied().unwrap_or((side, now_ms)))
+        });
+        self.0 = spells.collect();
+        self.0.values().map(|(_, since_ms)| now_ms - since_ms).max().unwrap_or(0)
     }
 }
 

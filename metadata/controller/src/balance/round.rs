@@ -35,7 +35,7 @@ impl Transfer {
             standing.map_or(0.0, |standing| standing.load / standing.fair_share.max(1.0))
         };
         let detail = match reason {
-            MoveReason::Load | MoveReason::Mirroring if ratio(from) <= 1.0 && ratio(to) > 1.0 => {
+            MoveReason::Load | MoveReason::Mirroring if ratio(from) <= ratio(to) => {
                 format!("broker {from} made room for a larger partition")
             }
             MoveReason::Load | MoveReason::Mirroring => format!(

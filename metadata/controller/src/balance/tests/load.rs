@@ -58,11 +58,11 @@ fn random_skews_on_unequal_brokers_are_corrected_in_20_s_and_stay_corrected() {
 }
 
 #[test]
-fn a_small_imbalance_is_corrected_only_after_minutes() {
+fn a_small_imbalance_is_corrected_only_after_it_has_lasted() {
     let mut world = warm(3, 60);
     let traffic = |index| if index % 3 == 0 { 54.0 } else { 40.0 };
     let moves = world.run(1_800, |_, index| traffic(index));
-    assert!(!moves.is_empty() && moves.iter().all(|at| (120..400).contains(at)), "{moves:?}");
+    assert!(!moves.is_empty() && moves.iter().all(|at| (90..400).contains(at)), "{moves:?}");
     assert!(world.peak(traffic) < 1.15);
 }
 
@@ -143,6 +143,19 @@ fn a_load_that_keeps_chasing_one_broker_exhausts_the_quick_rounds() {
         );
     }
     assert!((3..=6 + 800 / 60).contains(&rounds), "{rounds}");
+}
+
+#[test]
+fn a_step_that_lasts_is_corrected_in_full_even_after_many_others() {
+    let mut world = warm(3, 60);
+    let mut skew = |seconds| {
+        let hot: Vec<i32> = (0..60).filter(|index| world.leader(*index) == 1).collect();
+        let traffic = |index| if hot.contains(&index) { 200.0 } else { 20.0 };
+        (world.run(seconds, |_, index| traffic(index)), world.peak(traffic))
+    };
+    assert!((0..4).all(|_| !skew(20).0.is_empty()), "three steps and one correction");
+    let (moves, peak) = skew(600);
+    assert!(peak < 1.1 && moves.iter().all(|at| (88..96).contains(at)), "{peak}: {moves:?}");
 }
 
 #[test]
