@@ -16,7 +16,7 @@ use crate::PartitionKey;
 use crate::status::MoveReason;
 
 /// The number of steps that are followed in a row.
-pub(super) const STEPS_IN_A_ROW: u32 = 3;
+pub(super) const STEPS_IN_A_ROW: u32 = 2;
 
 /// After this time without a step, steps are followed again.
 const CALM_MS: u64 = 300_000;
@@ -26,6 +26,9 @@ const CORRECTION_MS: u64 = 60_000;
 
 /// How long a step must last if it is small, or if too many have preceded it. That exceeds half of the period of a short wave.
 const LASTING_STEP_MS: u64 = 80_000;
+
+/// A step of this duration is probably no wave.
+const NEARLY_LASTING_MS: u64 = 46_000;
 
 /// How long the averages must be uneven.
 const DRIFT_MS: u64 = 60_000;
@@ -86,12 +89,14 @@ impl Pacing {
         let is_correction = now_ms < self.correct_until_ms;
         let view = View::of(image, loads);
         let band = if is_correction { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY };
-        let is_lasting =
-            self.stepping.update(view.always_outside(Band::TOLERATED), now_ms) >= LASTING_STEP_MS;
+        let step_ms = self.stepping.update(view.always_outside(Band::TOLERATED), now_ms);
+        let is_lasting = step_ms >= LASTING_STEP_MS;
         let is_step = is_lasting || view.always_outside(band).next().is_some();
-        let drifting = view.averages.iter().filter_map(|it| Some((it.node, it.outside(Band::TOLERATED)?)));
-        // The averages lag behind a step that is still being watched, and would correct only a part of it.
-        let is_watched = !is_lasting && !self.stepping.0.is_empty();
+        // Waves distort the averages, and a small correction of these would not lower the peaks.
+        let drift_band = if self.steps < STEPS_IN_A_ROW { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY };
+        let drifting = view.averages.iter().filter_map(|it| Some((it.node, it.outside(drift_band)?)));
+        // The averages lag behind a step that will soon count as lasting, and would correct only a part of it.
+        let is_watched = (NEARLY_LASTING_MS..LASTING_STEP_MS).contains(&step_ms);
         let is_drift = self.drifting.update(drifting, now_ms) >= DRIFT_MS && !is_watched;
         if !is_step && !is_drift {
             self.obstacle = None;

@@ -153,7 +153,7 @@ fn a_step_that_lasts_is_corrected_in_full_even_after_many_others() {
         let traffic = |index| if hot.contains(&index) { 200.0 } else { 20.0 };
         (world.run(seconds, |_, index| traffic(index)), world.peak(traffic))
     };
-    assert!((0..4).all(|_| !skew(20).0.is_empty()), "three steps and one correction");
+    assert!((0..3).all(|_| !skew(20).0.is_empty()), "two steps and one correction");
     let (moves, peak) = skew(600);
     assert!(peak < 1.1 && moves.iter().all(|at| (88..96).contains(at)), "{peak}: {moves:?}");
 }
