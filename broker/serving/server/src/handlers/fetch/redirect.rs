@@ -4,7 +4,9 @@
 //! closes. Naming the leader as the preferred read replica would avoid the rebalance too. However, KafkaJS keeps that preference for
 //! five minutes even if the broker dies, and does not read the partition meanwhile.
 
-use super::read::ReadPass;
+use kafka_protocol::ResponseError;
+
+use super::read::{PartitionFailure, ReadPass};
 use crate::dispatch::Call;
 use crate::moves::is_live;
 use crate::sessions::FetchPlan;
@@ -19,7 +21,11 @@ pub(super) fn closes_connection(call: &Call, fetching: &FetchPlan, pass: &ReadPa
         return false;
     }
     fetching.wanted.iter().zip(&pass.outcomes).any(|(wanted, outcome)| {
-        let leader = outcome.as_ref().err().and_then(|failure| failure.leader);
-        wanted.current_leader_epoch < 0 && leader.is_some_and(|(node, _)| is_live(&call.image(), node))
+        let has_moved = |failed: &PartitionFailure| match failed.leader {
+            Some((node, _)) => is_live(&call.image(), node),
+            // A handover has closed the partition between its lookup and the read.
+            None => failed.failure.code == ResponseError::NotLeaderOrFollower.code(),
+        };
+        wanted.current_leader_epoch < 0 && outcome.as_ref().is_err_and(has_moved)
     })
 }
