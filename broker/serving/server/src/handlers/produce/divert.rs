@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use std::time::Duration;
+
 use aquifer_guard::produce::{ProduceRequest, TopicKey};
-use aquifer_image::Image;
+use aquifer_image::{Image, Leaving};
 use aquifer_partition::{CommitTicket, LookupError};
 
 use super::{PartitionOutcome, Target, is_idempotent, respond};
@@ -120,7 +122,11 @@ impl Router<'_> {
         {
             return false;
         }
-        let period = if acks != 0 && image.degraded(node).is_some() {
+        // A producer that is forwarded until this broker stops may have no other connection then, and kcat exits in that case.
+        let is_stopping = image.broker(node).is_some_and(|broker| broker.leaving == Some(Leaving::Stop));
+        let period = if acks != 0 && is_stopping && is_idempotent(records) {
+            Duration::ZERO
+        } else if acks != 0 && image.degraded(node).is_some() {
             DEGRADED_FORWARDING_PERIOD
         } else if is_idempotent(records) {
             IDEMPOTENT_FORWARDING_PERIOD
