@@ -27,7 +27,7 @@ impl Band {
     /// What is accepted for any length of time.
     pub(super) const TOLERATED: Self = Self { low: 0.8, high: 1.15 };
 
-    /// What is accepted for a few minutes.
+    /// What is accepted for a minute or two.
     pub(super) const TOLERATED_BRIEFLY: Self = Self { low: 0.7, high: 1.25 };
 
     /// How far `ratio` lies outside the band.
