@@ -31,6 +31,8 @@ pub(crate) fn start(inner: &Arc<Inner>) {
     // What is there already opens before the caller goes on, as far as nothing has to be read for it.
     let mut seen = changes.borrow_and_update().clone();
     inner.deleted_topics().start_at(seen.next_producer().0);
+    // The WAL was recovered under an earlier image, and the changes below begin with `seen`.
+    inner.streams.remove_deleted();
     apply(inner, &Image::new(), &seen);
     inner.followed_to(&seen);
     let weak = Arc::downgrade(inner);

@@ -142,6 +142,20 @@ impl Streams {
         }
     }
 
+    /// Removes all streams that the metadata no longer has. A recovered stream whose topic was deleted before a partition could be
+    /// attached is never uploaded, so its records would keep the WAL from being trimmed.
+    pub fn remove_deleted(&self) {
+        let Streams(shared) = self;
+        let deleted: Vec<_> = {
+            let mut streams = shared.streams.lock();
+            let image = shared.metadata.image();
+            streams.extract_if(|data, _| image.stream(*data).is_none()).collect()
+        };
+        for (_, stream) in deleted {
+            stream.remove();
+        }
+    }
+
     /// Closes a stream that another broker leads now. This broker uploads nothing more of it, and keeps its newest batches in memory only
     /// briefly, for the next leader.
     pub fn release(&self, data: StreamId) {

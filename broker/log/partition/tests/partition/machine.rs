@@ -40,6 +40,8 @@ pub(crate) struct Machine {
     pub(crate) hand: SimulatedClock,
     /// How its WAL is mirrored. [`OTHER`] offers to, if it is.
     pub(crate) mirroring: Option<Mirroring>,
+    /// A topic that is deleted after a starting broker has recovered its WAL, and before it opens its partitions.
+    pub(crate) deleted_during_start: Option<TopicId>,
 }
 
 /// A process on it.
@@ -61,7 +63,17 @@ impl Machine {
             aquifer_objects::open("memory://", &options, clock.clone(), random.clone()).await.unwrap();
         let disk = SimulatedDisk::new(seed, SimulatedFaults::default());
         let streams = StreamsConfig::default();
-        Self { disk, store, random, streams, metadata: MemoryStorage::new(), clock, hand, mirroring: None }
+        Self {
+            disk,
+            store,
+            random,
+            streams,
+            metadata: MemoryStorage::new(),
+            clock,
+            hand,
+            mirroring: None,
+            deleted_during_start: None,
+        }
     }
 
     /// The same, whose brokers acknowledge what committed objects have.
@@ -134,6 +146,10 @@ impl Machine {
             tasks: tasks.clone(),
         };
         let streams = Streams::open(self.streams.clone(), parts).await.unwrap();
+        if let Some(id) = self.deleted_during_start {
+            assert!(streams.stats().unoffloaded_bytes > 0, "the WAL had no records to recover");
+            metadata.propose(DeleteTopic { id, now_ms: START_MS }).await.unwrap();
+        }
         let partitions =
             Partitions::start(config, streams.clone(), metadata.clone(), self.clock.clone(), &tasks);
         let node = Node { partitions, streams, metadata, random: self.random.clone(), quorum, tasks };

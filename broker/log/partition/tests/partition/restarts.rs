@@ -107,3 +107,17 @@ async fn a_producer_continues_in_a_topic_whose_predecessor_was_deleted_before_th
     assert!(matches!(newer, AppendError::OutOfOrderSequence { .. }), "{newer}");
     produce(&partition, numbered(7, 0, 1, &["b"])).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_deleted_during_recovery_releases_its_records_in_the_wal() {
+    let mut machine = Machine::new(20).await;
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    produce(&partition, batch(&["a"])).await.unwrap();
+    machine.deleted_during_start = Some(partition.id().topic_id);
+    drop(partition);
+    machine.kill(node).await;
+
+    let node = machine.start().await;
+    assert_eq!(node.streams.stats().unoffloaded_bytes, 0);
+}
