@@ -63,8 +63,10 @@ impl Level {
     pub const SCALE: Self = Self(7);
     /// The pause of balancing, marks on degraded brokers, and unpinning of partitions.
     pub const BALANCING: Self = Self(8);
+    /// The records of consumer, share and streams groups, and the calls between brokers that these groups need.
+    pub const GROUPS: Self = Self(9);
     /// The last one above: what new clusters begin with.
-    pub const NEWEST: Self = Self::BALANCING;
+    pub const NEWEST: Self = Self::GROUPS;
 }
 
 impl Command {
@@ -154,11 +156,20 @@ pub const METADATA_VERSION: &str = "metadata.version";
 
 /// How producers and transaction coordinators agree on the end of a transaction: from 2 on each has an epoch of its own (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
+/// Level 1 enables consumer groups with the protocol of KIP-848.
+pub const GROUP_VERSION: &str = "group.version";
+/// Level 1 enables share groups (KIP-932), and level 2 their dead-letter topics (KIP-1191).
+pub const SHARE_VERSION: &str = "share.version";
+/// Level 1 enables streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 
 /// All features that this release has, by name. What is not built is not here.
 pub const FEATURES: &[Feature] = &[
     Feature { name: AQUIFER_VERSION, supported: Level::FIRST.0..=Level::NEWEST.0 },
-    Feature { name: METADATA_VERSION, supported: KAFKA_4_3..=KAFKA_4_3 },
+    Feature { name: GROUP_VERSION, supported: 0..=1 },
+    Feature { name: METADATA_VERSION, supported: KAFKA_4_3..=KAFKA_4_4 },
+    Feature { name: SHARE_VERSION, supported: 0..=2 },
+    Feature { name: STREAMS_VERSION, supported: 0..=1 },
     Feature { name: TRANSACTION_VERSION, supported: 0..=2 },
 ];
 
@@ -169,6 +180,8 @@ pub fn newest_levels() -> Vec<(String, i16)> {
 
 /// Kafka's number for 4.3-IV0.
 const KAFKA_4_3: i16 = 30;
+/// Kafka's number for 4.4-IV2.
+const KAFKA_4_4: i16 = 33;
 
 /// The level of a feature that nobody has set, and the only one that a node supports which does not name the feature. A feature that comes
 /// later begins at 0, which is "off".
@@ -196,6 +209,12 @@ impl Image {
     /// The level of a feature that is in force; 0 if there is none.
     pub fn feature(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or_else(|| unset(name))
+    }
+
+    /// The effective level of [`GROUP_VERSION`], [`SHARE_VERSION`] or [`STREAMS_VERSION`]. It is 0 below [`Level::GROUPS`]: these
+    /// features can be lowered again, so only `aquifer.version` keeps out a release that would misread the records of their groups.
+    pub fn group_feature(&self, name: &str) -> i16 {
+        if self.level() >= Level::GROUPS { self.feature(name) } else { 0 }
     }
 
     /// Whether a command may be proposed at the level in force.
