@@ -24,6 +24,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("rebalancing", &["runtime", "types", "image", "controller", "peer", "quorum", "client", "heartbeat"]),
     ("record", &["checksum"]),
     ("guard", &[]),
+    ("messages", &[]),
     ("properties", &[]),
     ("sasl", &[]),
     ("access", &["types", "image", "sasl"]),

@@ -9,7 +9,7 @@
 //!                                                                  └──> produce::parse, which copies no records
 //! ```
 //!
-//! `generate_shapes.py` generates the layouts in [`shapes`] from Kafka's schemas. `tests/fuzz` compares the guard with the decoders.
+//! The generator of `aquifer-messages` writes the layouts in [`shapes`] from Kafka's schemas. `tests/fuzz` compares the guard with the decoders.
 
 mod header;
 pub mod produce;
