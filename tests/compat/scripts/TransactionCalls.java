@@ -299,7 +299,7 @@ public final class TransactionCalls {
                 .setGroupId(group)
                 .setProducerId(producer.id)
                 .setProducerEpoch((short) producer.epoch)
-                .setGenerationId(generation)
+                .setGenerationIdOrMemberEpoch(generation)
                 .setMemberId(member)
                 .setTopics(List.of(topic));
         Function<TxnOffsetCommitResponse, Errors> error =

@@ -2,7 +2,7 @@
 
 use aquifer_compat::{JavaTools, LIMIT, Node, Target, run_script};
 
-const CONFIGS: &str = "kafka.admin.ConfigCommand";
+const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 
 /// Only a second's worth can be saved up, so that the test is short.

@@ -62,11 +62,11 @@ pub fn java_program(name: &str) -> Option<Vec<String>> {
 /// The same for Kafka's own applications: a script that uses Kafka Streams, or a main class of Connect or MirrorMaker.
 #[must_use]
 pub fn java_application(program: &str) -> Option<Vec<String>> {
-    let classes = or_skip(Artifact::Applications.find()).map(|lib| format!("{}/*", lib.display()))?;
-    let program = match program.ends_with(".java") {
-        true => script(program).display().to_string(),
-        false => program.to_owned(),
+    let (jars, program) = match program.ends_with(".java") {
+        true => (Artifact::Streams, script(program).display().to_string()),
+        false => (Artifact::Applications, program.to_owned()),
     };
+    let classes = or_skip(jars.find()).map(|lib| format!("{}/*", lib.display()))?;
     Some(java(&classes, &program))
 }
 

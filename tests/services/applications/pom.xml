@@ -1,4 +1,5 @@
-<!-- The jars of applications on Kafka: Streams, Connect and MirrorMaker. Fetched by install.sh. -->
+<!-- The jars of Kafka Connect and MirrorMaker. Fetched by install.sh.
+     connect-file and connect-mirror 4.4.0 are unavailable, and their 4.3.1 jars need classes that 4.4.0 removed. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.aquifer.tests</groupId>
@@ -6,11 +7,6 @@
   <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
-    <dependency>
-      <groupId>org.apache.kafka</groupId>
-      <artifactId>kafka-streams</artifactId>
-      <version>4.3.1</version>
-    </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-runtime</artifactId>

@@ -7,9 +7,10 @@ use crate::ServiceError;
 /// Keep these in step with `install.sh`.
 const MINIO: &str = "minio/minio-v0.0.0-20260212201848-7aac2a2c5b7c";
 const HDFS: &str = "hdfs/3.4.3";
-const KAFKA: &str = "kafka/4.3.1";
+const KAFKA: &str = "kafka/4.4.0";
 const BROWSER: &str = "browser/complete-1.65.2-4.14.1";
 const APPLICATIONS: &str = "applications/4.3.1";
+const STREAMS: &str = "streams/4.4.0";
 const RELEASED: &str = "released/e404473/aquifer";
 /// Where Debian puts it, by architecture.
 const FAKETIME: [&str; 2] = [
@@ -26,7 +27,9 @@ pub enum Artifact {
     Hdfs,
     /// The jars of Apache Kafka and its tools.
     Kafka,
-    /// The jars of Kafka Streams, Connect and MirrorMaker.
+    /// The jars of Kafka Streams.
+    Streams,
+    /// The jars of Kafka Connect and MirrorMaker.
     Applications,
     /// A Python with confluent-kafka.
     Python,
@@ -66,7 +69,8 @@ impl fmt::Display for Artifact {
             Artifact::Minio => "MinIO",
             Artifact::Hdfs => "HDFS",
             Artifact::Kafka => "Apache Kafka",
-            Artifact::Applications => "Kafka Streams, Connect and MirrorMaker",
+            Artifact::Streams => "Kafka Streams",
+            Artifact::Applications => "Kafka Connect and MirrorMaker",
             Artifact::Python => "Python with confluent-kafka",
             Artifact::Kcat => "kcat",
             Artifact::Faketime => "libfaketime",
@@ -93,6 +97,7 @@ impl Artifact {
             Artifact::Minio => "minio",
             Artifact::Hdfs => "hdfs",
             Artifact::Kafka => "kafka",
+            Artifact::Streams => "streams",
             Artifact::Applications => "applications",
             Artifact::Python => "python",
             Artifact::Kcat => "kcat",
@@ -121,6 +126,7 @@ impl Artifact {
             Artifact::Minio => file(cache.join(MINIO)),
             Artifact::Hdfs => jars(&cache.join(HDFS)),
             Artifact::Kafka => jars(&cache.join(KAFKA)),
+            Artifact::Streams => jars(&cache.join(STREAMS)),
             Artifact::Applications => jars(&cache.join(APPLICATIONS)),
             Artifact::Python => file(cache.join("python/bin/python")),
             Artifact::Kcat => on_path("kcat"),

@@ -57,7 +57,7 @@ pub struct Kafka {
 
 impl Kafka {
     /// The version that `install.sh` installs.
-    pub const VERSION: &str = "4.3.1";
+    pub const VERSION: &str = "4.4.0";
 
     /// Starts one that is broker and controller, and waits until it answers.
     ///
