@@ -51,7 +51,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mirror", &["runtime", "wal", "types", "image", "peer", "client", "stream"]),
     ("partition", &["options", "runtime", "types", "image", "client", "stream", "record"]),
     ("coordinator", &["runtime", "types", "image", "client", "partition", "record"]),
-    ("groups", &["options", "runtime", "types", "image", "peer", "coordinator", "record"]),
+    ("group-configs", &["options", "types", "image"]),
+    ("groups", &["group-configs", "options", "runtime", "types", "image", "peer", "coordinator", "record"]),
     (
         "transactions",
         &["options", "runtime", "types", "image", "peer", "client", "record", "partition", "coordinator"],
@@ -59,6 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "group-configs",
             "options",
             "runtime",
             "types",
@@ -121,6 +123,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "settings",
         &[
+            "group-configs",
             "sasl",
             "access",
             "audit",

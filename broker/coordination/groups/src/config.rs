@@ -1,5 +1,8 @@
 //! Options of the group coordinator.
 
+use std::sync::Arc;
+
+use aquifer_group_configs::GroupOptions;
 use aquifer_options::{Kind, MILLIS, NATURAL, POSITIVE, kafka, options};
 use aquifer_record::Compression;
 
@@ -36,6 +39,9 @@ options! {
         pub max_session_timeout_ms: i32 = kafka("group.max.session.timeout.ms", NATURAL).default("1800000"),
         /// Maximum number of members in a group.
         pub max_size: usize = kafka("group.max.size", POSITIVE).default("2147483647"),
+    } and {
+        /// The options of consumer, share and streams groups.
+        pub options: Arc<GroupOptions> = Arc::default(),
     }
 }
 

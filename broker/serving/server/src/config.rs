@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_group_configs::GroupOptions;
 use aquifer_options::{
     FromValue, Kind, MILLIS, NATURAL, Options, POSITIVE, Secret, Spec, Texts, Update, Value, kafka, options,
     ours,
@@ -44,6 +46,8 @@ options! {
     } and {
         /// Delegation tokens.
         pub tokens: TokenOptions = TokenOptions::default(),
+        /// The options of consumer, share and streams groups.
+        pub groups: Arc<GroupOptions> = Arc::default(),
         /// This broker's id.
         pub node: NodeId = NodeId(0),
         /// Names of this broker's listeners for clients.

@@ -1,6 +1,9 @@
 //! Collects all options of this binary. Each is defined in the settings of the layer that uses it.
 
 use aquifer_audit::AuditOptions;
+use aquifer_group_configs::{
+    ConsumerOptions, ProtocolOptions, ShareOptions, ShareStateOptions, StreamsOptions,
+};
 use aquifer_groups::GroupConfig;
 use aquifer_kerberos::KerberosOptions;
 use aquifer_oauth::OAuthOptions;
@@ -70,11 +73,15 @@ pub(super) const SECTIONS: &[Section] = &[
         title: "Groups, producers and transactions",
         parts: &[
             GroupConfig::OPTIONS,
+            ProtocolOptions::OPTIONS,
             PartitionsConfig::OPTIONS,
             ProducerConfig::OPTIONS,
             TransactionConfig::OPTIONS,
         ],
     },
+    Section { title: "Consumer groups (KIP-848)", parts: &[ConsumerOptions::OPTIONS] },
+    Section { title: "Share groups", parts: &[ShareOptions::OPTIONS, ShareStateOptions::OPTIONS] },
+    Section { title: "Streams groups", parts: &[StreamsOptions::OPTIONS] },
     Section { title: "Log compaction", parts: &[CompactionConfig::OPTIONS] },
     Section {
         title: "Object store and write-ahead log",

@@ -12,9 +12,11 @@ mod security;
 mod storage;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use aquifer_access::{NewUser, RulesConfig};
 use aquifer_audit::AuditOptions;
+use aquifer_group_configs::GroupOptions;
 use aquifer_groups::GroupConfig;
 use aquifer_objects::StoreOptions;
 use aquifer_options::{Effect, Options, Owner, Spec};
@@ -139,7 +141,8 @@ fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
     let first_users = security::first_users(raw, problems);
     let limits = limits::requests(raw, problems);
     let warnings = limits::connections(raw, problems);
-    let groups = groups(raw, problems);
+    let mut group_warnings = Vec::new();
+    let groups = groups(raw, node.map(NodeId), &mut group_warnings, problems);
     let transactions = read(raw, problems);
     let (node, kafka_options, storage) = (NodeId(node?), broker_options(raw), storage?);
     let server = ServerConfig {
@@ -151,6 +154,7 @@ fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
         options: kafka_options.clone(),
         broker_options: shown(raw),
         tokens: read(raw, problems)?,
+        groups: Arc::clone(&groups.as_ref()?.options),
         ..read(raw, problems)?
     };
     let partitions = PartitionsConfig { node, options: kafka_options, ..read(raw, problems)? };
@@ -176,7 +180,7 @@ fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
         warnings: warnings?,
     };
     let unused = effect::check(raw, &settings, &options.internal_listeners, problems);
-    settings.warnings.extend(unused.into_iter().chain(raw.encoding_warnings()));
+    settings.warnings.extend(unused.into_iter().chain(group_warnings).chain(raw.encoding_warnings()));
     Some(settings)
 }
 
@@ -185,13 +189,26 @@ fn read<T: Options>(raw: &RawConfig, problems: &mut Problems) -> Option<T> {
     problems.keep(T::read(raw).map_err(|invalid| raw.invalid(invalid.name, invalid.expected)))
 }
 
-fn groups(raw: &RawConfig, problems: &mut Problems) -> Option<GroupConfig> {
+fn groups(
+    raw: &RawConfig,
+    node: Option<NodeId>,
+    warnings: &mut Vec<String>,
+    problems: &mut Problems,
+) -> Option<GroupConfig> {
     let groups: GroupConfig = read(raw, problems)?;
     if groups.min_session_timeout_ms > groups.max_session_timeout_ms {
         let expected = "at most 'group.max.session.timeout.ms'".to_owned();
         problems.add(raw.invalid("group.min.session.timeout.ms", expected));
     }
-    Some(groups)
+    match GroupOptions::read(raw, warnings) {
+        Ok(options) => Some(GroupConfig { options: Arc::new(GroupOptions { node, ..options }), ..groups }),
+        Err(conflicts) => {
+            for invalid in conflicts {
+                problems.add(raw.invalid(invalid.name, invalid.expected));
+            }
+            None
+        }
+    }
 }
 
 /// Kafka's options among what was given, as plain numbers and words; some of them give topics their defaults.

@@ -278,3 +278,17 @@ fn the_http_port_and_the_first_users_are_protected_by_options() {
     let wrong = error(&["cluster.first.users=admin:hush"]);
     assert!(wrong.contains("user 1: expected SCRAM-SHA-256=[") && !wrong.contains("hush"), "{wrong}");
 }
+
+#[test]
+fn group_options_reach_the_coordinator_and_the_server() {
+    let set =
+        ["group.share.max.size=7", "group.consumer.assignors=com.example.Mine", "group.share.enable=true"];
+    let settings = settings(&set).expect("valid");
+    assert_eq!((settings.groups.options.share.max_size, settings.groups.options.node), (7, Some(NodeId(1))));
+    assert_eq!(settings.server.groups, settings.groups.options);
+    assert!(settings.warnings.iter().any(|warning| warning.contains("com.example.Mine")));
+    assert!(
+        error(&["group.consumer.session.timeout.ms=10000"]).contains("group.consumer.min.session.timeout.ms")
+    );
+    assert!(error(&["group.coordinator.rebalance.protocols=consumer"]).contains("classic"));
+}
