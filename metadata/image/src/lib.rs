@@ -55,7 +55,9 @@ pub use generations::{ConfirmGeneration, Generation, Generations, ReserveGenerat
 pub use image::{Changed, Configs, Image};
 pub use limits::*;
 pub use manifests::{Extent, Head, Manifest, ManifestBlock, Summary};
-pub use names::{INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, check_topic_name, is_internal};
+pub use names::{
+    INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, SHARE_STATE_TOPIC, check_topic_name, is_internal,
+};
 pub use rejection::Rejection;
 pub use security::{Acl, AclFilter, DelegationToken, Named, QuotaEntity, ScramKeys, Security};
 pub use supported::Supported;

@@ -7,8 +7,11 @@ use serde::{Deserialize, Serialize};
 /// Longest topic name.
 pub const MAX_TOPIC_NAME_LEN: usize = 249;
 
+/// The topic of the share coordinator.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
 /// Topics that brokers write themselves.
-pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", SHARE_STATE_TOPIC];
 
 /// Whether a topic is one of the [`INTERNAL_TOPICS`].
 pub fn is_internal(topic_name: &str) -> bool {

@@ -1,0 +1,31 @@
+//! The share coordinator: the durable delivery state of share partitions, stored in `__share_group_state` (KIP-932).
+//!
+//! A share partition is one partition as one share group consumes it. Its state is a start offset, and the delivery state of the
+//! offsets after it. Acquisition locks are not stored.
+//!
+//! ```text
+//!   group coordinator ── create, initialize, summary, delete ──┐
+//!                                                              ├─> ShareStates ──hash(key)──> shard, here or on another broker
+//!   partition leader ─── read, write ──────────────────────────┘
+//! ```
+//!
+//! A write only moves the state forward, and writes commute. A call can therefore be repeated, delayed or reordered without undoing an
+//! acknowledgement. Two epochs fence writers: `read` raises the leader epoch, and `initialize` raises the state epoch.
+
+mod batches;
+mod calls;
+mod error;
+mod key;
+mod operation;
+mod shard;
+mod share_states;
+mod state;
+mod topic;
+
+pub use batches::{DeliveryState, MAX_BATCHES, StateBatch};
+pub use calls::CHANNELS;
+pub use error::ShareStateError;
+pub use key::ShareKey;
+pub use operation::{ShareState, StateSummary, StateWrite};
+pub use share_states::ShareStates;
+pub use topic::{SHARE_STATE_TOPIC, state_topic_configs};
