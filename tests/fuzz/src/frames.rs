@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use aquifer_group_apis::GROUP_APIS;
-use aquifer_guard::{DECODED_ELEMENT_BYTES, Passed, check, parse_header, parse_prefix, produce};
+use aquifer_guard::{DECODED_ELEMENT_BYTES, Passed, check, convert, parse_header, parse_prefix, produce};
 use aquifer_server::{ApiSpec, CORE_APIS};
 use bytes::{BufMut, Bytes, BytesMut};
 use rand::Rng;
@@ -65,7 +65,7 @@ pub fn valid(request: &ApiSpec, version: i16, random: &mut SmallRng) -> Vec<u8> 
     }
     let body = Writer::request(request.shape, version, random);
     let mut encoded = BytesMut::new();
-    if random.random() {
+    if random.random() && request.converted_version(version).is_none() {
         decoder(request.key)(Bytes::from(body.clone()), version, Some(&mut encoded));
     }
     frame.extend(if encoded.is_empty() { &body[..] } else { &encoded[..] });
@@ -89,6 +89,9 @@ pub fn take(frame: &[u8], tally: &mut Tally) {
     };
     tally.passed += 1;
     assert!(passed.elements <= body.len(), "an element takes a byte at least");
+    if let Some(converted) = request.converted_version(version) {
+        return take_converted(request, (version, converted), body, passed, tally);
+    }
     let shared = Bytes::copy_from_slice(body);
     let (decoded, peak) = peak_bytes(|| decoder(request.key)(shared, version, None));
     hold(&decoded, passed, peak, frame.len(), tally);
@@ -106,11 +109,24 @@ pub fn take(frame: &[u8], tally: &mut Tally) {
     }
 }
 
+/// A body in a legacy version that passed the guard converts to a body that passes it too, with the same number of elements.
+fn take_converted(request: &ApiSpec, (from, to): (i16, i16), body: &[u8], passed: Passed, tally: &mut Tally) {
+    let converted = convert(request.shape, from, to, body).expect("a checked body converts").freeze();
+    assert!(converted.len() <= 2 * body.len(), "{} bytes became {}", body.len(), converted.len());
+    let passed = Passed { trailing: 0, ..passed };
+    assert_eq!(check(request.shape, to, &converted), Ok(passed));
+    let bytes = converted.len();
+    let (decoded, peak) = peak_bytes(|| decoder(request.key)(converted, to, None));
+    hold(&decoded, passed, peak, bytes, tally);
+}
+
 /// The request that a header names, if it is served.
 fn header(frame: &[u8]) -> Option<(&'static ApiSpec, i16, &[u8])> {
     let (key, version, _) = parse_prefix(frame).ok()?;
     let request = *APIS.iter().find(|request| request.key == key)?;
-    if !request.served().contains(&version) || !is_decoded(key, version) {
+    if !request.served().contains(&version)
+        || !is_decoded(key, request.converted_version(version).unwrap_or(version))
+    {
         return None;
     }
     let header = parse_header(frame, version >= request.shape.flexible_from).ok()?;

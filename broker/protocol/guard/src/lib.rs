@@ -6,11 +6,13 @@
 //!
 //! ```text
 //!   frame ── parse_header ──> header, body ── check(layout, version) ──> a decoder
+//!                                                                  ├──> convert to a version that the decoder has
 //!                                                                  └──> produce::parse, which copies no records
 //! ```
 //!
 //! The generator of `aquifer-messages` writes the layouts in [`shapes`] from Kafka's schemas. `tests/fuzz` compares the guard with the decoders.
 
+mod convert;
 mod header;
 pub mod produce;
 mod shape;
@@ -21,6 +23,7 @@ mod walk;
 #[cfg(test)]
 mod tests;
 
+pub use convert::{ConvertError, convert};
 pub use header::{Header, HeaderError, parse_header, parse_prefix};
 pub use shape::{Field, Kind, Shape};
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_console::{
-    AccessMode, Console, History, Host, Lags, NodeChange, NodeReport, Point, SAMPLE_EVERY, shown,
+    AccessMode, Console, History, Host, Lags, LegacyClients, NodeChange, NodeReport, Point, SAMPLE_EVERY,
+    shown,
 };
 use aquifer_controller::BalanceStatus;
 use aquifer_heartbeat::Port;
@@ -251,6 +252,10 @@ impl Host for ConsoleHost {
         }
         known.sort_unstable();
         known
+    }
+
+    async fn legacy_clients(&self) -> Result<LegacyClients, String> {
+        self.links()?.0.legacy_clients.run().await
     }
 
     fn refused(&self, user: &str, address: &str, reason: &str) {

@@ -79,6 +79,12 @@ impl NodeHealth {
         Some(self.layers.get()?.page.broker.as_ref()?.metadata.image())
     }
 
+    /// The clients that have sent legacy versions to this broker.
+    pub(crate) fn legacy_clients(&self) -> Vec<aquifer_server::LegacyClient> {
+        let broker = self.layers.get().and_then(|health| health.page.broker.as_ref());
+        broker.map_or_else(Vec::new, |broker| broker.server.legacy_clients())
+    }
+
     /// The other brokers that serve.
     pub(crate) fn other_brokers(&self) -> Vec<NodeId> {
         self.image().map_or_else(Vec::new, |image| {

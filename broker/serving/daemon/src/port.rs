@@ -37,7 +37,7 @@ pub(crate) async fn open(
     let bound = transport.local_address()?;
     let (host, port) = internal.advertised.clone().unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
     let channels: Vec<_> = quorum::channels()
-        .chain([admin::ADMIN, admin::BALANCE, HISTORY, LAGS, lag::ENDS, FORWARDING])
+        .chain([admin::ADMIN, admin::BALANCE, admin::LEGACY_CLIENTS, HISTORY, LAGS, lag::ENDS, FORWARDING])
         .collect();
     let peers = Peers::new(node, instance(incarnation), &channels, Arc::new(transport), tasks);
     let listener = Listener::start(&peers);

@@ -72,6 +72,11 @@ impl SelfCheck {
         voters
     }
 
+    /// The node's running layers; `None` after the node has stopped.
+    pub(crate) fn health(&self) -> Option<Arc<NodeHealth>> {
+        self.health.upgrade()
+    }
+
     /// Why this node is not ready at this moment.
     pub(crate) fn not_ready(&self) -> Option<String> {
         self.health.upgrade().map_or_else(|| Some("stopping".to_owned()), |health| health.ready().err())

@@ -1,7 +1,7 @@
 //! SyncGroup: the leader brings the assignment, the members wait for theirs.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::{Groups, SyncRequest};
+use aquifer_groups::{GroupError, Groups, SyncRequest};
 use aquifer_server::handler::{Answer, Call, NONE, owned, text};
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Code;
@@ -42,6 +42,10 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
                     .with_protocol_type(synced.protocol_type.map(text))
                     .with_protocol_name(synced.protocol_name.map(text))
                     .with_assignment(synced.assignment),
+                // Older clients fail on COORDINATOR_LOAD_IN_PROGRESS in this response. This error makes them join again.
+                Err(GroupError::CoordinatorLoadInProgress) => {
+                    SyncGroupResponse::default().with_error_code(Code::RebalanceInProgress.code())
+                }
                 Err(error) => SyncGroupResponse::default().with_error_code(errors::group_code(error)),
             }
         }

@@ -9,6 +9,7 @@ use aquifer_guard::Shape;
 use crate::dispatch::{Answer, Call};
 use crate::errors::ApiError;
 use crate::handlers::CORE_APIS;
+use crate::legacy::oldest_in_kafka_4;
 
 /// Everything about an API except its handler.
 #[derive(Debug)]
@@ -19,6 +20,10 @@ pub struct ApiSpec {
     pub(crate) advertised: RangeInclusive<i16>,
     /// The first version that is served. A request with a lower version closes its connection.
     served_from: i16,
+    /// The first version that is not a legacy version.
+    pub(crate) current_from: i16,
+    /// Whether the handler sees a request in a legacy version as a request in version `current_from`.
+    converts_legacy: bool,
     /// Layout of the request, for the guard.
     pub shape: &'static Shape,
     /// The cluster permission that the API requires. Handlers of other APIs authorize each resource that the request names.
@@ -29,6 +34,11 @@ impl ApiSpec {
     /// The versions that are served.
     pub fn served(&self) -> RangeInclusive<i16> {
         self.served_from..=*self.advertised.end()
+    }
+
+    /// The version to which a request in `version` is converted for the handler, if it is converted.
+    pub fn converted_version(&self, version: i16) -> Option<i16> {
+        (self.converts_legacy && version < self.current_from).then_some(self.current_from)
     }
 }
 
@@ -81,7 +91,16 @@ impl<S> Api<S> {
         handle: HandlerFn<S>,
     ) -> Self {
         let served_from = *advertised.start();
-        Self { spec: ApiSpec { key, advertised, served_from, shape, needs: None }, handle }
+        let (current_from, converts_legacy) = (oldest_in_kafka_4(key), false);
+        let spec =
+            ApiSpec { key, advertised, served_from, current_from, converts_legacy, shape, needs: None };
+        Self { spec, handle }
+    }
+
+    /// Converts requests in legacy versions to the oldest version of Kafka 4, and their responses back. The handler needs no code for them.
+    pub const fn converting_legacy(mut self) -> Self {
+        self.spec.converts_legacy = true;
+        self
     }
 
     /// Closes the connection for versions below `version`, although they are advertised.

@@ -32,6 +32,10 @@ options! {
         pub auto_create_topics: bool = kafka("auto.create.topics.enable", Kind::Bool).default("true"),
         /// Whether clients can delete topics. If false, DeleteTopics fails with TOPIC_DELETION_DISABLED.
         pub delete_topics: bool = kafka("delete.topic.enable", Kind::Bool).default("true"),
+        /// Whether clients can use the API versions that Kafka 4 has removed, and Kerberos without a SASL handshake. Clients
+        /// older than Kafka 2.1 may need them. If false, the broker does not advertise these versions, and closes the connection
+        /// of a client that sends one.
+        pub legacy_protocol: bool = ours("legacy.protocol.enable", Kind::Bool).default("true"),
         /// Number of partitions of `__consumer_offsets`. Must not change after the topic is created.
         pub offsets_topic_partitions: i32 = kafka("offsets.topic.num.partitions", POSITIVE).default("50"),
         /// Nominal replication factor of `__consumer_offsets`.

@@ -94,6 +94,21 @@ pub enum FatalRequestError {
         /// Version of the request.
         version: i16,
     },
+    /// The version is a legacy version, and those are disabled.
+    #[error(
+        "client `{client}` sent {} version {version}, which Kafka 4 has removed, and legacy.protocol.enable is false; use a client \
+         release that supports version {} or later, or raise the broker version in the client's configuration",
+        .api.shape.api,
+        .api.current_from
+    )]
+    LegacyVersion {
+        /// The client id.
+        client: String,
+        /// The requested API.
+        api: &'static ApiSpec,
+        /// Version of the request.
+        version: i16,
+    },
     /// The response is too large, or a handler set a field that the version does not have.
     #[error("could not encode {api} response version {version}: {reason}")]
     Encode {
@@ -119,6 +134,8 @@ pub struct Call {
     pub(crate) peer: Arc<Peer>,
     pub(crate) api: &'static ApiSpec,
     pub(crate) version: i16,
+    /// The version that the client sent, if the request was converted to `version`.
+    converted_from: Option<i16>,
     pub(crate) header: ReplyHeader,
     pub(crate) client_id: Option<StrBytes>,
     /// The body, checked by the guard.
@@ -165,6 +182,13 @@ pub(crate) fn admit(
     }
     let flexible = version >= api.shape.flexible_from;
     let header = guard::parse_header(&bytes, flexible)?;
+    if version < api.current_from {
+        let client = header.client_id.unwrap_or_default();
+        context.legacy.record(peer, client, api, version, context.services.clock.wall_ms());
+        if !context.config.legacy_protocol {
+            return Err(FatalRequestError::LegacyVersion { client: client.to_owned(), api, version });
+        }
+    }
     let client_id = client_id.same(header.client_id);
     let passed = guard::check(api.shape, version, &bytes[header.body..])?;
     let body = header.body;
@@ -177,6 +201,7 @@ pub(crate) fn admit(
         peer: peer.clone(),
         api,
         version,
+        converted_from: None,
         header,
         client_id,
         body: bytes,
@@ -254,11 +279,34 @@ impl Call {
     }
 
     /// Runs the handler, unless the client lacks a cluster permission that the API requires.
-    fn handle(self, handler: Handler) -> Answer {
+    fn handle(mut self, handler: Handler) -> Answer {
+        if let Some(version) = self.api.converted_version(self.version)
+            && let Err(error) = self.convert_request(version)
+        {
+            return Answer::Ready(Err(error));
+        }
         match self.api.needs.map(|need| (need, self.allow(need.operation, Resource::Cluster))) {
             Some((need, Err(failure))) => (need.refuse)(self, failure),
             Some((_, Ok(()))) | None => handler.run(self),
         }
+    }
+
+    fn convert_request(&mut self, version: i16) -> Result<(), FatalRequestError> {
+        let converted = guard::convert(self.api.shape, self.version, version, &self.body);
+        self.body = converted.map_err(|error| FatalRequestError::Decode {
+            api: self.api.shape.api,
+            version: self.version,
+            reason: error.to_string(),
+        })?;
+        self.converted_from = Some(std::mem::replace(&mut self.version, version));
+        Ok(())
+    }
+
+    /// Converts an encoded response to the legacy `version` that the client sent.
+    fn convert_response(&self, body: &[u8], version: i16) -> Result<Reply, String> {
+        let shape = guard::shapes::responses::of(self.api.key).ok_or("the response has no layout")?;
+        let body = guard::convert(shape, self.version, version, body).map_err(|error| error.to_string())?;
+        reply::from_body(self.header, &body, (self.pause(), ThrottleTime::of(self.api.key, version)))
     }
 
     /// Whose quotas count for it.
@@ -333,6 +381,9 @@ impl Call {
 
     /// Encodes the response.
     pub(crate) fn reply<M: Encodable>(&self, message: &M) -> Result<Reply, FatalRequestError> {
+        if self.converted_from.is_some() {
+            return self.reply_with(self.body(message)?);
+        }
         let throttled = (self.pause(), ThrottleTime::of(self.api.key, self.version));
         reply::encode(self.header, self.version, message, throttled)
             .map_err(|reason| self.not_encoded(reason))
@@ -345,6 +396,9 @@ impl Call {
 
     /// A response whose body is there already.
     pub(crate) fn reply_with(&self, body: Bytes) -> Result<Reply, FatalRequestError> {
+        if let Some(version) = self.converted_from {
+            return self.convert_response(&body, version).map_err(|reason| self.not_encoded(reason));
+        }
         let mut builder = ReplyBuilder::new(self.header, 0).pause(self.pause());
         match ThrottleTime::of(self.api.key, self.version) {
             // All others get the same bytes, with another time.

@@ -30,6 +30,7 @@ pub mod handler;
 mod handlers;
 mod health;
 mod keystores;
+mod legacy;
 mod listener;
 mod log_limiter;
 mod login;
@@ -55,6 +56,7 @@ pub use config::{BrokerOption, ConnectionLimits, Limits, LoginLimits, ServerConf
 pub use control::{Decommissioner, Loggers, ROOT_LOGGER};
 pub use handlers::CORE_APIS;
 pub use health::HealthCheck;
+pub use legacy::LegacyClient;
 pub use listener::Listener;
 pub use login::Sasl;
 pub use metrics::{Metrics, Sample};

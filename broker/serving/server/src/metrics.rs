@@ -120,7 +120,7 @@ impl Metrics {
             ),
             counter(
                 "aquifer_server_unsupported_requests_total",
-                "Requests with an unsupported API or version, usually from clients that are too old.",
+                "Requests with an unsupported API or version, including legacy versions while `legacy.protocol.enable` is false.",
                 &self.unsupported_requests,
             ),
             counter(

@@ -163,6 +163,20 @@ pub(crate) fn encode<M: Encodable>(
     builder.finish().ok_or_else(|| format!("a response of {size} bytes exceeds the maximum frame size"))
 }
 
+/// Like [`encode`], for a body that is encoded already. The body is copied.
+pub(crate) fn from_body(
+    header: ReplyHeader,
+    body: &[u8],
+    (pause, place): (Duration, ThrottleTime),
+) -> Result<Reply, String> {
+    let mut builder = ReplyBuilder::new(header, body.len()).pause(pause);
+    builder.tail().put_slice(body);
+    builder.patch_throttle_time(place, header.tagged);
+    builder
+        .finish()
+        .ok_or_else(|| format!("a response of {} bytes exceeds the maximum frame size", body.len()))
+}
+
 /// Encodes a message without a header, for several replies.
 ///
 /// # Errors

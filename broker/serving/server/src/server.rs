@@ -34,6 +34,7 @@ use crate::handlers::metadata::AllTopicsCache;
 use crate::handlers::produce::forwarded;
 use crate::health::HealthCheck;
 use crate::keystores::Keystores;
+use crate::legacy::{LegacyClient, LegacyUsage};
 use crate::listener::{self, Listener, NewConnection, Open};
 use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
@@ -100,6 +101,7 @@ pub(crate) struct Context {
     pub(crate) all_topics_metadata: AllTopicsCache,
     pub(crate) metrics: Metrics,
     pub(crate) log_limiter: LogLimiter,
+    pub(crate) legacy: LegacyUsage,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) tokens: Tokens,
     pub(crate) keystores: Keystores,
@@ -162,6 +164,7 @@ impl Server {
             all_topics_metadata: AllTopicsCache::default(),
             metrics,
             log_limiter: LogLimiter::default(),
+            legacy: LegacyUsage::default(),
             quotas,
             tokens,
             keystores: Keystores::default(),
@@ -306,6 +309,16 @@ impl Server {
         &self.0.context.metrics
     }
 
+    /// The clients that have recently used API versions which Kafka 4 has removed.
+    pub fn legacy_clients(&self) -> Vec<LegacyClient> {
+        self.0.context.legacy.clients()
+    }
+
+    /// The number of requests in such versions, by API name and version.
+    pub fn legacy_requests(&self) -> Vec<(&'static str, i16, u64)> {
+        self.0.context.legacy.requests()
+    }
+
     /// The audit log that it tells.
     pub fn audit(&self) -> &Audit {
         &self.0.context.services.audit
@@ -340,7 +353,9 @@ fn report(context: &Context, NewConnection { ip, listener, .. }: &NewConnection,
     }
     if let ConnectionError::Refused { info, refusal } = error {
         match refusal {
-            FatalRequestError::UnknownApi { .. } | FatalRequestError::UnknownVersion { .. } => {
+            FatalRequestError::UnknownApi { .. }
+            | FatalRequestError::UnknownVersion { .. }
+            | FatalRequestError::LegacyVersion { .. } => {
                 context.metrics.unsupported_requests.add(1);
             }
             FatalRequestError::Header(_) | FatalRequestError::Guard(_) | FatalRequestError::Decode { .. } => {

@@ -1,5 +1,8 @@
+use std::collections::{BTreeMap, BTreeSet};
+
 use aquifer_controller::BalanceStatus;
 use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
 
 use crate::history::Point;
 
@@ -39,6 +42,9 @@ pub trait Host: Send + Sync + 'static {
     /// Records that a consumer group had not read, by milliseconds since 1970. Empty if nobody has kept it.
     async fn lags(&self, group: &str) -> Vec<(i64, i64)>;
 
+    /// The clients of all brokers that use protocol versions which Kafka 4 has removed.
+    async fn legacy_clients(&self) -> Result<LegacyClients, String>;
+
     /// Somebody wanted to sign in as `user` and was refused.
     fn refused(&self, user: &str, address: &str, reason: &str);
 }
@@ -67,4 +73,32 @@ pub struct NodeReport {
     pub left: Vec<String>,
     /// The symptom for which it is marked as degraded.
     pub degraded: Option<String>,
+}
+
+/// The clients of a cluster that use protocol versions which Kafka 4 has removed. The admin API returns it as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegacyClients {
+    /// The clients, the most recently seen first.
+    pub clients: Vec<LegacyClient>,
+    /// The brokers that did not report their clients, by node id, each with the reason.
+    pub missing: BTreeMap<u32, String>,
+}
+
+/// One combination of client id, principal and address. Nodes exchange it as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegacyClient {
+    /// The client id of the requests.
+    pub client_id: String,
+    /// The authenticated principal, such as `User:alice`.
+    pub principal: String,
+    /// The client's IP address.
+    pub address: String,
+    /// The legacy versions that the client has used, by API name.
+    pub versions: BTreeMap<String, BTreeSet<i16>>,
+    /// The brokers that received the requests.
+    pub brokers: BTreeSet<u32>,
+    /// The number of requests in these versions.
+    pub requests: u64,
+    /// When the last one arrived, in milliseconds since 1970.
+    pub last_seen_ms: i64,
 }

@@ -27,6 +27,6 @@ mod sign_in_limiter;
 pub use admission::{AccessMode, HttpPeer};
 pub use console::{Console, PATH};
 pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
-pub use host::{Host, NodeChange, NodeReport};
+pub use host::{Host, LegacyClient, LegacyClients, NodeChange, NodeReport};
 pub use lags::Lags;
 pub use sign_in_limiter::Delay;

@@ -2,7 +2,7 @@ use aquifer_fuzz::decoders::{Decoded, decoder, is_decoded};
 use aquifer_fuzz::frames::APIS;
 use aquifer_fuzz::tally::peak_bytes;
 use aquifer_fuzz::writer::Writer;
-use aquifer_guard::{DECODED_ELEMENT_BYTES, check};
+use aquifer_guard::{DECODED_ELEMENT_BYTES, check, check_response, convert, shapes};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use proptest::prelude::*;
@@ -18,7 +18,8 @@ proptest! {
     fn layouts_are_those_of_the_decoder(seed: u64) {
         let mut random = SmallRng::seed_from_u64(seed);
         for request in APIS.iter() {
-            for version in request.served().filter(|version| is_decoded(request.key, *version)) {
+            let direct = request.served().filter(|version| request.converted_version(*version).is_none());
+            for version in direct.filter(|version| is_decoded(request.key, *version)) {
                 let body = Writer::request(request.shape, version, &mut random);
                 let passed = check(request.shape, version, &body);
                 prop_assert_eq!(passed.as_ref().map(|passed| passed.trailing), Ok(0));
@@ -30,6 +31,24 @@ proptest! {
                 let mut again = BytesMut::new();
                 let same = decoder(request.key)(encoded.clone().freeze(), version, Some(&mut again));
                 prop_assert_eq!((same, again), (Decoded::Request { left: 0 }, encoded));
+            }
+        }
+    }
+
+    /// A request in a legacy version reaches the decoder without loss, and every response can be converted back.
+    #[test]
+    fn legacy_versions_convert_in_both_directions(seed: u64) {
+        let mut random = SmallRng::seed_from_u64(seed);
+        for request in APIS.iter() {
+            for (old, new) in request.served().filter_map(|old| Some((old, request.converted_version(old)?))) {
+                let body = Writer::request(request.shape, old, &mut random);
+                let converted = convert(request.shape, old, new, &body)?.freeze();
+                prop_assert_eq!(&convert(request.shape, new, old, &converted)?[..], &body[..]);
+                prop_assert_eq!(decoder(request.key)(converted, new, None), Decoded::Request { left: 0 });
+
+                let shape = shapes::responses::of(request.key).expect("every API has a response");
+                let response = convert(shape, new, old, &Writer::request(shape, new, &mut random))?;
+                prop_assert_eq!(check_response(shape, old, &response)?.trailing, 0);
             }
         }
     }

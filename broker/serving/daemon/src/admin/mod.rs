@@ -14,6 +14,7 @@ mod access_audit;
 mod balance;
 mod balance_relay;
 mod client;
+mod legacy_clients;
 mod nodes;
 mod recovery;
 mod relay;
@@ -47,6 +48,7 @@ pub use self::balance::{PauseReport, UnpinReport};
 pub use self::balance_relay::Queried;
 pub(crate) use self::balance_relay::{BALANCE, BalanceOperations};
 pub use self::client::AdminClient;
+pub(crate) use self::legacy_clients::{LEGACY_CLIENTS, LegacyClientQuery};
 pub(crate) use self::nodes::NodeAdmin;
 pub(crate) use self::recovery::TakeoverWatch;
 pub use self::recovery::{Gap, LossReport, Recovery, ResumeOffset};
@@ -82,6 +84,7 @@ pub(crate) struct NodeOperations {
     metadata: OpenMetadata,
     check: SelfCheck,
     pub(crate) balance: BalanceOperations,
+    pub(crate) legacy_clients: LegacyClientQuery,
 }
 
 impl NodeOperations {
@@ -160,6 +163,7 @@ pub(crate) fn start(
     let relay = Arc::new(Relay::new(source.clone(), port.cloned(), admin));
     let operations = NodeOperations {
         balance: BalanceOperations::start(relay.clone(), port.cloned(), balance, check.clone()),
+        legacy_clients: LegacyClientQuery::start(check.clone(), port.cloned()),
         relay,
         store: open.store.clone(),
         metadata: open.metadata.clone(),
@@ -220,8 +224,14 @@ fn routes(operations: &NodeOperations, takeover_watch: TakeoverWatch, open: Open
             async move { access::answer(&metadata, &audit, call, preview).await }
         }
     };
+    let query = operations.legacy_clients.clone();
+    let legacy_clients = move |_: Call| {
+        let query = query.clone();
+        async move { Reply::from(query.run().await) }
+    };
     balance_relay::routes(Router::default(), &operations.balance)
         .route(Method::GET, "/v1/state", state)
+        .route(Method::GET, "/v1/legacy-clients", legacy_clients)
         .route(Method::POST, "/v1/access", access(false))
         .route(Method::POST, "/v1/access/preview", access(true))
         .route(Method::GET, "/v1/nodes/{node}/recovery", describe)

@@ -70,6 +70,9 @@ catalog! {
         REQUEST_MEMORY: Gauge "aquifer_server_request_memory_bytes" "Memory held by requests in progress.";
         REQUEST_SECONDS: Histogram "aquifer_server_request_seconds" [api]
             "Time from reading a request until its response is ready. An API has series after its first request.";
+        LEGACY_REQUESTS: Counter "aquifer_server_legacy_requests_total" [api, version]
+            "Requests in API versions that Kafka 4 has removed, including rejected ones. A version has a series after its first \
+             request.";
         AUDIT_EVENTS: Counter "aquifer_audit_events_total" "Events submitted to the audit log.";
         AUDIT_DROPPED: Counter "aquifer_audit_dropped_events_total"
             "Events missing from the audit log because they could not be written in time.";

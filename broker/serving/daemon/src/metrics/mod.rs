@@ -151,6 +151,10 @@ impl BrokerLayers {
         out.single(catalog::AUDIT_EVENTS, events)?;
         out.single(catalog::AUDIT_DROPPED, dropped)?;
         out.single(catalog::REQUEST_MEMORY, self.server.request_memory_bytes())?;
+        let mut family = out.family(catalog::LEGACY_REQUESTS)?;
+        for (api, version, requests) in self.server.legacy_requests() {
+            family.series(&[api, &version.to_string()], requests)?;
+        }
         let mut family = out.family(catalog::REQUEST_SECONDS)?;
         self.server.metrics().answer_times().try_for_each(|(api, times)| family.series(&[api], &times))
     }

@@ -79,6 +79,10 @@ impl Requests<'_> {
             let Some(frame) = frame else { return Ok(()) };
             context.metrics.requests.add(1);
             context.metrics.received_bytes.add(frame.bytes.len() + 4);
+            if let Err(error) = self.login.detect_missing_handshake(&frame.bytes) {
+                let info = RequestInfo { key: sasl::HANDSHAKE, version: -1, at: Instant::now() };
+                return Err(info.refused(FatalRequestError::Close(error.to_string())));
+            }
             let next = match self.login.expects_raw_token() {
                 true => self.raw_token(frame).await?,
                 false => self.request(frame, &mut stopped).await?,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aquifer_image::Image;
 use aquifer_image::features::FEATURES;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::ApiSpec;
@@ -35,8 +35,9 @@ pub(super) fn handle(call: Call) -> Answer {
         if !named(&request.client_software_name) || !named(&request.client_software_version) {
             return ApiVersionsResponse::default().with_error_code(INVALID_REQUEST);
         }
+        let legacy = call.context.config.legacy_protocol;
         let response = ApiVersionsResponse::default()
-            .with_api_keys(call.context.apis.specs().map(line).collect())
+            .with_api_keys(call.context.apis.specs().map(|api| line(api, legacy)).collect())
             .with_throttle_time_ms(if call.version < THROTTLE_TIME_FROM {
                 0
             } else {
@@ -77,7 +78,7 @@ fn with_features(response: ApiVersionsResponse, version: i16, image: &Image) -> 
 
 /// The answer to a version that we do not know, in the format that every client can read.
 pub(crate) fn unsupported(header: ReplyHeader, api: &ApiSpec) -> Answer {
-    let ours = vec![line(api)];
+    let ours = vec![line(api, true)];
     let response = ApiVersionsResponse::default().with_error_code(UNSUPPORTED_VERSION).with_api_keys(ours);
     Answer::Ready(reply::encode(header, 0, &response, NO_PAUSE).map_err(|reason| FatalRequestError::Encode {
         api: api.shape.api,
@@ -86,10 +87,15 @@ pub(crate) fn unsupported(header: ReplyHeader, api: &ApiSpec) -> Answer {
     }))
 }
 
-fn line(api: &ApiSpec) -> ApiVersion {
+/// The versions of an API, with or without its `legacy` versions.
+fn line(api: &ApiSpec, legacy: bool) -> ApiVersion {
+    let oldest = *api.advertised.start();
+    // Older librdkafka does not compress unless Produce is advertised from version 0 (KAFKA-18659).
+    let oldest =
+        if legacy || api.key == ApiKey::Produce as i16 { oldest } else { oldest.max(api.current_from) };
     ApiVersion::default()
         .with_api_key(api.key)
-        .with_min_version(*api.advertised.start())
+        .with_min_version(oldest)
         .with_max_version(*api.advertised.end())
 }
 

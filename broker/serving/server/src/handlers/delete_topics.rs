@@ -99,7 +99,14 @@ async fn delete(call: &Call, id: TopicId) -> Result<(), ApiError> {
     let partitions = image.topic(id).map_or(0, |topic| topic.partition_count);
     call.allow_change(usize::try_from(partitions).unwrap_or(0), QUOTA_FROM)?;
     let now_ms = call.context.services.clock.wall_ms();
-    call.context.services.metadata.propose(DeleteTopic { id, now_ms }).await?;
+    let deleted = call.context.services.metadata.propose(DeleteTopic { id, now_ms }).await;
+    deleted.map_err(|error| match ApiError::from(error) {
+        // Another request has just deleted the topic, and this client knows no topic ids.
+        failure if failure.code == Code::UnknownTopicId.code() && call.version < STATES_FROM => {
+            unknown_partition()
+        }
+        failure => failure,
+    })?;
     // The audit log is optional, and a deletion must be traceable without it.
     let topic = image.topic(id).map_or("", |topic| &*topic.name);
     let (user, client_id) =

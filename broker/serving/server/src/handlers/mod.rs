@@ -66,30 +66,39 @@ pub const CORE_APIS: &[Api] = &[
     Api::new(10, 0..=6, &shapes::FIND_COORDINATOR, find_coordinator::handle),
     Api::new(sasl::HANDSHAKE, 0..=1, &shapes::SASL_HANDSHAKE, sasl::handle),
     Api::new(api_versions::KEY, 0..=4, &shapes::API_VERSIONS, api_versions::handle),
-    Api::new(19, 2..=7, &shapes::CREATE_TOPICS, create_topics::handle),
-    Api::new(20, 1..=6, &shapes::DELETE_TOPICS, delete_topics::handle),
+    Api::new(19, 0..=7, &shapes::CREATE_TOPICS, create_topics::handle).converting_legacy(),
+    Api::new(20, 0..=6, &shapes::DELETE_TOPICS, delete_topics::handle).converting_legacy(),
     Api::new(21, 0..=2, &shapes::DELETE_RECORDS, delete_records::handle),
     // Version 6 (KIP-939) is not stable in Kafka.
     Api::new(22, 0..=5, &shapes::INIT_PRODUCER_ID, init_producer_id::handle),
-    Api::new(23, 2..=4, &shapes::OFFSET_FOR_LEADER_EPOCH, offset_for_leader_epoch::handle),
+    Api::new(23, 0..=4, &shapes::OFFSET_FOR_LEADER_EPOCH, offset_for_leader_epoch::handle)
+        .converting_legacy(),
     Api::new(24, 0..=5, &shapes::ADD_PARTITIONS_TO_TXN, add_partitions_to_txn::handle),
     Api::new(25, 0..=4, &shapes::ADD_OFFSETS_TO_TXN, add_offsets_to_txn::handle),
     Api::new(26, 0..=5, &shapes::END_TXN, end_txn::handle),
-    Api::new(29, 1..=3, &shapes::DESCRIBE_ACLS, acls::describe).needs(Describe, acls::refuse_description),
-    Api::new(30, 1..=3, &shapes::CREATE_ACLS, acls::create).needs(Alter, acls::refuse_creation),
-    Api::new(31, 1..=3, &shapes::DELETE_ACLS, acls::delete).needs(Alter, acls::refuse_deletion),
-    Api::new(32, 1..=4, &shapes::DESCRIBE_CONFIGS, describe_configs::handle),
+    Api::new(29, 0..=3, &shapes::DESCRIBE_ACLS, acls::describe)
+        .converting_legacy()
+        .needs(Describe, acls::refuse_description),
+    Api::new(30, 0..=3, &shapes::CREATE_ACLS, acls::create)
+        .converting_legacy()
+        .needs(Alter, acls::refuse_creation),
+    Api::new(31, 0..=3, &shapes::DELETE_ACLS, acls::delete)
+        .converting_legacy()
+        .needs(Alter, acls::refuse_deletion),
+    Api::new(32, 0..=4, &shapes::DESCRIBE_CONFIGS, describe_configs::handle).converting_legacy(),
     Api::new(33, 0..=2, &shapes::ALTER_CONFIGS, alter_configs::handle),
-    Api::new(34, 1..=2, &shapes::ALTER_REPLICA_LOG_DIRS, alter_replica_log_dirs::handle)
+    Api::new(34, 0..=2, &shapes::ALTER_REPLICA_LOG_DIRS, alter_replica_log_dirs::handle)
+        .converting_legacy()
         .needs(Alter, alter_replica_log_dirs::refuse),
-    Api::new(35, 1..=4, &shapes::DESCRIBE_LOG_DIRS, describe_log_dirs::handle)
+    Api::new(35, 0..=4, &shapes::DESCRIBE_LOG_DIRS, describe_log_dirs::handle)
+        .converting_legacy()
         .needs(Describe, describe_log_dirs::refuse),
     Api::new(sasl::AUTHENTICATE, 0..=2, &shapes::SASL_AUTHENTICATE, sasl::handle),
     Api::new(37, 0..=3, &shapes::CREATE_PARTITIONS, create_partitions::handle),
-    Api::new(38, 1..=3, &shapes::CREATE_DELEGATION_TOKEN, delegation_tokens::create),
-    Api::new(39, 1..=2, &shapes::RENEW_DELEGATION_TOKEN, delegation_tokens::renew),
-    Api::new(40, 1..=2, &shapes::EXPIRE_DELEGATION_TOKEN, delegation_tokens::expire),
-    Api::new(41, 1..=3, &shapes::DESCRIBE_DELEGATION_TOKEN, delegation_tokens::describe),
+    Api::new(38, 0..=3, &shapes::CREATE_DELEGATION_TOKEN, delegation_tokens::create).converting_legacy(),
+    Api::new(39, 0..=2, &shapes::RENEW_DELEGATION_TOKEN, delegation_tokens::renew).converting_legacy(),
+    Api::new(40, 0..=2, &shapes::EXPIRE_DELEGATION_TOKEN, delegation_tokens::expire).converting_legacy(),
+    Api::new(41, 0..=3, &shapes::DESCRIBE_DELEGATION_TOKEN, delegation_tokens::describe).converting_legacy(),
     Api::new(43, 0..=2, &shapes::ELECT_LEADERS, elect_leaders::handle).needs(Alter, elect_leaders::refuse),
     Api::new(44, 0..=1, &shapes::INCREMENTAL_ALTER_CONFIGS, alter_configs::handle_incremental),
     Api::new(45, 0..=1, &shapes::ALTER_PARTITION_REASSIGNMENTS, alter_partition_reassignments::handle)

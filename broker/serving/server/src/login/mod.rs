@@ -37,6 +37,9 @@ use crate::server::Context;
 /// Upper bound of `sasl.server.max.receive.size`.
 const MAX_LOGIN_BYTES: usize = 512 << 10;
 
+/// The first byte of an initial GSS-API token (RFC 2743, section 3.1). No request starts with it, because no API key is that large.
+const GSS_TOKEN_TAG: u8 = 0x60;
+
 /// The SASL configuration of a listener.
 #[derive(Clone, Debug, Default)]
 pub struct Sasl {
@@ -134,6 +137,20 @@ impl Login {
             self.audit_failure("", format!("the SASL mechanism '{name}' is not enabled"));
         }
         result
+    }
+
+    /// Starts a GSSAPI exchange if `frame` is a Kerberos token that no handshake precedes, as clients of Kafka 0.9 send it.
+    ///
+    /// # Errors
+    /// The frame is such a token, but the listener does not accept it.
+    pub(crate) fn detect_missing_handshake(&mut self, frame: &[u8]) -> Result<(), SessionError> {
+        if !matches!(self.state, LoginState::AwaitingHandshake) || frame.first() != Some(&GSS_TOKEN_TAG) {
+            return Ok(());
+        }
+        if !self.context.config.legacy_protocol {
+            return Err(SessionError::HandshakeRequired);
+        }
+        self.handshake("GSSAPI", Framing::Raw).map_err(|_| SessionError::KerberosNotEnabled)
     }
 
     /// Processes the client's next token. If the future is dropped or the mechanism panics, the login has failed.

@@ -70,7 +70,7 @@ pub(super) struct EnabledMechanism {
 pub(crate) enum Framing {
     /// In SaslAuthenticate requests.
     Requests,
-    /// As frames without a request header, after SaslHandshake version 0.
+    /// As frames without a request header, after SaslHandshake version 0 or without a handshake.
     Raw,
 }
 
@@ -104,6 +104,14 @@ pub(crate) enum SessionError {
     Expired,
     #[error("the password or the delegation token of the connection's user was changed or removed")]
     Revoked,
+    #[error(
+        "the client sent a Kerberos token without a SASL handshake, as clients of Kafka 0.9 do, and legacy.protocol.enable is false"
+    )]
+    HandshakeRequired,
+    #[error(
+        "the client sent a Kerberos token without a SASL handshake, but GSSAPI is not enabled on this listener"
+    )]
+    KerberosNotEnabled,
 }
 
 /// The clock and the stored credentials.

@@ -15,6 +15,7 @@ mod features;
 mod forwarding;
 mod groups;
 mod keystores;
+mod legacy_versions;
 mod listed_configs;
 mod login_sequences;
 mod logins;

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 
 use super::*;
 use crate::history::Point;
-use crate::host::{NodeChange, NodeReport};
+use crate::host::{LegacyClients, NodeChange, NodeReport};
 
 /// A node that does what it is asked.
 struct Fake;
@@ -54,6 +54,10 @@ impl Host for Fake {
 
     async fn lags(&self, _: &str) -> Vec<(i64, i64)> {
         Vec::new()
+    }
+
+    async fn legacy_clients(&self) -> Result<LegacyClients, String> {
+        Ok(LegacyClients::default())
     }
 
     fn refused(&self, _: &str, _: &str, _: &str) {}

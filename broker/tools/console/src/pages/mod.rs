@@ -3,6 +3,7 @@
 mod balance;
 mod group;
 mod groups;
+mod legacy_clients;
 mod nodes;
 mod overview;
 mod performance;
@@ -150,6 +151,7 @@ async fn route(
         (&Method::GET, "nodes") => nodes::list(context).await?,
         (&Method::GET, "node") => nodes::show(context).await?,
         (&Method::POST, "node") => return nodes::change(context, form).await,
+        (&Method::GET, "legacy-clients") => legacy_clients::show(context).await?,
         (&Method::GET, "balance") => balance::show(context).await?,
         (&Method::POST, "balance") => return balance::change(context, form).await,
         (&Method::GET, "topics") => topics::list(context).await?,
@@ -171,7 +173,7 @@ async fn route(
         (
             _,
             "" | "nodes" | "node" | "balance" | "topics" | "topics/new" | "topic" | "topic/options"
-            | "topic/records" | "groups" | "group" | "group/offsets" | "performance",
+            | "topic/records" | "groups" | "group" | "group/offsets" | "performance" | "legacy-clients",
         ) => return Err(PageError::Method),
         _ => return Err(PageError::Unknown),
     };

@@ -37,6 +37,9 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
             h2 { "Partition moves in progress" }
             (moving(&leaving, moves.as_deref().unwrap_or_default()))
         }
+        @if may_see {
+            div.sheet { p { a href=(link("legacy-clients", &[])) { "Clients that use legacy protocol versions" } } }
+        }
     };
     Ok(Page { title: "Nodes".to_owned(), section: Section::Nodes, body })
 }

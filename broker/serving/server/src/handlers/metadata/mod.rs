@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use aquifer_access::{Operation, Resource};
 use aquifer_image::{Image, Topic, check_topic_name};
-use aquifer_types::TopicId;
+use aquifer_types::{NodeId, TopicId};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -29,6 +29,8 @@ pub(crate) use self::all_topics::AllTopicsCache;
 const IDS_FROM: i16 = 12;
 /// From here on replicas without a live broker are told.
 const OFFLINE_FROM: i16 = 5;
+/// The first version whose clients know the error LISTENER_NOT_FOUND.
+const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
 /// Replies about fewer partitions than this claim no memory.
 const FEW_PARTITIONS: usize = 256;
@@ -193,14 +195,21 @@ fn describe(call: &Call, image: &Image, topic: &Topic, with_operations: bool) ->
     let partitions = image
         .partitions_of(topic.id)
         .map(|(index, partition)| {
-            let replicas = view::replicas(image, topic, partition);
-            let (error, leader) = match view::live_leader(image, partition) {
+            let mut replicas = view::replicas(image, topic, partition);
+            let (mut error, leader) = match view::live_leader(image, partition) {
                 None => (Code::LeaderNotAvailable.code(), BrokerId(-1)),
                 Some(broker) if broker.endpoint(&call.peer.listener).is_none() => {
-                    (Code::ListenerNotFound.code(), BrokerId(-1))
+                    let is_known = call.version >= LISTENER_NOT_FOUND_FROM;
+                    (
+                        if is_known { Code::ListenerNotFound } else { Code::LeaderNotAvailable }.code(),
+                        BrokerId(-1),
+                    )
                 }
                 Some(broker) => (NONE, view::broker_id(broker.node)),
             };
+            if call.version == 0 && retain_reachable(call, image, &mut replicas) && error == NONE {
+                error = Code::ReplicaNotAvailable.code();
+            }
             let (in_sync, offline) = view::in_sync_and_offline(image, &replicas);
             let offline = if call.version >= OFFLINE_FROM { offline } else { Vec::new() };
             MetadataResponsePartition::default()
@@ -220,4 +229,15 @@ fn describe(call: &Call, image: &Image, topic: &Topic, with_operations: bool) ->
         .with_is_internal(view::is_internal(&topic.name))
         .with_partitions(partitions)
         .with_topic_authorized_operations(operations)
+}
+
+/// Removes the replicas that the response does not list as brokers, and returns whether there were any. Clients of version 0 look up
+/// every replica in that list, and some fail if one is missing.
+fn retain_reachable(call: &Call, image: &Image, replicas: &mut Vec<BrokerId>) -> bool {
+    let all = replicas.len();
+    replicas.retain(|id| {
+        let broker = NodeId::from_kafka(id.0).and_then(|node| image.broker(node));
+        broker.is_some_and(|broker| broker.serves() && broker.endpoint(&call.peer.listener).is_some())
+    });
+    replicas.len() < all
 }
