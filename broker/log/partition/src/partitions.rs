@@ -136,7 +136,8 @@ impl Partitions {
     ) -> Self {
         let (node, options) = (config.node, config.options.clone());
         streams.set_merge_policy(move |image, topic| {
-            TopicConfig::new(&ConfigSources::new(image, node, &options, Some(&topic.configs))).merge_policy()
+            let sources = ConfigSources::new(image, node, &options, Some(&topic.configs));
+            TopicConfig::of_topic(&topic.name, &sources).merge_policy()
         });
         let lead = LeadershipCheck::new(config.node, metadata.clone());
         let (check_compressed, decompressors) = (config.check_compressed, Decompressors::default());
@@ -514,7 +515,10 @@ impl Inner {
     /// The configs of a topic in force.
     pub(crate) fn topic_config(&self, image: &Image, topic: &Topic) -> TopicConfig {
         let own = Some(&topic.configs);
-        TopicConfig::new(&ConfigSources::new(image, self.config.node, &self.config.options, own))
+        TopicConfig::of_topic(
+            &topic.name,
+            &ConfigSources::new(image, self.config.node, &self.config.options, own),
+        )
     }
 }
 

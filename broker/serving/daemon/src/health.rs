@@ -11,6 +11,7 @@ use aquifer_kafka_client::spool_concerns;
 use aquifer_partition::Partitions;
 use aquifer_quorum::{Quorum, Role};
 use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_share_state::ShareStates;
 use aquifer_stream::Streams;
 use aquifer_transactions::Transactions;
 use aquifer_types::NodeId;
@@ -108,6 +109,7 @@ impl Health for NodeHealth {
 pub(crate) struct BrokerHealth {
     pub(crate) partitions: Partitions,
     pub(crate) groups: Groups,
+    pub(crate) share_states: ShareStates,
     pub(crate) transactions: Transactions,
     pub(crate) streams: Streams,
 }
@@ -117,8 +119,11 @@ impl StartedLayers {
         let stopping = self.serving.stopping().is_cancelled();
         let broker = self.broker.as_ref();
         let all_open = broker.is_none_or(|broker| broker.partitions.all_open());
-        let loading =
-            broker.map_or(0, |broker| broker.groups.still_loading() + broker.transactions.still_loading());
+        let loading = broker.map_or(0, |broker| {
+            broker.groups.still_loading()
+                + broker.share_states.still_loading()
+                + broker.transactions.still_loading()
+        });
         readiness(stopping, all_open, loading, broker.map(|broker| broker.streams.stats().wal_copies))?;
         self.quorum.as_ref().map_or(Ok(()), hears_the_quorum)?;
         // After the quorum: without it nothing is offloaded either.
@@ -177,7 +182,7 @@ fn readiness(
     }
     if groups_loading > 0 {
         return Err(format!(
-            "coordinators are still loading {groups_loading} of the partitions of __consumer_offsets and __transaction_state"
+            "coordinators are still loading {groups_loading} of the partitions of __consumer_offsets, __transaction_state and __share_group_state"
         ));
     }
     if wal_copies == Some(0) {

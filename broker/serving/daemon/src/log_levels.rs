@@ -30,6 +30,7 @@ const CRATES: &[&str] = &[
     "aquifer_rebalancing",
     "aquifer_runtime",
     "aquifer_server",
+    "aquifer_share_state",
     "aquifer_spool",
     "aquifer_stream",
     "aquifer_tls",

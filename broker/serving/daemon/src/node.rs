@@ -137,6 +137,7 @@ impl Node {
             broker: broker.as_ref().map(|broker| BrokerHealth {
                 partitions: broker.partitions.clone(),
                 groups: broker.groups.clone(),
+                share_states: broker.share_states.clone(),
                 transactions: broker.transactions.clone(),
                 streams: broker.streams.clone(),
             }),
@@ -181,6 +182,7 @@ async fn start_broker(
         random: deps.random.clone(),
         metadata: broker.metadata.clone(),
         partitions: broker.partitions.clone(),
+        share_states: broker.share_states.clone(),
         transactions: broker.transactions.clone(),
         loggers: Arc::new(server.log_levels),
         decommissioner: Arc::new(server.operations),

@@ -29,6 +29,7 @@ pub fn channels() -> impl Iterator<Item = Channel> {
         .chain(aquifer_spool::CHANNELS)
         .chain([crate::tails::MOVED_TAIL])
         .chain(aquifer_groups::CHANNELS)
+        .chain(aquifer_share_state::CHANNELS)
         .chain(aquifer_transactions::CHANNELS)
 }
 

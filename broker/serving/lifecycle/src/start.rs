@@ -26,6 +26,7 @@ use aquifer_objects::Store;
 use aquifer_partition::Partitions;
 use aquifer_rebalancing::ForwardingActivity;
 use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
+use aquifer_share_state::ShareStates;
 use aquifer_spool::{Spool, SpoolFiles, SpoolParts};
 use aquifer_stream::{LostSpool, Mirroring, Recoverer, Streams, StreamsParts};
 use aquifer_transactions::Transactions;
@@ -84,6 +85,8 @@ pub struct Broker {
     pub partitions: Partitions,
     /// The group coordinator.
     pub groups: Groups,
+    /// The share coordinator.
+    pub share_states: ShareStates,
     /// The transaction coordinator.
     pub transactions: Transactions,
     /// Measures the broker's load and health for the active controller.
@@ -331,6 +334,12 @@ impl<H: Host> Start<'_, H> {
             random: random.clone(),
         };
         let port = port.as_ref().map(|port| (&port.peers, &port.listener));
+        let share_states = ShareStates::start(
+            config.groups.options.share_state.clone(),
+            parts.clone(),
+            port,
+            &tasks.serving,
+        );
         let groups = Groups::start(config.groups.clone(), parts.clone(), port, &tasks.serving);
         let transactions =
             Transactions::start(config.transactions.clone(), parts, groups.clone(), port, &tasks.serving);
@@ -351,6 +360,7 @@ impl<H: Host> Start<'_, H> {
             streams,
             partitions,
             groups,
+            share_states,
             transactions,
             load_meter,
             forwarding: ForwardingActivity::default(),

@@ -7,6 +7,7 @@ use aquifer_controller::place;
 use aquifer_coordinator::OFFSETS_TOPIC;
 use aquifer_image::{Broker, Command, CreateTopic, Image, MovePartition, MovePartitions, check_topic_name};
 use aquifer_partition::config::{ConfigSources, check_topic_configs};
+use aquifer_share_state::{SHARE_STATE_TOPIC, state_topic_configs};
 use aquifer_transactions::TRANSACTIONS_TOPIC;
 use aquifer_types::{NodeId, TopicId};
 use kafka_protocol::ResponseError as Code;
@@ -57,11 +58,15 @@ impl NewTopic {
             TRANSACTIONS_TOPIC => {
                 (config.transactions_topic_partitions, config.transactions_topic_replication_factor)
             }
+            SHARE_STATE_TOPIC => {
+                (config.groups.share_state.num_partitions, config.groups.share_state.replication_factor)
+            }
             _ => (config.default_partitions, config.default_replication_factor),
         };
         // As Kafka sets them up: the newest record of each key is what counts.
         let configs = match name {
             OFFSETS_TOPIC | TRANSACTIONS_TOPIC => vec![("cleanup.policy".to_owned(), "compact".to_owned())],
+            SHARE_STATE_TOPIC => state_topic_configs(),
             _ => vec![],
         };
         Self { name: name.to_owned(), partitions, replication_factor: factor, replicas: None, configs }

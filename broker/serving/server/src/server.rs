@@ -14,6 +14,7 @@ use aquifer_options::Options;
 use aquifer_partition::Partitions;
 use aquifer_partition::config::ConfigSources;
 use aquifer_runtime::{Clock, OnEnd, Pool, Random, TaskGroup};
+use aquifer_share_state::ShareStates;
 use aquifer_transactions::Transactions;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -58,6 +59,8 @@ pub struct Services {
     pub metadata: MetadataClient,
     /// The partitions that this node leads.
     pub partitions: Partitions,
+    /// The share coordinator.
+    pub share_states: ShareStates,
     /// The transaction coordinator.
     pub transactions: Transactions,
     /// The log levels of the process.

@@ -1,5 +1,6 @@
 //! What a partition needs of its topic's configs, parsed once per change.
 
+use aquifer_image::SHARE_STATE_TOPIC;
 use aquifer_image::retention::Retention;
 use aquifer_options::entries;
 use aquifer_record::{
@@ -84,6 +85,13 @@ impl TopicConfig {
             segment_ms: number(sources, "segment.ms"),
         };
         Self { rules, compact, compaction, delete, retention, min_insync_replicas }
+    }
+
+    /// The configs of the topic `name`. Retention or compaction of `__share_group_state` would lose acknowledgements, so that topic
+    /// ignores its `cleanup.policy`.
+    pub(crate) fn of_topic(name: &str, sources: &ConfigSources<'_>) -> Self {
+        let config = Self::new(sources);
+        if name == SHARE_STATE_TOPIC { Self { compact: false, delete: false, ..config } } else { config }
     }
 
     /// How the topic's ranges may be merged. Compaction judges a range by its newest record, so a range must not span much of any time

@@ -4,6 +4,7 @@ use aquifer_access::{Operation, Resource};
 use aquifer_controller::place;
 use aquifer_coordinator::OFFSETS_TOPIC;
 use aquifer_image::CreatePartitions;
+use aquifer_share_state::SHARE_STATE_TOPIC;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
@@ -62,6 +63,11 @@ async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) ->
     if *topic.name == *OFFSETS_TOPIC {
         return wrong(format!(
             "The partition count of {OFFSETS_TOPIC} cannot be changed, because most groups would map to a partition that does not contain their offsets."
+        ));
+    }
+    if *topic.name == *SHARE_STATE_TOPIC {
+        return wrong(format!(
+            "The partition count of {SHARE_STATE_TOPIC} cannot be changed, because most share partitions would map to a partition that does not contain their state."
         ));
     }
     if asked.count == present {

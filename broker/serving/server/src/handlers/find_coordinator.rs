@@ -1,7 +1,10 @@
-//! FindCoordinator: the broker that leads a group's partition of `__consumer_offsets`, or a transactional id's of `__transaction_state`.
+//! FindCoordinator: the broker that leads the partition of an internal topic that stores a group, a transactional id or a share partition.
+
+use std::borrow::Cow;
 
 use aquifer_access::{Operation, Resource};
 use aquifer_coordinator::{OFFSETS_TOPIC, partition_for};
+use aquifer_share_state::{SHARE_STATE_TOPIC, ShareKey};
 use aquifer_transactions::TRANSACTIONS_TOPIC;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -17,6 +20,8 @@ use crate::view;
 const BATCHES_FROM: i16 = 4;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
+const SHARE_FROM: i16 = 6;
 
 /// Where a coordinator is reached.
 struct CoordinatorAddress {
@@ -74,15 +79,24 @@ fn single(found: Result<CoordinatorAddress, ApiError>, version: i16) -> FindCoor
 }
 
 async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress, ApiError> {
+    let mut key = Cow::Borrowed(key);
     let name = match key_type {
         GROUP => {
-            call.allow(Operation::Describe, Resource::Group(key))?;
+            call.allow(Operation::Describe, Resource::Group(&key))?;
             OFFSETS_TOPIC
         }
         TRANSACTION => {
-            call.allow(Operation::Describe, Resource::TransactionalId(key))?;
+            call.allow(Operation::Describe, Resource::TransactionalId(&key))?;
             call.transactions()?;
             TRANSACTIONS_TOPIC
+        }
+        SHARE if call.version >= SHARE_FROM => {
+            call.allow(Operation::ClusterAction, Resource::Cluster)?;
+            let malformed =
+                |_| invalid("The key of a share partition must have the form group:topic-id:partition.");
+            // The hash is that of the canonical form, for example without leading zeros in the partition.
+            key = Cow::Owned(key.parse::<ShareKey>().map_err(malformed)?.to_string());
+            SHARE_STATE_TOPIC
         }
         other => return Err(invalid(format!("Coordinator key type {other} is not supported."))),
     };
@@ -94,7 +108,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress
     let image = context.image();
     let missing = || ApiError::new(Code::CoordinatorNotAvailable, "The coordinator is not available.");
     let topic = image.topic_by_name(name).ok_or_else(missing)?;
-    let index = partition_for(key, topic.partition_count.unsigned_abs());
+    let index = partition_for(&key, topic.partition_count.unsigned_abs());
     let partition = image.partition(topic.id, index).ok_or_else(missing)?;
     let broker = view::live_leader(&image, partition).ok_or_else(missing)?;
     let endpoint = broker.endpoint(&call.peer.listener).ok_or_else(missing)?;

@@ -20,6 +20,7 @@ use aquifer_partition::{Partitions, PartitionsConfig};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Pool, Random, TaskGroup};
 use aquifer_server::{ApiTable, Forwarder, Server, ServerConfig, Services};
+use aquifer_share_state::ShareStates;
 use aquifer_stream::{Streams, StreamsConfig, StreamsParts};
 use aquifer_transactions::{TransactionConfig, Transactions};
 use aquifer_types::{DiskId, NodeId};
@@ -134,6 +135,7 @@ impl Node {
             clock: clock.clone(),
             random: random.clone(),
         };
+        let share_states = ShareStates::start(config.groups.share_state.clone(), parts.clone(), None, &tasks);
         let groups = Groups::start(GroupConfig::default(), parts.clone(), None, &tasks);
         let transactions =
             Transactions::start(TransactionConfig::default(), parts, groups.clone(), None, &tasks);
@@ -144,6 +146,7 @@ impl Node {
             random,
             metadata: metadata_client,
             partitions: partitions.clone(),
+            share_states,
             transactions,
             loggers: Arc::new(StoredLevels::default()),
             decommissioner: Arc::new(Drainer(metadata.clone())),
