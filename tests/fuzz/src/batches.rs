@@ -9,11 +9,12 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use crate::codecs::{ALL, CODEC_BYTES};
+use crate::message_sets;
 use crate::mutate::mutate;
 use crate::tally::{Tally, peak_bytes};
 
 /// What a batch may hold decompressed.
-const LIMIT_BYTES: usize = 64 * 1024;
+pub(crate) const LIMIT_BYTES: usize = 64 * 1024;
 /// Where a batch's CRC lies, and what it covers begins.
 const CRC: std::ops::Range<usize> = 17..21;
 
@@ -96,6 +97,7 @@ pub fn take(bytes: &[u8], rules: &Rules, tally: &mut Tally) {
         let _found = time_lookup(&raw, 500, 0);
     });
     assert!(peak <= 128 * bytes.len() + 2 * bound, "reading {} bytes took {peak}", bytes.len());
+    message_sets::convert_down(bytes);
 }
 
 fn read(batch: &Bytes) -> Option<usize> {

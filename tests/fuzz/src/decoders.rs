@@ -22,6 +22,9 @@ pub type Decoder = fn(Bytes, i16, Option<&mut BytesMut>) -> Decoded;
 /// Whether the wire crate has that version. The server reads the others itself.
 pub fn is_decoded(key: i16, version: i16) -> bool {
     match key {
+        0 => version >= 3,
+        1 => version >= 4,
+        2 => version >= 1,
         8 => (2..=9).contains(&version),
         9 => (1..=9).contains(&version),
         27 => version == 1,

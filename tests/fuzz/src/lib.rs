@@ -15,6 +15,7 @@ pub mod codecs;
 pub mod decoders;
 pub mod frames;
 pub mod measure;
+pub mod message_sets;
 pub mod mutate;
 /// Runs of inputs by number.
 pub mod run;

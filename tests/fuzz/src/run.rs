@@ -4,9 +4,9 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use crate::tally::Tally;
-use crate::{batches, codecs, frames};
+use crate::{batches, codecs, frames, message_sets};
 
-/// Of so many inputs one is a batch, and one is for the codecs; the others are frames.
+/// Of so many inputs one is a batch and a message set, and one is for the codecs; the others are frames.
 const ROUND: u64 = 8;
 
 /// Inputs by number.
@@ -56,6 +56,7 @@ fn feed(seed: u64, number: u64, tally: &mut Tally) {
         0 => {
             let (bytes, rules) = batches::batch(&mut random);
             batches::take(&bytes, &rules, tally);
+            message_sets::take(&message_sets::message_set(&mut random), &rules, tally);
         }
         1 => {
             let (compression, bytes) = codecs::packed(&mut random);

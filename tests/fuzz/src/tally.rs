@@ -15,6 +15,8 @@ pub struct Tally {
     pub decoded: u64,
     /// Batches that were valid.
     pub batches: u64,
+    /// Message sets of the old formats that were converted.
+    pub message_sets: u64,
     /// Compressed inputs that were decompressed whole.
     pub decompressed: u64,
     /// The most that decoding took, as a multiple of the frame.
@@ -25,13 +27,22 @@ pub struct Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { inputs, passed, refused, decoded, batches, decompressed, frame_multiple, bound_share } =
-            self;
+        let Self {
+            inputs,
+            passed,
+            refused,
+            decoded,
+            batches,
+            message_sets,
+            decompressed,
+            frame_multiple,
+            bound_share,
+        } = self;
         write!(
             f,
             "{inputs} inputs; frames: {passed} passed the guard, {refused} refused, {decoded} decoded, at most \
-             {frame_multiple:.1} times the frame and {:.0} % of the bound; {batches} valid batches, {decompressed} \
-             decompressed",
+             {frame_multiple:.1} times the frame and {:.0} % of the bound; {batches} valid batches, {message_sets} \
+             valid message sets, {decompressed} decompressed",
             bound_share * 100.0
         )
     }

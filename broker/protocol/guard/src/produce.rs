@@ -43,6 +43,8 @@ impl ProduceRequest {
     }
 }
 
+/// From this version on, a request has a transactional id.
+const TRANSACTIONS_FROM: i16 = 3;
 /// From here on topics are named by id.
 const IDS_FROM: i16 = 13;
 
@@ -51,7 +53,7 @@ const IDS_FROM: i16 = 13;
 /// What does not fit, in words.
 pub fn parse(body: BytesMut, version: i16, flexible_from: i16) -> Result<ProduceRequest, &'static str> {
     let mut parser = Parser { body, flexible: version >= flexible_from };
-    let transactional_id = parser.text()?;
+    let transactional_id = if version >= TRANSACTIONS_FROM { parser.text()? } else { None };
     let acks = parser.body.try_get_i16().map_err(|_| CUT)?;
     let timeout_ms = parser.body.try_get_i32().map_err(|_| CUT)?;
     let count = parser.length()?.ok_or("the topics are null")?;

@@ -58,6 +58,11 @@ impl BatchBuilder {
         self
     }
 
+    /// Replaces the codec and its level.
+    pub(crate) fn compression(self, compression: Compression, level: Option<i32>) -> Self {
+        Self { compression, level, ..self }
+    }
+
     /// Makes it a batch of an idempotent producer.
     #[must_use]
     pub fn producer(mut self, id: i64, epoch: i16, base_sequence: i32) -> Self {

@@ -34,7 +34,7 @@ pub enum BatchError {
         length: i32,
     },
     /// The CRC does not fit the bytes. (CORRUPT_MESSAGE)
-    #[error("the record batch is corrupt: stored CRC32C {stated:#010x}, computed {computed:#010x}")]
+    #[error("the record batch is corrupt: stored CRC {stated:#010x}, computed {computed:#010x}")]
     BadChecksum {
         /// From the header.
         stated: u32,
@@ -43,7 +43,7 @@ pub enum BatchError {
     },
     /// A message format before version 2 (INVALID_RECORD), or one unknown (CORRUPT_MESSAGE).
     #[error(
-        "only record batches with magic version 2 are accepted, but this one has version {magic}; use a client for Kafka 0.11 or later"
+        "a record batch must have magic version 2, but this one has version {magic}; versions 0 and 1 are only accepted in Produce versions 0 to 2"
     )]
     UnsupportedMagic {
         /// The magic sent.

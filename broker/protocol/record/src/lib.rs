@@ -12,7 +12,7 @@
 //! ```
 //!
 //! Entry points: [`Validator`] validates produced batches, [`Records`] reads records, [`BatchBuilder`] builds a batch, and
-//! [`Batches`] splits a sequence of batches.
+//! [`Batches`] splits a sequence of batches. [`legacy`] converts from and to the message formats 0 and 1.
 //!
 //! Out of scope: topics, offset assignment, I/O, clocks (times are arguments) and Kafka's error codes.
 
@@ -25,6 +25,7 @@ mod decompress;
 mod error;
 mod header;
 mod inspect;
+pub mod legacy;
 mod record;
 mod retain;
 mod rules;

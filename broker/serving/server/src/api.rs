@@ -18,8 +18,6 @@ pub struct ApiSpec {
     pub key: i16,
     /// The versions that ApiVersions lists.
     pub(crate) advertised: RangeInclusive<i16>,
-    /// The first version that is served. A request with a lower version closes its connection.
-    served_from: i16,
     /// The first version that is not a legacy version.
     pub(crate) current_from: i16,
     /// Whether the handler sees a request in a legacy version as a request in version `current_from`.
@@ -33,7 +31,7 @@ pub struct ApiSpec {
 impl ApiSpec {
     /// The versions that are served.
     pub fn served(&self) -> RangeInclusive<i16> {
-        self.served_from..=*self.advertised.end()
+        self.advertised.clone()
     }
 
     /// The version to which a request in `version` is converted for the handler, if it is converted.
@@ -90,22 +88,14 @@ impl<S> Api<S> {
         shape: &'static Shape,
         handle: HandlerFn<S>,
     ) -> Self {
-        let served_from = *advertised.start();
         let (current_from, converts_legacy) = (oldest_in_kafka_4(key), false);
-        let spec =
-            ApiSpec { key, advertised, served_from, current_from, converts_legacy, shape, needs: None };
+        let spec = ApiSpec { key, advertised, current_from, converts_legacy, shape, needs: None };
         Self { spec, handle }
     }
 
     /// Converts requests in legacy versions to the oldest version of Kafka 4, and their responses back. The handler needs no code for them.
     pub const fn converting_legacy(mut self) -> Self {
         self.spec.converts_legacy = true;
-        self
-    }
-
-    /// Closes the connection for versions below `version`, although they are advertised.
-    pub(crate) const fn served_from(mut self, version: i16) -> Self {
-        self.spec.served_from = version;
         self
     }
 

@@ -210,7 +210,7 @@ options! {
             kafka("fetch.max.bytes", Kind::Bytes { min: KIB, max: INT }).default("57671680"),
         /// Memory for fetched records that have not been sent to consumers yet, across all connections, in bytes. Half is for
         /// records from the caches, and half for reads from the object store. When it is exhausted, fetches return less data or
-        /// wait.
+        /// wait. Converting records for clients older than Kafka 0.11 uses up to three quarters of this amount in addition.
         pub fetch_memory_bytes: usize =
             ours("memory.fetch.bytes", Kind::Bytes { min: 16 << 20, max: i64::MAX }).default("128MiB"),
     } and {

@@ -49,6 +49,11 @@ pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(Code::InvalidRequest, message)
 }
 
+/// Replaces KAFKA_STORAGE_ERROR for clients that do not know it and would not retry.
+pub(crate) fn without_storage_error(code: i16) -> i16 {
+    if code == Code::KafkaStorageError.code() { Code::NotLeaderOrFollower.code() } else { code }
+}
+
 impl From<ProposeError> for ApiError {
     fn from(error: ProposeError) -> Self {
         match error {

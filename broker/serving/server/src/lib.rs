@@ -21,6 +21,7 @@ mod budget;
 mod config;
 mod connection;
 mod control;
+mod conversions;
 mod creation;
 mod dispatch;
 mod dynamic;

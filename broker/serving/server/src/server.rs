@@ -30,6 +30,7 @@ use crate::budget::{FetchMemory, LoginMemory, RequestMemory};
 use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
 use crate::connection::{self, ConnectionError};
 use crate::control::{Decommissioner, Loggers};
+use crate::conversions::Conversions;
 use crate::dispatch::FatalRequestError;
 use crate::handlers::metadata::AllTopicsCache;
 use crate::handlers::produce::forwarded;
@@ -100,6 +101,7 @@ pub(crate) struct Context {
     pub(crate) slabs: Slabs,
     /// Memory of fetched records that are not sent yet.
     pub(crate) fetches: FetchMemory,
+    pub(crate) conversions: Conversions,
     pub(crate) sessions: FetchSessions,
     pub(crate) all_topics_metadata: AllTopicsCache,
     pub(crate) metrics: Metrics,
@@ -142,6 +144,7 @@ impl Server {
         warn_of_unmatchable_acls(&services.metadata.image());
         let requests = RequestMemory::new(config.limits.request_memory_bytes);
         let fetches = FetchMemory::new(config.limits.fetch_memory_bytes);
+        let conversions = Conversions::new(config.limits.fetch_memory_bytes);
         let (slots, session_bytes) = (config.limits.max_fetch_sessions, config.limits.fetch_session_bytes);
         let sessions = FetchSessions::new(slots, session_bytes, services.random.clone());
         let metrics = Metrics::new(&apis);
@@ -163,6 +166,7 @@ impl Server {
             login_memory: LoginMemory::default(),
             slabs,
             fetches,
+            conversions,
             sessions,
             all_topics_metadata: AllTopicsCache::default(),
             metrics,
@@ -334,7 +338,7 @@ impl Server {
 
     /// Memory that fetched records hold until they are sent, in bytes.
     pub fn fetch_memory_bytes(&self) -> usize {
-        self.0.context.fetches.claimed()
+        self.0.context.fetches.claimed() + self.0.context.conversions.fetched.claimed()
     }
 
     /// Estimated memory of fetch sessions, in bytes.

@@ -2,6 +2,14 @@
 
 use bytes::{BufMut, BytesMut};
 
+use crate::dispatch::{Call, FatalRequestError};
+
+/// The error for a response that does not fit into a frame.
+pub(crate) fn too_large(call: &Call) -> FatalRequestError {
+    let reason = "the response exceeds the maximum frame size".to_owned();
+    FatalRequestError::Encode { api: call.api.shape.api, version: call.version, reason }
+}
+
 /// An unsigned variable-length number.
 pub(crate) fn put_uvarint(out: &mut BytesMut, mut value: usize) {
     while value >= 0x80 {

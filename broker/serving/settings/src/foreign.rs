@@ -42,7 +42,7 @@ pub(super) const IGNORED: &[(&str, &str)] = &[
     ("leader.imbalance.", "the active controller checks the balance every 2 s"),
     ("log.cleanup.interval.mins", "Kafka removed it; set 'log.retention.check.interval.ms'"),
     ("log.initial.task.delay.ms", "data is stored in objects, not in log segments"),
-    ("log.message.downconversion.enable", "records always use message format 2"),
+    ("log.message.downconversion.enable", "records are always converted for old consumers"),
     ("log.message.format.version", "records always use message format 2"),
     ("log.message.timestamp.difference.max.ms", "Kafka 4.0 removed it; set 'log.message.timestamp.before.max.ms' and 'log.message.timestamp.after.max.ms'"),
     ("num.partitions.per.broker", "partitions are not bound to brokers"),

@@ -57,11 +57,10 @@ pub(crate) mod verification;
 
 /// The rows of [`ApiTable::core`](crate::ApiTable::core).
 pub const CORE_APIS: &[Api] = &[
-    // Versions 0 to 2 are advertised because older librdkafka decides about compression from it (KAFKA-18659); nobody sends them.
-    Api::new(0, 0..=13, &shapes::PRODUCE, produce::handle).served_from(3),
-    Api::new(1, 4..=18, &shapes::FETCH, fetch::handle),
+    Api::new(0, 0..=13, &shapes::PRODUCE, produce::handle),
+    Api::new(1, 0..=18, &shapes::FETCH, fetch::handle),
     // Version 11 (KIP-1023) has the layout of version 10 and one more special timestamp.
-    Api::new(2, 1..=11, &shapes::LIST_OFFSETS, list_offsets::handle),
+    Api::new(2, 0..=11, &shapes::LIST_OFFSETS, list_offsets::handle),
     Api::new(3, 0..=13, &shapes::METADATA, metadata::handle),
     Api::new(10, 0..=6, &shapes::FIND_COORDINATOR, find_coordinator::handle),
     Api::new(sasl::HANDSHAKE, 0..=1, &shapes::SASL_HANDSHAKE, sasl::handle),

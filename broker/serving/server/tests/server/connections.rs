@@ -25,7 +25,7 @@ async fn malformed_frames_close_their_connection_and_nothing_else() {
         vec![0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xfe],                         // a client id of length -2
         vec![0x7f, 0xff, 0, 0, 0, 0, 0, 1, 0, 0],                         // an unknown API
         vec![0, 3, 0, 99, 0, 0, 0, 1, 0, 0],                              // an unknown version
-        vec![0, 0, 0, 2, 0, 0, 0, 1, 0, 0],                               // Produce 2: advertised, not served
+        vec![0, 0, 0, 2, 0, 0, 0, 1, 0, 0],                               // Produce 2 without a body
         vec![0, 3, 0, 1, 0, 0, 0, 1, 0, 1, 0xff, 0, 0, 0, 0],             // a client id that is not UTF-8
     ];
     for frame in &frames {
@@ -44,9 +44,10 @@ async fn malformed_frames_close_their_connection_and_nothing_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_clients_are_counted_apart_from_malformed_requests() {
+async fn unsupported_requests_are_counted_apart_from_malformed_requests() {
     let node = Node::start().await;
-    for frame in [vec![0, 0, 0, 2, 0, 0, 0, 1, 0, 0], vec![0x7f, 0xff, 0, 0, 0, 0, 0, 1, 0, 0], vec![0, 3, 0]]
+    for frame in
+        [vec![0, 0, 0, 99, 0, 0, 0, 1, 0, 0], vec![0x7f, 0xff, 0, 0, 0, 0, 0, 1, 0, 0], vec![0, 3, 0]]
     {
         let mut client = node.client();
         client.frame(&frame).await;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use aquifer_image::{DeleteTopic, MarkDegraded, MovePartition, MovePartitions, Symptom};
+use aquifer_record::legacy::Magic;
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord};
 use aquifer_server::{ForwardError, Forwarder, Server, ServerConfig};
 use aquifer_types::{NodeId, TopicId};
@@ -20,7 +21,7 @@ use uuid::Uuid;
 
 use crate::client::{Client, batch, fetch, produce};
 use crate::node::{NOW_MS, Node, Setup, open_store};
-use crate::transactions;
+use crate::{old_formats, transactions};
 
 const LATENCY: Duration = Duration::from_millis(5);
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -424,5 +425,17 @@ async fn only_a_fetch_like_that_of_kafkajs_is_answered_by_closing_the_connection
     other.call(2, &ApiVersionsRequest::default()).await;
     assert_eq!(other.call(11, &request).await.responses[0].partitions[0].error_code, NOT_LEADER);
     assert_eq!(cluster.client(1).fetch("t", 0).await.error_code, NOT_LEADER);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_set_is_converted_before_it_is_forwarded() {
+    let cluster = Cluster::start().await;
+    let mut client = cluster.client(1);
+    cluster.move_to(2).await;
+    let set = old_formats::message_set(Magic::V1, Compression::Gzip, &["a"]);
+    assert_eq!(old_formats::produce(&mut client, 2, &[&set]).await, [(0, 0, 0, -1)]);
+    assert_eq!(cluster.values(2).await, [0]);
+    assert_eq!(cluster.network.calls.load(Ordering::Relaxed), 1);
     cluster.stop().await;
 }

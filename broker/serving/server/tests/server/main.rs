@@ -20,6 +20,7 @@ mod listed_configs;
 mod login_sequences;
 mod logins;
 mod node;
+mod old_formats;
 mod openings;
 mod quotas;
 mod racks;

@@ -14,7 +14,7 @@ use crate::client::{Client, batch, fetch, produce, text, topic};
 use crate::node::Node;
 
 /// Gives everybody a quota.
-async fn limit(node: &Node, name: &str, value: f64) {
+pub(crate) async fn limit(node: &Node, name: &str, value: f64) {
     let entity = QuotaEntity { user: Some(Named::Default), ..QuotaEntity::default() };
     let values = vec![(name.to_owned(), Some(value.to_string()))];
     node.metadata

@@ -85,7 +85,12 @@ pub(crate) async fn send(
     client.call(version, &request).await.responses[0].partition_responses[0].error_code
 }
 
-async fn end(client: &mut Client, version: i16, producer: Producer, commit: bool) -> Result<Producer, Code> {
+pub(crate) async fn end(
+    client: &mut Client,
+    version: i16,
+    producer: Producer,
+    commit: bool,
+) -> Result<Producer, Code> {
     let request = EndTxnRequest::default()
         .with_transactional_id(id())
         .with_producer_id(ProducerId(producer.0))

@@ -40,8 +40,8 @@ async fn the_table_holds_what_older_clients_look_for() {
     };
     // Debian's librdkafka 2.0.2, and librdkafka's decision about compression (KAFKA-18659).
     assert_eq!(range(ApiKey::Produce), (0, 13));
-    assert_eq!(range(ApiKey::Fetch), (4, 18));
-    assert_eq!(range(ApiKey::ListOffsets), (1, 11));
+    assert_eq!(range(ApiKey::Fetch), (0, 18));
+    assert_eq!(range(ApiKey::ListOffsets), (0, 11));
     assert_eq!(range(ApiKey::FindCoordinator), (0, 6));
     assert_eq!(range(ApiKey::InitProducerId), (0, 5));
     assert_eq!(range(ApiKey::Metadata), (0, 13));

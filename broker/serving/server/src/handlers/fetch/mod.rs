@@ -1,19 +1,20 @@
 //! Fetch: records by reference, long polls, sessions.
 
+mod legacy;
 mod read;
 mod redirect;
 mod respond;
+mod wait;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::Quota;
 use kafka_protocol::messages::{FetchRequest, TopicName};
-use tokio::time::{Instant, sleep_until};
 
-use self::read::{Hold, Limits, ReadPass};
+use self::read::{Limits, ReadPass};
+use self::wait::Wait;
 use crate::dispatch::{Answer, Call, FatalRequestError};
-use crate::login::check_not_revoked;
 use crate::reply::Reply;
 use crate::sessions::{FetchPlan, RequestedPartition, SessionRequest, TopicKey};
 use crate::view;
@@ -30,7 +31,8 @@ const SCARCE_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) fn handle(mut call: Call) -> Answer {
     call.peer.fetching();
-    let request = match call.decode::<FetchRequest>() {
+    let is_legacy = call.version < legacy::BATCHES_FROM;
+    let request = match if is_legacy { legacy::decode(&mut call) } else { call.decode::<FetchRequest>() } {
         Ok(request) => request,
         Err(refusal) => return Answer::Ready(Err(refusal)),
     };
@@ -43,6 +45,9 @@ pub(super) fn handle(mut call: Call) -> Answer {
         Ok(fetching) => fetching,
         Err(code) => return Answer::Ready(respond::failed(&call, code)),
     };
+    if is_legacy {
+        return legacy::handle(call, fetching, limits, wait);
+    }
     match call.context.requests.waiting().try_claim(size_of_val(&*fetching.wanted)) {
         Some(claim) => Answer::Detached(Box::pin(async move {
             let reply = answer(&call, &fetching, limits, wait).await;
@@ -66,44 +71,13 @@ async fn answer(
     if let Err(pause) = call.context.quotas.spend(Quota::Fetched, call.client(), 0.0) {
         return nothing_before(pause, call, fetching);
     }
-    let deadline = Instant::now() + wait;
-    let mut woken = false;
-    let mut openings = None;
+    let mut wait = Wait::new(wait);
     loop {
         let pass = ReadPass::read(call, &fetching.wanted, limits).await;
-        // What was deleted during the wait is told at once.
-        let settled = pass.settled || (woken && pass.unknown);
-        let enough = pass.bytes >= limits.min_bytes || settled || fetching.wanted.is_empty();
-        let until = match pass.hold {
-            // There is nothing to report until one of the partitions opens or the hold ends.
-            Some(Hold { until, is_complete: true }) => until,
-            _ if enough || Instant::now() >= deadline => return respond(call, fetching, pass),
-            Some(Hold { until, .. }) => until.min(deadline),
-            None => deadline,
-        };
-        if pass.hold.is_some() && openings.is_none() {
-            call.context.metrics.held_requests.add(1);
-            // A partition may have opened before this subscription, so the pass is repeated.
-            openings = Some(call.context.services.partitions.changes());
-            continue;
+        match wait.until(&pass, limits) {
+            Some(until) => wait.sleep(call, pass, limits, until).await?,
+            None => return respond(call, fetching, pass),
         }
-        // The memory of this pass is given back before the wait.
-        let poll = pass.into_poll(limits);
-        let opened = async {
-            match &mut openings {
-                Some(openings) => openings.changed().await.is_ok(),
-                None => false,
-            }
-        };
-        tokio::select! {
-            biased;
-            () = poll.ready() => woken = true,
-            true = opened => {}
-            () = sleep_until(until) => {}
-        }
-        drop(poll);
-        check_not_revoked(&call.context, &call.peer)
-            .map_err(|error| FatalRequestError::Close(error.to_string()))?;
     }
 }
 

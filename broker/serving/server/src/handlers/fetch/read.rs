@@ -88,7 +88,7 @@ pub(super) struct ReadPass {
     pub(super) hold: Option<Hold>,
     /// Memory that the records hold until they are sent: those from caches, and those from the store.
     pub(super) claims: [Claim; 2],
-    partitions: Vec<Option<Arc<Partition>>>,
+    pub(super) partitions: Vec<Option<Arc<Partition>>>,
 }
 
 impl ReadPass {

@@ -8,14 +8,17 @@ use aquifer_types::NodeId;
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError as Code;
 
+use super::legacy::BATCHES_FROM;
 use super::read::{Outcome, PartitionFailure, ReadPass};
 use crate::dispatch::{Call, FatalRequestError};
-use crate::errors::NONE;
+use crate::errors::{NONE, without_storage_error};
 use crate::reply::{Reply, ReplyBuilder};
 use crate::sessions::{FetchPlan, PartitionUpdate, ReportedOffsets, TopicKey};
 use crate::wire;
 
+const THROTTLE_TIME_FROM: i16 = 1;
 const LOG_START_FROM: i16 = 5;
+const STORAGE_ERROR_FROM: i16 = 6;
 const SESSIONS_FROM: i16 = 7;
 const REPLICAS_FROM: i16 = 11;
 const FLEXIBLE_FROM: i16 = 12;
@@ -112,7 +115,9 @@ impl<'a> Writer<'a> {
     }
 
     fn head(&mut self, code: i16, session: i32) {
-        self.reply.put_throttle_time();
+        if self.call.version >= THROTTLE_TIME_FROM {
+            self.reply.put_throttle_time();
+        }
         if self.call.version >= SESSIONS_FROM {
             let out = self.out();
             out.put_i16(code);
@@ -169,7 +174,9 @@ impl<'a> Writer<'a> {
 
     fn refused(&mut self, index: i32, refused: &PartitionFailure, leaders: &mut BTreeSet<NodeId>) {
         let offsets = [refused.high_watermark, -1, refused.log_start_offset];
-        self.fixed(index, refused.failure.code, offsets, None);
+        let code = refused.failure.code;
+        let code = if self.call.version >= STORAGE_ERROR_FROM { code } else { without_storage_error(code) };
+        self.fixed(index, code, offsets, None);
         self.length(0);
         if self.flexible {
             let hint = refused.leader.filter(|_| self.call.version >= ENDPOINTS_FROM);
@@ -200,6 +207,9 @@ impl<'a> Writer<'a> {
         out.put_i32(index);
         out.put_i16(code);
         out.put_i64(high_watermark);
+        if version < BATCHES_FROM {
+            return;
+        }
         out.put_i64(last_stable);
         if version >= LOG_START_FROM {
             out.put_i64(log_start);
@@ -235,12 +245,7 @@ impl<'a> Writer<'a> {
                 out.put_slice(&endpoints);
             }
         }
-        let (api, version) = (self.call.api.shape.api, self.call.version);
-        self.reply.finish().ok_or_else(|| FatalRequestError::Encode {
-            api,
-            version,
-            reason: "the response exceeds the maximum frame size".to_owned(),
-        })
+        self.reply.finish().ok_or_else(|| wire::too_large(self.call))
     }
 }
 

@@ -21,9 +21,14 @@ pub(super) fn applies(call: &Call, acks: i16) -> bool {
     call.context.services.forwarder.is_some() && (acks == 0 || call.version < respond::LEADERS_FROM)
 }
 
-/// The batches of one request that went to the connection's queue.
+/// The batches of one request that are not appended directly.
 #[derive(Default)]
-pub(super) struct Diverted(Vec<DivertedBatch>);
+pub(super) struct Diverted {
+    /// The batches that went to the connection's queue.
+    queued: Vec<DivertedBatch>,
+    /// The results that are known without an append, each with the position of its topic in the request.
+    settled: Vec<(usize, PartitionOutcome)>,
+}
 
 struct DivertedBatch {
     /// The position of the batch's topic in the request.
@@ -59,21 +64,29 @@ impl Diverted {
                     records: std::mem::take(records).freeze(),
                 };
                 let result = call.peer.forward_queue().push(&call.context, batch);
-                self.0.push(DivertedBatch { topic: position, index: *index, result });
+                self.queued.push(DivertedBatch { topic: position, index: *index, result });
                 false
             });
         }
     }
 
+    /// Records the result for a partition that was removed from the topic at position `topic` of the request.
+    pub(super) fn settle(&mut self, topic: usize, outcome: PartitionOutcome) {
+        self.settled.push((topic, outcome));
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.queued.is_empty() && self.settled.is_empty()
     }
 
     /// Waits for the results, and adds them to those of the batches that were appended directly. Returns the tickets of the batches
     /// that the queue appended on this broker.
     pub(super) async fn collect(self, topics: &mut [(TopicKey, Vec<PartitionOutcome>)]) -> Vec<CommitTicket> {
         let mut tickets = Vec::new();
-        for DivertedBatch { topic, index, result } in self.0 {
+        for (topic, outcome) in self.settled {
+            topics[topic].1.push(outcome);
+        }
+        for DivertedBatch { topic, index, result } in self.queued {
             let result = result.wait().await;
             tickets.extend(result.as_ref().ok().and_then(|(_, ticket)| ticket.clone()));
             topics[topic].1.push(PartitionOutcome { index, result });

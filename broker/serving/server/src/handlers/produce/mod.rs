@@ -2,6 +2,7 @@
 
 mod divert;
 pub(crate) mod forwarded;
+mod legacy;
 mod respond;
 mod transaction;
 
@@ -106,7 +107,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
         }));
     }
     let body = call.body.split();
-    let mut request = match produce::parse(body, call.version, call.api.shape.flexible_from) {
+    let request = match produce::parse(body, call.version, call.api.shape.flexible_from) {
         Ok(request) => request,
         Err(reason) => {
             let (api, version) = (call.api.shape.api, call.version);
@@ -114,11 +115,18 @@ pub(super) fn handle(mut call: Call) -> Answer {
         }
     };
     let targets = resolve(&call, &request);
+    if call.version < legacy::BATCHES_FROM {
+        return legacy::handle(call, request, targets);
+    }
+    admit(call, request, targets, Diverted::default())
+}
+
+/// Appends or forwards the batches of a request, immediately if nothing holds them back.
+fn admit(call: Call, mut request: ProduceRequest, targets: Vec<Target>, mut diverted: Diverted) -> Answer {
     let partitions = &call.context.services.partitions;
     // A batch that is not diverted must be appended before a handover holds its partition, or it would be rejected.
     let needs_guard = divert::applies(&call, request.acks);
     let guard = needs_guard.then(|| partitions.handover_barrier().try_enter());
-    let mut diverted = Diverted::default();
     diverted.take_from(&call, &mut request, &targets);
     let is_early = is_early(&call, &request, &targets);
     let (batches, bytes) = request.size();

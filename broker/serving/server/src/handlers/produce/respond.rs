@@ -10,13 +10,14 @@ use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
 
-use super::{BatchFailure, PartitionOutcome};
+use super::{BatchFailure, PartitionOutcome, legacy};
 use crate::dispatch::{Call, FatalRequestError};
-use crate::errors::ApiError;
+use crate::errors::{ApiError, without_storage_error};
 use crate::reply::{Reply, throttle_ms};
 use crate::view;
 use aquifer_guard::produce::TopicKey;
 
+const STORAGE_ERROR_FROM: i16 = 4;
 const LOG_START_FROM: i16 = 5;
 const MESSAGES_FROM: i16 = 8;
 /// From this version on, an error names the partition's leader (KIP-951).
@@ -45,6 +46,9 @@ pub(super) fn respond(
         .collect();
     let mut response =
         ProduceResponse::default().with_responses(responses).with_throttle_time_ms(throttle_ms(pause));
+    if call.version < legacy::BATCHES_FROM {
+        return legacy::reply(call, &response, pause);
+    }
     if !leaders.is_empty() && call.version >= LEADERS_FROM {
         response = response.with_node_endpoints(endpoints(call, leaders.into_iter()));
     }
@@ -83,7 +87,9 @@ fn failed(
     BatchFailure { failure, records, leader }: BatchFailure,
     leaders: &mut BTreeSet<NodeId>,
 ) -> PartitionProduceResponse {
-    let mut response = response.with_error_code(failure.code).with_base_offset(-1);
+    let code =
+        if call.version >= STORAGE_ERROR_FROM { failure.code } else { without_storage_error(failure.code) };
+    let mut response = response.with_error_code(code).with_base_offset(-1);
     if call.version >= LOG_START_FROM {
         response = response.with_log_start_offset(-1);
     }

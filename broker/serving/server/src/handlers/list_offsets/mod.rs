@@ -1,5 +1,7 @@
 //! ListOffsets: special offsets and offsets by time.
 
+mod legacy;
+
 use std::sync::Arc;
 
 use aquifer_access::Operation;
@@ -25,6 +27,9 @@ const LOOKS_AT_ONCE: usize = 8;
 const EPOCHS_FROM: i16 = 4;
 
 pub(super) fn handle(mut call: Call) -> Answer {
+    if call.version == 0 {
+        return legacy::handle(call);
+    }
     let asked_version = call.version;
     call.version = call.version.min(LAST_IN_CRATE);
     call.later(move |call, request: ListOffsetsRequest| async move {

@@ -1,0 +1,134 @@
+//! The memory and the threads for converting the message formats of old clients.
+//!
+//! They are separate from the budgets of other requests, so a current client never queues behind a conversion.
+
+use std::collections::VecDeque;
+use std::num::NonZero;
+
+use aquifer_access::Quota;
+use aquifer_record::Decompressors;
+use aquifer_record::legacy::Magic;
+use aquifer_runtime::blocking;
+use aquifer_types::StreamId;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::budget::Budget;
+use crate::dispatch::{Call, FatalRequestError};
+
+/// Uncompressed records up to this size are converted on the connection's thread, which is faster than handing them to another one.
+pub(crate) const INLINE_BYTES: usize = 64 << 10;
+
+/// The maximum number of entries in the [`RemainderCache`], which is searched linearly.
+const MAX_REMAINDERS: usize = 1024;
+
+/// The resources of all conversions on this broker.
+#[derive(Debug)]
+pub(crate) struct Conversions {
+    /// Working memory for converting produced message sets.
+    pub(crate) produced: Budget,
+    /// Converted messages that are not sent yet.
+    pub(crate) fetched: Budget,
+    pub(crate) remainders: RemainderCache,
+    pub(crate) decompressors: Decompressors,
+    /// One unit for each conversion that may run at a time.
+    threads: Budget,
+}
+
+impl Conversions {
+    /// Each of the three kinds of memory is limited to a quarter of `fetch_memory_bytes`.
+    pub(crate) fn new(fetch_memory_bytes: usize) -> Self {
+        let share = fetch_memory_bytes / 4;
+        let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
+        Self {
+            produced: Budget::new(share),
+            fetched: Budget::new(share),
+            remainders: RemainderCache { max_bytes: share, entries: Mutex::default() },
+            decompressors: Decompressors::default(),
+            threads: Budget::new((processors / 2).max(2)),
+        }
+    }
+}
+
+/// Runs `work` on a thread that serves no connections, and charges its time to the client's request quota.
+///
+/// The work continues if the connection closes, so it must own the claims on its memory.
+pub(crate) async fn run<T: Send + 'static>(
+    call: &Call,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, FatalRequestError> {
+    let thread = call.context.conversions.threads.claim(1).await;
+    let timed = blocking(move || {
+        let (_thread, began) = (thread, Instant::now());
+        (work(), began.elapsed())
+    });
+    let (result, time) = timed.await.map_err(|error| FatalRequestError::Close(error.to_string()))?;
+    call.charge(Quota::ThreadTime, time.as_secs_f64() * 100.0);
+    Ok(result)
+}
+
+/// The position at which an old consumer continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FetchPosition {
+    pub(crate) stream: StreamId,
+    pub(crate) leader_epoch: i32,
+    pub(crate) magic: Magic,
+    pub(crate) offset: i64,
+}
+
+/// Converted messages that did not fit into a response.
+#[derive(Debug)]
+pub(crate) struct Remainder {
+    pub(crate) messages: Bytes,
+    /// The size of the allocation that `messages` is a part of.
+    pub(crate) allocated_bytes: usize,
+}
+
+/// Keeps remainders for the next fetch, so that a consumer with a small fetch size does not have a large batch decompressed for each
+/// fetch. The oldest entries are evicted first.
+#[derive(Debug)]
+pub(crate) struct RemainderCache {
+    max_bytes: usize,
+    entries: Mutex<VecDeque<(FetchPosition, Remainder)>>,
+}
+
+impl RemainderCache {
+    /// Removes and returns the messages from `position` on.
+    pub(crate) fn take(&self, position: FetchPosition) -> Option<Remainder> {
+        let mut entries = self.entries.lock();
+        let index = entries.iter().rposition(|(known, _)| *known == position)?;
+        entries.remove(index).map(|(_, remainder)| remainder)
+    }
+
+    pub(crate) fn put(&self, position: FetchPosition, remainder: Remainder) {
+        if remainder.allocated_bytes > self.max_bytes {
+            return;
+        }
+        let mut entries = self.entries.lock();
+        entries.push_back((position, remainder));
+        let mut bytes: usize = entries.iter().map(|(_, entry)| entry.allocated_bytes).sum();
+        while (bytes > self.max_bytes || entries.len() > MAX_REMAINDERS)
+            && let Some((_, evicted)) = entries.pop_front()
+        {
+            bytes -= evicted.allocated_bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remainders_are_taken_once_and_the_oldest_are_evicted() {
+        let cache = Conversions::new(400).remainders;
+        let at = |offset| FetchPosition { stream: StreamId(1), leader_epoch: 0, magic: Magic::V1, offset };
+        for (offset, allocated_bytes) in [(1, 40), (2, 40), (3, 40), (4, 101)] {
+            cache.put(at(offset), Remainder { messages: Bytes::new(), allocated_bytes });
+        }
+        assert!(cache.take(FetchPosition { magic: Magic::V0, ..at(2) }).is_none());
+        let found = [1, 2, 2, 3, 4].map(|offset| cache.take(at(offset)).is_some());
+        assert_eq!(found, [false, true, false, true, false]);
+    }
+}

@@ -1,0 +1,75 @@
+//! The wait of a fetch between two passes over its partitions.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use super::read::{Hold, Limits, ReadPass};
+use crate::dispatch::{Call, FatalRequestError};
+use crate::login::check_not_revoked;
+
+/// The state of a long poll.
+pub(super) struct Wait {
+    deadline: Instant,
+    woken: bool,
+    openings: Option<watch::Receiver<u64>>,
+}
+
+impl Wait {
+    /// A long poll that ends after `limit`.
+    pub(super) fn new(limit: Duration) -> Self {
+        Self { deadline: Instant::now() + limit, woken: false, openings: None }
+    }
+
+    /// The end of the wait after `pass`, or `None` if the response is due.
+    pub(super) fn until(&self, pass: &ReadPass, limits: Limits) -> Option<Instant> {
+        // A partition that was deleted during the wait is reported immediately.
+        let settled = pass.settled || (self.woken && pass.unknown);
+        let enough = pass.bytes >= limits.min_bytes || settled || pass.outcomes.is_empty();
+        match pass.hold {
+            // There is nothing to report until one of the partitions opens or the hold ends.
+            Some(Hold { until, is_complete: true }) => Some(until),
+            _ if enough || Instant::now() >= self.deadline => None,
+            Some(Hold { until, .. }) => Some(until.min(self.deadline)),
+            None => Some(self.deadline),
+        }
+    }
+
+    /// Releases the memory of `pass`, and returns a future that completes when another pass is worthwhile.
+    pub(super) fn sleep(
+        &mut self,
+        call: &Call,
+        pass: ReadPass,
+        limits: Limits,
+        until: Instant,
+    ) -> impl Future<Output = Result<(), FatalRequestError>> {
+        let poll = if pass.hold.is_some() && self.openings.is_none() {
+            call.context.metrics.held_requests.add(1);
+            // A partition may have opened before this subscription, so the pass is repeated without a wait.
+            self.openings = Some(call.context.services.partitions.changes());
+            None
+        } else {
+            Some(pass.into_poll(limits))
+        };
+        async move {
+            let Some(poll) = poll else { return Ok(()) };
+            let Self { woken, openings, .. } = self;
+            let opened = async {
+                match openings {
+                    Some(openings) => openings.changed().await.is_ok(),
+                    None => false,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = poll.ready() => *woken = true,
+                true = opened => {}
+                () = sleep_until(until) => {}
+            }
+            drop(poll);
+            check_not_revoked(&call.context, &call.peer)
+                .map_err(|error| FatalRequestError::Close(error.to_string()))
+        }
+    }
+}
