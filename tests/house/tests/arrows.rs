@@ -52,7 +52,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("partition", &["options", "runtime", "types", "image", "client", "stream", "record"]),
     ("coordinator", &["runtime", "types", "image", "client", "partition", "record"]),
     ("group-configs", &["options", "types", "image"]),
-    ("groups", &["group-configs", "options", "runtime", "types", "image", "peer", "coordinator", "record"]),
+    (
+        "groups",
+        &[
+            "messages",
+            "group-configs",
+            "options",
+            "runtime",
+            "types",
+            "image",
+            "peer",
+            "coordinator",
+            "record",
+        ],
+    ),
     (
         "share-state",
         &[

@@ -7,7 +7,7 @@ use std::{
 };
 
 use aquifer_client::MetadataClient;
-use aquifer_image::Level;
+use aquifer_image::{Image, Level};
 use aquifer_partition::Partitions;
 use aquifer_record::Compression;
 use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
@@ -106,6 +106,11 @@ impl<S: Shard> Coordinator<S> {
         let image = self.0.metadata.image();
         let topic = image.topic_by_name(self.0.topic)?;
         image.partition(topic.id, partition_for(key, topic.partition_count.unsigned_abs()))?.leader
+    }
+
+    /// The current cluster metadata.
+    pub fn image(&self) -> Arc<Image> {
+        self.0.metadata.image()
     }
 
     /// The cluster's level of `aquifer.version`.

@@ -43,7 +43,7 @@ pub trait Shard: Sized + Send + 'static {
     /// The whole log was read: time begins to count. `topics` is the metadata from before that.
     fn loaded(&mut self, topics: &Arc<Image>, now: Now) -> Effects<Self>;
 
-    /// Topics or their partitions were created, changed or deleted, or levels of features were: what is in `topics` replaces `before`.
+    /// Topics, partitions, features, configs or ACLs have changed: `topics` replaces `before`.
     fn topics_changed(&mut self, before: &Arc<Image>, topics: &Arc<Image>, now: Now) -> Effects<Self>;
 
     /// Decides on one request.

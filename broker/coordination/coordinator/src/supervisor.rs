@@ -61,7 +61,7 @@ pub(crate) struct Supervisor<S: Shard> {
     /// What each owner writes to.
     pub(crate) owned: BTreeMap<i32, Arc<Partition>>,
     pub(crate) ended: Arc<Notify>,
-    /// The metadata for the owners, renewed only when topics or levels of features change: most changes are of no concern to them.
+    /// The metadata for the owners, renewed only when topics, features, configs or ACLs change.
     pub(crate) topics: watch::Sender<Arc<Image>>,
 }
 
@@ -157,7 +157,8 @@ impl<S: Shard> Supervisor<S> {
     fn tell_of_topics(&self, image: &Arc<Image>) {
         self.topics.send_if_modified(|seen| {
             let (before, now) = (seen.changed(), image.changed());
-            let changed = (before.topics, before.features) != (now.topics, now.features);
+            let changed = (before.topics, before.features, before.configs, before.security)
+                != (now.topics, now.features, now.configs, now.security);
             if changed {
                 *seen = Arc::clone(image);
             }

@@ -68,6 +68,55 @@ pub enum GroupError {
     /// Commit metadata is longer than `offset.metadata.max.bytes`.
     #[error("the offset metadata is longer than offset.metadata.max.bytes")]
     OffsetMetadataTooLarge,
+    /// The group protocol is not enabled, or the request's version is too old for it.
+    #[error("the group protocol is not enabled, or the request version does not support it")]
+    UnsupportedVersion,
+    /// The epoch in a heartbeat is invalid. The member must give up its assignment and rejoin.
+    #[error("the member epoch is fenced")]
+    FencedMemberEpoch,
+    /// The epoch in an offset request is outdated. The member may retry after its next heartbeat.
+    #[error("the member epoch is stale")]
+    StaleMemberEpoch,
+    /// Another member that has not left uses this `group.instance.id`.
+    #[error("the group.instance.id is still in use by another member")]
+    UnreleasedInstanceId,
+    /// The requested assignor is not enabled on the broker.
+    #[error("the assignor is not supported")]
+    UnsupportedAssignor,
+    /// The subscription's regular expression is invalid or too large.
+    #[error("the regular expression is invalid")]
+    InvalidRegularExpression,
+}
+
+/// A [`GroupError`] with the message for the client, for APIs whose responses have one.
+#[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[error("{message}")]
+pub struct DetailedError {
+    /// Determines the error code.
+    pub error: GroupError,
+    /// A complete sentence.
+    pub message: String,
+}
+
+impl GroupError {
+    /// Adds a message for the client.
+    pub fn with(self, message: impl Into<String>) -> DetailedError {
+        DetailedError { error: self, message: message.into() }
+    }
+}
+
+impl From<GroupError> for DetailedError {
+    fn from(error: GroupError) -> Self {
+        let mut message = format!("{error}.");
+        message[..1].make_ascii_uppercase();
+        error.with(message)
+    }
+}
+
+impl From<DetailedError> for GroupError {
+    fn from(detailed: DetailedError) -> Self {
+        detailed.error
+    }
 }
 
 impl From<Refusal> for GroupError {

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_coordinator::{Refusal, ReplyId};
+use aquifer_coordinator::{LogRecord, Refusal, ReplyId};
 use aquifer_record::EndMarker;
 use bytes::Bytes;
+use uuid::Uuid;
 
 use crate::{
-    CommitRequest, CommitResponse, DeleteOffsetsRequest, DeleteOffsetsResponse, DescribeResponse,
-    FetchOffsetsRequest, FetchOffsetsResponse, FetchedOffset, GroupError, HeartbeatRequest, JoinRequest,
-    JoinResponse, LeaveRequest, LeaveResponse, ListedGroup, Progress, SyncRequest, SyncResponse,
-    TopicPartition, schema::OffsetCommitValue,
+    CommitRequest, CommitResponse, ConsumerDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse,
+    DeleteOffsetsRequest, DeleteOffsetsResponse, DescribeResponse, DetailedError, FetchOffsetsRequest,
+    FetchOffsetsResponse, FetchedOffset, GroupError, HeartbeatRequest, JoinRequest, JoinResponse,
+    LeaveHeartbeat, LeaveRequest, LeaveResponse, ListedGroup, Progress, SyncRequest, SyncResponse,
+    TopicPartition, consumer::Resolution, schema::OffsetCommitValue,
 };
 
 /// A request to one owner.
@@ -20,6 +22,14 @@ pub(crate) enum Request {
     Sync(SyncRequest),
     Heartbeat(HeartbeatRequest),
     Leave(LeaveRequest),
+    /// Answered with [`Response::Done`].
+    LeaveHeartbeat(LeaveHeartbeat),
+    ConsumerHeartbeat(Box<ConsumerHeartbeat>),
+    /// Answered with [`Response::Done`].
+    RegexResolved {
+        group_id: String,
+        resolution: Resolution,
+    },
     Commit(CommitRequest),
     /// The end of a transaction that may have committed offsets here.
     EndTransaction {
@@ -36,10 +46,19 @@ pub(crate) enum Request {
 /// The answer in kind.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Response {
+    /// Any request that changes a group with epochs can fail like this.
+    Failed(DetailedError),
+    /// A success without details.
+    Done,
     Join(JoinResponse),
     Sync(SyncResponse),
     Heartbeat(Result<(), GroupError>),
     Leave(LeaveResponse),
+    ConsumerHeartbeat {
+        response: ConsumerHeartbeatResponse,
+        /// The regular expression that the caller must resolve.
+        resolve: Option<String>,
+    },
     Commit(CommitResponse),
     EndTransaction(Result<(), Refusal>),
     FetchOffsets(FetchOffsetsResponse),
@@ -51,6 +70,7 @@ pub(crate) enum Response {
 #[derive(Debug)]
 pub(crate) enum Query {
     Describe(String),
+    DescribeConsumer(String),
     List,
     Offsets(FetchOffsetsRequest),
     /// Of groups with at most so many offsets in all.
@@ -61,9 +81,12 @@ pub(crate) enum Query {
 #[derive(Debug, PartialEq)]
 pub(crate) enum View {
     Describe(DescribeResponse),
+    DescribeConsumer(ConsumerDescription),
     List(Vec<ListedGroup>),
     /// `None` if stable offsets are wanted, and commits of the group are on their way to the disk.
     Offsets(Option<Vec<FetchedOffset>>),
+    /// The query was rejected.
+    Failed(DetailedError),
     Progress(Progress),
 }
 
@@ -96,8 +119,27 @@ pub(crate) enum After {
     },
     /// A transaction ended.
     TransactionEnded { producer_id: i64, commit: bool, reply: ReplyId },
+    /// A change of a group with epochs: keep it, or undo it.
+    Step { group_id: String, records: Vec<LogRecord>, then: AfterStep },
     /// The group and all its offsets go.
     Deleted { group_id: String, reply: Option<ReplyId> },
+}
+
+/// What follows a successful step of a group with epochs.
+#[derive(Debug, PartialEq)]
+pub(crate) enum AfterStep {
+    Nothing,
+    Reply(ReplyId, Box<Response>),
+    /// The step has made the group classic, so that this JoinGroup can proceed.
+    Join(ReplyId, Box<JoinRequest>, Uuid),
+}
+
+impl AfterStep {
+    /// The response for the request that waits for the step, if the step has failed.
+    pub(crate) fn fail(self, error: GroupError) -> Option<Effect> {
+        let (Self::Reply(to, _) | Self::Join(to, ..)) = self else { return None };
+        Some(Effect::Reply { to, response: Response::Failed(error.into()) })
+    }
 }
 
 /// The two possible responses to a request that writes: one if the log accepts the records, one if it rejects them.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use aquifer_coordinator::{Coordinator, MarkerWrite, OffsetsLog, Parts};
-use aquifer_image::Level;
+use aquifer_image::{Image, Level};
 use aquifer_peer::{Listener, Peers};
 use aquifer_record::EndMarker;
 use aquifer_runtime::TaskGroup;
@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use crate::{
     CommitRequest, CommitResponse, DeleteOffsetsRequest, DeleteOffsetsResponse, DescribeResponse,
-    FetchOffsetsRequest, FetchOffsetsResponse, GroupConfig, GroupError, HeartbeatRequest, JoinRefused,
-    JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, ListedGroup, OFFSETS_TOPIC, Progress,
-    SyncRequest, SyncResponse,
+    DetailedError, FetchOffsetsRequest, FetchOffsetsResponse, GroupConfig, GroupError, HeartbeatRequest,
+    JoinRefused, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, ListedGroup, OFFSETS_TOPIC,
+    Progress, SyncRequest, SyncResponse,
     event::{Query, Request, Response, View},
     shard::GroupShard,
 };
@@ -22,7 +22,7 @@ use crate::{
 /// The groups that this node coordinates. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Groups {
-    config: Arc<GroupConfig>,
+    pub(crate) config: Arc<GroupConfig>,
     coordinator: Coordinator<GroupShard>,
     pub(crate) node: NodeId,
     /// Absent where there are no others.
@@ -58,7 +58,8 @@ impl Groups {
             return refused(GroupError::InvalidGroupId);
         }
         let names = request.protocols.iter().map(|protocol| &protocol.name);
-        if !names.chain([&request.protocol_type, &request.client_id]).chain(&request.instance_id).all(fits) {
+        let names = names.chain([&request.protocol_type, &request.client_id]).chain(&request.instance_id);
+        if names.map(fits).any(|fits| !fits) || i16::try_from(request.member_id.len()).is_err() {
             return refused(GroupError::InvalidRequest);
         }
         let limits = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
@@ -126,6 +127,7 @@ impl Groups {
         match self.look(&group_id, Query::Offsets(request.clone())).await? {
             View::Offsets(Some(offsets)) => return Ok(offsets),
             View::Offsets(None) => {}
+            View::Failed(failure) => return Err(failure.error),
             other => unreachable!("the response does not match the request: {other:?}"),
         }
         match self.ask_soon(&group_id, Request::FetchOffsets(request)).await {
@@ -187,6 +189,37 @@ impl Groups {
         self.coordinator.still_loading()
     }
 
+    /// The current cluster metadata.
+    pub(crate) fn image(&self) -> Arc<Image> {
+        self.coordinator.image()
+    }
+
+    /// Fails unless the cluster has enabled the `feature` of a group protocol.
+    pub fn require_feature(&self, feature: &str) -> Result<(), DetailedError> {
+        if self.image().group_feature(feature) > 0 {
+            return Ok(());
+        }
+        Err(GroupError::UnsupportedVersion.with(format!(
+            "This group protocol is not enabled. Finish the upgrade of the cluster and raise the feature {feature}."
+        )))
+    }
+
+    /// Sends a request for a group with epochs, and waits until the result is durable.
+    pub(crate) async fn request(&self, group_id: &str, request: Request) -> Result<Response, DetailedError> {
+        match self.ask_soon(group_id, request).await? {
+            Response::Failed(failure) => Err(failure),
+            response => Ok(response),
+        }
+    }
+
+    /// Queries a group with epochs.
+    pub(crate) async fn query(&self, group_id: &str, query: Query) -> Result<View, DetailedError> {
+        match self.look(group_id, query).await? {
+            View::Failed(failure) => Err(failure),
+            view => Ok(view),
+        }
+    }
+
     /// What is there at once, also while the log takes nothing.
     async fn look(&self, group_id: &str, query: Query) -> Result<View, GroupError> {
         if !fits(group_id) {
@@ -236,7 +269,7 @@ impl OffsetsLog for Groups {
 
 /// Newer wire versions have no limit of their own, the records of the offsets topic have 32 KiB, and a member id is a
 /// name and a UUID.
-fn fits(name: impl AsRef<str>) -> bool {
+pub(crate) fn fits(name: impl AsRef<str>) -> bool {
     name.as_ref().len() <= 16 * 1024
 }
 
@@ -247,7 +280,7 @@ fn named(group_id: &str) -> Result<String, GroupError> {
 /// The refusal of a request; an answer of another kind than asked would be our own bug.
 fn unexpected(response: Result<Response, GroupError>) -> GroupError {
     match response {
-        Err(error) => error,
+        Err(error) | Ok(Response::Failed(DetailedError { error, .. })) => error,
         Ok(response) => unreachable!("the response does not match the request: {response:?}"),
     }
 }

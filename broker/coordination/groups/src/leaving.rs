@@ -1,15 +1,15 @@
-//! LeaveGroup, which clients send once, when they close. They look for no other coordinator, and the group would wait for their sessions.
+//! LeaveGroup and leave heartbeats, which clients send once, when they close.
+//! They look for no other coordinator, and the group would wait for their sessions.
 //! So a broker that does not coordinate the group any more, or not yet, passes it on.
 
 use std::time::Duration;
 
 use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers};
-use aquifer_types::NodeId;
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{sleep, timeout};
 
-use crate::{GroupError, Groups, LeaveRequest, LeaveResponse};
+use crate::{DetailedError, GroupError, Groups, LeaveHeartbeat, LeaveRequest, LeaveResponse, event::Request};
 
 /// Carries it to the coordinator.
 const LEAVING: Channel = Channel {
@@ -21,8 +21,11 @@ const LEAVING: Channel = Channel {
     in_flight_calls: 1_024,
 };
 
+/// Carries a leave heartbeat to the coordinator. Every release that can enable groups with epochs knows it.
+const LEAVE_HEARTBEATS: Channel = Channel { id: 64, name: "group-leave-heartbeats", ..LEAVING };
+
 /// All channels of this crate, to be declared to [`Peers::new`].
-pub const CHANNELS: [Channel; 1] = [LEAVING];
+pub const CHANNELS: [Channel; 2] = [LEAVING, LEAVE_HEARTBEATS];
 
 /// How long a coordinator is looked for. Clients that close wait for half a minute.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -31,35 +34,101 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 /// Pause before it is looked for again.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// A request that brokers pass on to the coordinator.
+trait Forwarded: Serialize + DeserializeOwned + Send + Sync + 'static {
+    type Output: Serialize + DeserializeOwned + Send;
+    type Error: Serialize + DeserializeOwned + Send + Clone + From<GroupError> + Into<GroupError>;
+    const CHANNEL: &'static Channel;
+
+    fn group_id(&self) -> &str;
+
+    /// Handles the request on this node.
+    fn run(&self, groups: &Groups) -> impl Future<Output = Outcome<Self>> + Send;
+}
+
+type Outcome<R> = Result<<R as Forwarded>::Output, <R as Forwarded>::Error>;
+
+impl Forwarded for LeaveRequest {
+    type Output = Vec<crate::MemberLeft>;
+    type Error = GroupError;
+    const CHANNEL: &'static Channel = &LEAVING;
+
+    fn group_id(&self) -> &str {
+        &self.group_id
+    }
+
+    async fn run(&self, groups: &Groups) -> LeaveResponse {
+        groups.leave_here(self.clone()).await
+    }
+}
+
+impl Forwarded for LeaveHeartbeat {
+    type Output = ();
+    type Error = DetailedError;
+    const CHANNEL: &'static Channel = &LEAVE_HEARTBEATS;
+
+    fn group_id(&self) -> &str {
+        &self.group_id
+    }
+
+    async fn run(&self, groups: &Groups) -> Result<(), DetailedError> {
+        groups.request(&self.group_id, Request::LeaveHeartbeat(self.clone())).await.map(drop)
+    }
+}
+
 impl Groups {
     /// LeaveGroup, here or on the broker that coordinates the group by now.
     pub async fn leave(&self, request: LeaveRequest) -> LeaveResponse {
-        let first = self.leave_here(request.clone()).await;
+        self.run_anywhere(&request).await
+    }
+
+    /// A leave heartbeat, here or on the broker that coordinates the group by now. The caller has checked the protocol's feature.
+    pub(crate) async fn leave_by_heartbeat(&self, request: LeaveHeartbeat) -> Result<(), DetailedError> {
+        self.run_anywhere(&request).await
+    }
+
+    /// Answers the other brokers from now on.
+    pub(crate) fn serve_leaving(&self, listener: &Listener) {
+        self.serve::<LeaveRequest>(listener);
+        self.serve::<LeaveHeartbeat>(listener);
+    }
+
+    fn serve<R: Forwarded>(&self, listener: &Listener) {
+        let groups = self.clone();
+        listener.serve(R::CHANNEL, move |_: Caller, asked: Bytes| {
+            let groups = groups.clone();
+            async move {
+                let request: R = decode(&asked).map_err(Declined)?;
+                Ok(encode(&request.run(&groups).await))
+            }
+        });
+    }
+
+    async fn run_anywhere<R: Forwarded>(&self, request: &R) -> Outcome<R> {
+        let first = request.run(self).await;
         match &self.peers {
-            Some(peers) if is_elsewhere(&first) && self.passes_on(&request.group_id) => {
+            Some(peers) if is_elsewhere::<R>(&first) && self.passes_on(request.group_id()) => {
                 timeout(LIMIT, self.pass_on(peers, request)).await.unwrap_or(first)
             }
             _ => first,
         }
     }
 
-    /// Answers the other brokers from now on.
-    pub(crate) fn serve_leaving(&self, listener: &Listener) {
-        let groups = self.clone();
-        listener.serve(&LEAVING, move |_: Caller, asked: Bytes| {
-            let groups = groups.clone();
-            async move { Ok(encode(&groups.leave_here(decode(&asked).map_err(Declined)?).await)) }
-        });
-    }
-
-    async fn pass_on(&self, peers: &Peers, request: LeaveRequest) -> LeaveResponse {
+    async fn pass_on<R: Forwarded>(&self, peers: &Peers, request: &R) -> Outcome<R> {
         loop {
-            let left = match self.leader_of(&request.group_id) {
-                Some(leader) if leader != self.node => leave_there(peers, leader, &request).await,
-                Some(_) => self.leave_here(request.clone()).await,
-                None => Err(GroupError::NotCoordinator),
+            let left = match self.leader_of(request.group_id()) {
+                Some(node) if node != self.node => {
+                    let answer = peers.call(node, R::CHANNEL, encode(request), CALL_LIMIT).await;
+                    let answer = answer.map_err(|error| error.to_string()).and_then(|answer| decode(&answer));
+                    answer.unwrap_or_else(|reason| {
+                        tracing::debug!(%node, reason, "could not forward a leave request to the group coordinator");
+                        Err(GroupError::NotCoordinator.into())
+                    })
+                }
+                Some(_) => request.run(self).await,
+                None => Err(GroupError::NotCoordinator.into()),
             };
-            if !is_elsewhere(&left) {
+            if !is_elsewhere::<R>(&left) {
                 return left;
             }
             sleep(PAUSE).await;
@@ -68,17 +137,9 @@ impl Groups {
 }
 
 /// Whether another broker may do it, or this one a moment later.
-fn is_elsewhere(left: &LeaveResponse) -> bool {
-    matches!(left, Err(GroupError::NotCoordinator | GroupError::CoordinatorLoadInProgress))
-}
-
-async fn leave_there(peers: &Peers, node: NodeId, request: &LeaveRequest) -> LeaveResponse {
-    let answer = peers.call(node, &LEAVING, encode(request), CALL_LIMIT).await;
-    let answer = answer.map_err(|error| error.to_string()).and_then(|answer| decode(&answer));
-    answer.unwrap_or_else(|reason| {
-        tracing::debug!(%node, reason, "could not forward LeaveGroup to the group coordinator");
-        Err(GroupError::NotCoordinator)
-    })
+fn is_elsewhere<R: Forwarded>(left: &Outcome<R>) -> bool {
+    let error: Option<GroupError> = left.as_ref().err().cloned().map(Into::into);
+    matches!(error, Some(GroupError::NotCoordinator | GroupError::CoordinatorLoadInProgress))
 }
 
 fn encode(message: &impl Serialize) -> Bytes {

@@ -1,15 +1,18 @@
-//! The group coordinator: Kafka's classic group protocol and committed offsets, stored in `__consumer_offsets`.
+//! The group coordinator: Kafka's group protocols and committed offsets, stored in `__consumer_offsets`.
 //!
 //! The logic is a pure [`Shard`](aquifer_coordinator::Shard) for each partition of that topic, which `aquifer-coordinator` loads and
 //! persists. This crate knows nothing of sockets, wire versions or streams: requests arrive as its own structs through [`Groups`].
 //! The stored records have Kafka's format.
 //!
 //! ```text
-//!   handlers ──> Groups ──> Coordinator ──> GroupShard ──┬─> GroupState  members, generations, timers
+//!   handlers ──> Groups ──> Coordinator ──> GroupShard ──┬─> GroupState  classic groups: members, generations, timers
+//!                                                        ├─> EpochGroup  consumer, share and streams groups
 //!                                                        └─> Offsets     committed offsets
 //! ```
 
 mod config;
+mod consumer;
+mod epochs;
 mod error;
 mod event;
 mod group;
@@ -19,16 +22,21 @@ mod offsets;
 mod request;
 mod schema;
 mod shard;
+mod timers;
 
 pub use aquifer_coordinator::OFFSETS_TOPIC;
 pub use config::GroupConfig;
-pub use error::GroupError;
+pub use consumer::{
+    ConsumerDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse, ConsumerMemberDescription, PartitionId,
+};
+pub use error::{DetailedError, GroupError};
 pub use groups::Groups;
 pub use leaving::CHANNELS;
 pub use request::{
     CommitRequest, CommitResponse, CommitResult, CommittedOffset, DeleteOffsetsRequest,
     DeleteOffsetsResponse, DescribeResponse, FetchOffsetsRequest, FetchOffsetsResponse, FetchedOffset,
-    GroupDescription, GroupPhase, GroupProgress, HeartbeatRequest, JoinRefused, JoinRequest, JoinResponse,
-    Joined, JoinedMember, LeaveRequest, LeaveResponse, LeavingMember, ListedGroup, MemberDescription,
-    MemberLeft, OffsetToCommit, Progress, Protocol, SyncRequest, SyncResponse, Synced, TopicPartition,
+    FetchingMember, GroupDescription, GroupKind, GroupPhase, GroupProgress, HeartbeatRequest, JoinRefused,
+    JoinRequest, JoinResponse, Joined, JoinedMember, LeaveHeartbeat, LeaveRequest, LeaveResponse,
+    LeavingMember, ListedGroup, MemberDescription, MemberLeft, OffsetToCommit, Progress, Protocol,
+    SyncRequest, SyncResponse, Synced, TopicPartition,
 };

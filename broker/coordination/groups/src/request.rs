@@ -195,7 +195,8 @@ pub struct CommitRequest {
     pub instance_id: Option<String>,
     /// Explicit retention (versions 2 to 4); `None` for the broker's.
     pub retention_ms: Option<i64>,
-    /// The client understands `GroupIdNotFound` here (version 9 and later); older ones get `IllegalGeneration`.
+    /// The client understands `GroupIdNotFound` and `StaleMemberEpoch` here (OffsetCommit 9, TxnOffsetCommit 6); older ones get
+    /// `IllegalGeneration`.
     pub understands_group_id_not_found: bool,
     /// The transaction that the commit is part of (TxnOffsetCommit): it counts once that is committed.
     pub transaction: Option<TransactionalProducer>,
@@ -251,6 +252,59 @@ pub struct FetchOffsetsRequest {
     pub partitions: Option<Vec<TopicPartition>>,
     /// Waits for commits that are on their way to the disk, so that a new owner of a partition does not begin before them.
     pub require_stable: bool,
+    /// The member that sends the request, if it identifies itself (version 9 and later).
+    pub member: Option<FetchingMember>,
+}
+
+/// The sender of an OffsetFetch. Groups with epochs check it; classic groups ignore it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FetchingMember {
+    /// The member's id.
+    pub member_id: String,
+    /// The member's epoch.
+    pub epoch: i32,
+}
+
+/// The heartbeat with which a member leaves a consumer, share or streams group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaveHeartbeat {
+    /// The kind of group that the member expects.
+    pub kind: GroupKind,
+    /// The group.
+    pub group_id: String,
+    /// The member.
+    pub member_id: String,
+    /// Its `group.instance.id`.
+    pub instance_id: Option<String>,
+    /// -1, or -2 for a static member that will return.
+    pub epoch: i32,
+    /// Whether a member of a streams group asks the other members to shut down.
+    pub shutdown_application: bool,
+}
+
+/// The protocol of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum GroupKind {
+    /// JoinGroup and SyncGroup. A group that only stores offsets is classic too.
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// KIP-932.
+    Share,
+    /// KIP-1071.
+    Streams,
+}
+
+impl GroupKind {
+    /// Kafka's name of the group type.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        }
+    }
 }
 
 /// OffsetDelete.
@@ -267,6 +321,8 @@ pub struct DeleteOffsetsRequest {
 pub struct ListedGroup {
     /// The group.
     pub group_id: String,
+    /// Its protocol.
+    pub kind: GroupKind,
     /// Empty for a simple group.
     pub protocol_type: String,
     /// `Stable`, `Empty`, …
@@ -287,6 +343,8 @@ pub struct Progress {
 pub struct GroupProgress {
     /// The group.
     pub group_id: String,
+    /// Its protocol.
+    pub kind: GroupKind,
     /// How many members it has.
     pub members: usize,
     /// What it has committed.
@@ -336,7 +394,7 @@ pub struct MemberDescription {
     pub assignment: Bytes,
 }
 
-/// The states of a classic group, in Kafka's spelling.
+/// The states of a group, in Kafka's spelling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum GroupPhase {
     /// No members; offsets may remain.
@@ -345,6 +403,12 @@ pub enum GroupPhase {
     PreparingRebalance,
     /// All joined; the leader's assignment is awaited.
     CompletingRebalance,
+    /// The target assignment of a group with epochs is outdated.
+    Assigning,
+    /// Members of a group with epochs are moving to their target assignment.
+    Reconciling,
+    /// Topics that a streams group needs are missing.
+    NotReady,
     /// Members own their assignment.
     Stable,
     /// Not there, or going away.
@@ -358,6 +422,9 @@ impl GroupPhase {
             Self::Empty => "Empty",
             Self::PreparingRebalance => "PreparingRebalance",
             Self::CompletingRebalance => "CompletingRebalance",
+            Self::Assigning => "Assigning",
+            Self::Reconciling => "Reconciling",
+            Self::NotReady => "NotReady",
             Self::Stable => "Stable",
             Self::Dead => "Dead",
         }

@@ -25,6 +25,12 @@ pub(crate) fn group_code(error: GroupError) -> i16 {
         GroupError::NonEmptyGroup => Code::NonEmptyGroup,
         GroupError::GroupSubscribedToTopic => Code::GroupSubscribedToTopic,
         GroupError::OffsetMetadataTooLarge => Code::OffsetMetadataTooLarge,
+        GroupError::UnsupportedVersion => Code::UnsupportedVersion,
+        GroupError::FencedMemberEpoch => Code::FencedMemberEpoch,
+        GroupError::StaleMemberEpoch => Code::StaleMemberEpoch,
+        GroupError::UnreleasedInstanceId => Code::UnreleasedInstanceId,
+        GroupError::UnsupportedAssignor => Code::UnsupportedAssignor,
+        GroupError::InvalidRegularExpression => Code::InvalidRegularExpression,
         GroupError::ProducerFenced => Code::InvalidProducerEpoch,
     };
     code.code()

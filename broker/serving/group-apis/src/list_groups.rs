@@ -9,9 +9,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::errors;
 
-/// The type of every group there is so far (KIP-848).
-const CLASSIC: &str = "classic";
-
 pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.later(|call, request: ListGroupsRequest| async move {
         match groups.list().await {
@@ -25,7 +22,7 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
                         .with_group_id(GroupId(text(group.group_id)))
                         .with_protocol_type(text(group.protocol_type))
                         .with_group_state(text(group.state.name()))
-                        .with_group_type(text(CLASSIC))
+                        .with_group_type(text(group.kind.name()))
                 });
                 ListGroupsResponse::default().with_error_code(NONE).with_groups(groups.collect())
             }
@@ -39,19 +36,23 @@ fn is_wanted(request: &ListGroupsRequest, group: &Group) -> bool {
     let has = |filter: &[StrBytes], name: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name))
     };
-    has(&request.states_filter, group.state.name()) && has(&request.types_filter, CLASSIC)
+    has(&request.states_filter, group.state.name()) && has(&request.types_filter, group.kind.name())
 }
 
 #[cfg(test)]
 mod tests {
-    use aquifer_groups::GroupPhase;
+    use aquifer_groups::{GroupKind, GroupPhase};
 
     use super::*;
 
     #[test]
     fn filters_disregard_case_and_unknown_types_match_nothing() {
-        let group =
-            Group { group_id: "g".into(), protocol_type: "consumer".into(), state: GroupPhase::Stable };
+        let group = Group {
+            group_id: "g".into(),
+            kind: GroupKind::Classic,
+            protocol_type: "consumer".into(),
+            state: GroupPhase::Stable,
+        };
         let filtered = |states: &[&str], types: &[&str]| {
             let list = |names: &[&str]| names.iter().map(|name| text(*name)).collect();
             let request =

@@ -414,7 +414,12 @@ fn coordinator_epoch(process: &Process) -> Option<i32> {
 
 fn fetch_request(partitions: &[i32]) -> FetchOffsetsRequest {
     let partitions = partitions.iter().copied().map(named).collect();
-    FetchOffsetsRequest { group_id: GROUP.to_owned(), partitions: Some(partitions), require_stable: true }
+    FetchOffsetsRequest {
+        group_id: GROUP.to_owned(),
+        partitions: Some(partitions),
+        require_stable: true,
+        member: None,
+    }
 }
 
 fn offsets(fetched: Vec<aquifer_groups::FetchedOffset>) -> Vec<(i32, i64)> {

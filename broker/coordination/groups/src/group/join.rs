@@ -72,7 +72,7 @@ impl GroupState {
             GroupPhase::CompletingRebalance => changed,
             // The leader joins again to assign anew, for example when a topic got partitions.
             GroupPhase::Stable => changed || self.is_leader(&member_id),
-            GroupPhase::Empty | GroupPhase::Dead => {
+            _ => {
                 return cx.reply(reply, Response::Join(refused(GroupError::UnknownMemberId, &member_id)));
             }
         };
@@ -163,7 +163,7 @@ impl GroupState {
             }
             GroupPhase::CompletingRebalance => self.prepare_rebalance(cx, "a static member rejoined"),
             GroupPhase::PreparingRebalance => self.maybe_complete_join(cx),
-            GroupPhase::Empty | GroupPhase::Dead => {
+            _ => {
                 unreachable!("a group with a static member is neither empty nor dead")
             }
         }
@@ -244,7 +244,7 @@ impl GroupState {
     /// `group.max.size`: a rebalancing group takes the first that come, a formed one keeps those it has.
     fn accepts(&self, member_id: &str, max_size: usize) -> bool {
         match self.phase {
-            GroupPhase::Empty | GroupPhase::Dead => true,
+            _ => true,
             GroupPhase::PreparingRebalance => {
                 let waits = self.members.get(member_id).is_some_and(|member| member.awaiting_join.is_some());
                 waits || self.members.joining() < max_size

@@ -29,8 +29,8 @@ pub(crate) use members::Members;
 pub(crate) use timers::{Timer, Timers};
 
 use crate::{
-    GroupConfig, GroupDescription, GroupError, GroupPhase, JoinRefused, Joined, JoinedMember, ListedGroup,
-    Protocol,
+    GroupConfig, GroupDescription, GroupError, GroupKind, GroupPhase, JoinRefused, Joined, JoinedMember,
+    ListedGroup, Protocol,
     event::{Effect, Response},
     schema::{GroupMetadataValue, Key, MemberMetadata},
 };
@@ -173,6 +173,16 @@ impl GroupState {
         }
     }
 
+    /// The group has been converted to another kind. Members that wait for a response must join again.
+    pub(crate) fn abandon(&self, effects: &mut Vec<Effect>) {
+        for member in self.members.iter() {
+            let error = GroupError::RebalanceInProgress;
+            let join = member.awaiting_join.map(|to| (to, Response::Join(refused(error, &member.member_id))));
+            let sync = member.awaiting_sync.map(|to| (to, Response::Sync(Err(error))));
+            effects.extend(join.into_iter().chain(sync).map(|(to, response)| Effect::Reply { to, response }));
+        }
+    }
+
     pub(crate) fn phase(&self) -> GroupPhase {
         self.phase
     }
@@ -201,6 +211,7 @@ impl GroupState {
     pub(crate) fn listed(&self) -> ListedGroup {
         ListedGroup {
             group_id: self.group_id.clone(),
+            kind: GroupKind::Classic,
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             state: self.phase,
         }

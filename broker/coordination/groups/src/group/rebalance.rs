@@ -37,7 +37,7 @@ impl GroupState {
                 self.prepare_rebalance(cx, reason);
             }
             GroupPhase::PreparingRebalance => self.maybe_complete_join(cx),
-            GroupPhase::Dead => {}
+            _ => {}
         }
     }
 

@@ -40,7 +40,7 @@ impl GroupState {
                 let synced = self.synced(member.assignment.clone());
                 cx.reply(reply, Response::Sync(Ok(synced)));
             }
-            GroupPhase::Empty | GroupPhase::Dead => {
+            _ => {
                 unreachable!("a validated member is in no empty or dead group")
             }
         }
@@ -95,7 +95,7 @@ impl GroupState {
         match self.phase {
             GroupPhase::PreparingRebalance => Err(GroupError::RebalanceInProgress),
             GroupPhase::CompletingRebalance | GroupPhase::Stable => Ok(()),
-            GroupPhase::Empty | GroupPhase::Dead => Err(GroupError::UnknownMemberId),
+            _ => Err(GroupError::UnknownMemberId),
         }
     }
 

@@ -19,6 +19,11 @@ use crate::TopicPartition;
 const OFFSET_COMMIT_KEY_VERSION: i16 = 1;
 const GROUP_METADATA_KEY_VERSION: i16 = 2;
 
+/// Whether `key` is that of a classic group's own record.
+pub(crate) fn is_classic_key(key: &[u8]) -> bool {
+    key.starts_with(&GROUP_METADATA_KEY_VERSION.to_be_bytes())
+}
+
 /// What a record is about.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Key {
@@ -26,7 +31,7 @@ pub(crate) enum Key {
     OffsetCommit { group: String, partition: TopicPartition },
     /// A classic group's generation.
     GroupMetadata { group: String },
-    /// Of a kind that this release does not know.
+    /// Of a group with epochs, or of a type that this release does not know.
     Other { version: i16 },
 }
 

@@ -11,9 +11,9 @@ use crate::{group::group_key, offsets::offset_record};
 /// See [`Shard::live_bytes`](aquifer_coordinator::Shard::live_bytes).
 pub(super) fn live_bytes(groups: &BTreeMap<String, Group>) -> usize {
     let size = |(group_id, group): (&String, &Group)| {
-        let written = group.state.written.as_ref();
+        let written = group.classic().and_then(|state| state.written.as_ref());
         let state = written.map_or(0, |value| group_record(group_id, value).size());
-        state + group.offsets.size(group_id)
+        state + group.stored.bytes() + group.offsets.size(group_id)
     };
     groups.iter().map(size).sum()
 }
@@ -36,9 +36,11 @@ pub(super) fn slice(groups: &BTreeMap<String, Group>, after: Option<&str>, max_b
 }
 
 impl Group {
-    /// What it needs in the log: its last written generation and its offsets.
+    /// What it needs in the log: its last written membership and its offsets.
     fn records<'a>(&'a self, group_id: &'a str) -> impl Iterator<Item = LogRecord> + 'a {
-        let state = self.state.written.iter().map(|value| group_record(group_id, value));
+        let classic = self.classic().and_then(|state| state.written.as_ref());
+        let state =
+            classic.map(|value| group_record(group_id, value)).into_iter().chain(self.stored.records());
         let offsets = self.offsets.iter();
         state.chain(offsets.map(|(partition, value)| offset_record(group_id, &partition, Some(value))))
     }

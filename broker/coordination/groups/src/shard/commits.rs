@@ -3,10 +3,10 @@
 use aquifer_coordinator::{LogRecord, Now, ReplyId};
 use aquifer_record::EndMarker;
 
-use super::GroupShard;
+use super::{Group, GroupShard};
 use crate::{
     CommitRequest, CommitResult, DeleteOffsetsRequest, FetchOffsetsRequest, FetchedOffset, GroupError,
-    GroupPhase, TopicPartition,
+    TopicPartition,
     event::{After, Effect, Response, WriteReply},
     offsets::{fetched, offset_record},
     schema::OffsetCommitValue,
@@ -120,15 +120,23 @@ impl GroupShard {
         now: Now,
         effects: &mut Vec<Effect>,
     ) -> Result<(), GroupError> {
-        let known = self.cx(&request.group_id, now, effects, |group, _| {
+        if let Some(group) = self.groups.get(&request.group_id).and_then(|group| group.membership.epochs()) {
+            return group.check_commit(request).map_err(|error| match error {
+                GroupError::StaleMemberEpoch if !request.understands_group_id_not_found => {
+                    GroupError::IllegalGeneration
+                }
+                other => other,
+            });
+        }
+        let known = self.cx(&request.group_id, now, effects, |state, _| {
             let instance_id = request.instance_id.as_deref();
-            group.state.validate_commit(
+            state.validate_commit(
                 &request.member_id,
                 instance_id,
                 request.generation_id,
                 request.transaction.is_some(),
             )?;
-            group.state.committed_by(&request.member_id, now);
+            state.committed_by(&request.member_id, now);
             Ok(())
         });
         match known {
@@ -144,6 +152,12 @@ impl GroupShard {
     fn is_too_large(&self, metadata: &str) -> bool {
         metadata.len() > METADATA_LIMIT_BYTES
             || metadata.encode_utf16().count() > self.config.offset_metadata_max_bytes
+    }
+
+    /// Checks the epoch of a member that identifies itself.
+    pub(super) fn check_fetch(&self, request: &FetchOffsetsRequest) -> Result<(), GroupError> {
+        let group = self.groups.get(&request.group_id).and_then(|group| group.membership.epochs());
+        group.zip(request.member.as_ref()).map_or(Ok(()), |(group, member)| group.check_fetch(member))
     }
 
     /// An unknown group has no offsets, which is no error: that is how a consumer starts.
@@ -178,15 +192,16 @@ impl GroupShard {
         reply: ReplyId,
         effects: &mut Vec<Effect>,
     ) -> Option<Response> {
-        let Some(group) = self.groups.get(&request.group_id) else {
+        let has_offsets = |group: &&Group| group.membership.epochs().is_none_or(|group| group.has_offsets());
+        let Some(group) = self.groups.get(&request.group_id).filter(has_offsets) else {
             return Some(Response::DeleteOffsets(Err(GroupError::GroupIdNotFound)));
         };
-        if group.state.phase() != GroupPhase::Empty && !group.state.is_consumer_group() {
+        if group.classic().is_some_and(|state| !state.is_empty() && !state.is_consumer_group()) {
             return Some(Response::DeleteOffsets(Err(GroupError::NonEmptyGroup)));
         }
         let mut deleted = Vec::new();
         let mut one = |partition: TopicPartition| {
-            if group.state.is_subscribed_to(&partition.topic) {
+            if group.is_subscribed_to(&partition.topic) {
                 return (partition, Err(GroupError::GroupSubscribedToTopic));
             }
             if group.offsets.get(&partition).is_some() || group.offsets.is_open(&partition) {

@@ -1,13 +1,13 @@
 //! Offsets that nobody needs any more: `offsets.retention.minutes`, and topics that were deleted.
 
-use aquifer_coordinator::{LogRecord, Now};
+use aquifer_coordinator::Now;
 use aquifer_types::TopicId;
 
 use super::{Group, GroupShard, commits::forget_offsets};
 use crate::{
     GroupPhase, TopicPartition,
     event::{After, Effect},
-    group::group_key,
+    group::GroupState,
     offsets::offset_record,
     schema::OffsetCommitValue,
 };
@@ -18,14 +18,17 @@ impl GroupShard {
         let retention_ms = self.config.offsets_retention_ms();
         let mut effects = Vec::new();
         for (group_id, group) in &self.groups {
+            if group.membership.epochs().is_some_and(|group| !group.has_offsets()) {
+                continue;
+            }
             let expired: Vec<_> = group.expired(now.wall_ms, retention_ms).collect();
             let nothing_left = expired.len() == group.offsets.len();
-            let is_used = group.state.has_pending_members() || group.offsets.has_open();
-            if nothing_left && group.state.is_empty() && !is_used {
+            let is_used =
+                group.classic().is_some_and(GroupState::has_pending_members) || group.offsets.has_open();
+            if nothing_left && group.is_empty() && !is_used {
                 tracing::info!(group = group_id, "removed an empty group that has no committed offsets");
                 let tombstones = expired.iter().map(|partition| offset_record(group_id, partition, None));
-                let group_tombstone = LogRecord { key: group_key(group_id), value: None };
-                let records = tombstones.chain([group_tombstone]).collect();
+                let records = tombstones.chain(group.tombstones(group_id)).collect();
                 let after = After::Deleted { group_id: group_id.clone(), reply: None };
                 effects.push(Effect::Write { records, after });
             } else if !expired.is_empty() {
@@ -57,7 +60,7 @@ impl Group {
                 Some(at_ms) => now_ms >= at_ms,
                 None => now_ms.saturating_sub(since_ms) >= retention_ms,
             };
-            let is_used = self.state.is_subscribed_to(&partition.topic) || self.offsets.is_open(&partition);
+            let is_used = self.is_subscribed_to(&partition.topic) || self.offsets.is_open(&partition);
             (expired && !is_used).then_some(partition)
         })
     }
@@ -65,7 +68,11 @@ impl Group {
     /// From when on the retention counts (KIP-211). A group with members keeps the offsets of what it may still
     /// consume: all of them unless its subscriptions are known; a simple group's count from their commit.
     fn unused_since_ms(&self, value: &OffsetCommitValue) -> Option<i64> {
-        let state = &self.state;
+        let Some(state) = self.classic() else {
+            // Kafka counts from the commit, so that a consumer of an idle topic can lose its offsets during a restart.
+            let emptied_ms = if self.is_empty() { self.active_at_ms } else { i64::MIN };
+            return Some(value.commit_timestamp_ms.max(emptied_ms));
+        };
         if state.protocol_type.is_none() {
             return Some(value.commit_timestamp_ms);
         }

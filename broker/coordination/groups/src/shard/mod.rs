@@ -1,9 +1,13 @@
 //! The pure state of one partition of `__consumer_offsets`: its groups and their offsets.
 
 mod checkpoint;
+mod classic;
 mod commits;
+mod consumer;
 mod expiry;
+mod membership;
 mod progress;
+mod steps;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,24 +17,17 @@ use std::{
 use aquifer_coordinator::{Event, LogRecord, Now, Refusal, Replayed, ReplyId, SchemaError, Shard, Slice};
 use aquifer_image::{Image, Level, TopicChange};
 use aquifer_record::EndMarker;
+use aquifer_types::LogIndex;
 use bytes::Bytes;
 
+use self::membership::{Group, Membership};
 use crate::{
-    GroupConfig, GroupError, GroupPhase, JoinRefused, JoinRequest, LeaveRequest, MemberLeft,
+    GroupConfig, GroupError,
     event::{After, Effect, Query, Request, Response, View, WriteReply},
-    group::{GroupState, StepContext, group_key},
-    offsets::{Offsets, offset_record},
+    group::{GroupState, StepContext},
+    offsets::offset_record,
     schema::{GroupMetadataValue, Key, OffsetCommitValue},
 };
-
-/// A group with its offsets.
-#[derive(Debug)]
-pub(crate) struct Group {
-    state: GroupState,
-    offsets: Offsets,
-    /// Its entry in [`GroupShard::wakes`].
-    wake_ms: Option<i64>,
-}
 
 /// All groups of one partition.
 #[derive(Debug)]
@@ -43,8 +40,10 @@ pub(crate) struct GroupShard {
     wakes: BTreeSet<(i64, String)>,
     /// When offsets that nobody needs are looked for next, on the same clock.
     next_expiry_ms: i64,
-    /// The cluster's level of `aquifer.version`.
-    level: Level,
+    /// The cluster metadata as of the last change to topics, features, configs or ACLs.
+    image: Arc<Image>,
+    /// The metadata index at or after the last creation or deletion of a topic.
+    names_changed: LogIndex,
 }
 
 impl Shard for GroupShard {
@@ -66,18 +65,18 @@ impl Shard for GroupShard {
                 let decoded = GroupMetadataValue::decode(value)?;
                 // A copy: a slice would keep all that was read with it in memory.
                 let written = Bytes::copy_from_slice(value);
-                self.group_or_new(&group, now).state =
-                    GroupState::replay(group.clone(), decoded, written, now);
+                let state = GroupState::replay(group.clone(), decoded, written, now);
+                self.group_or_new(&group, now).membership = Membership::Classic(Box::new(state));
             }
             (Key::GroupMetadata { group }, None) => {
                 if let Some(entry) = self.groups.get_mut(&group) {
-                    entry.state = GroupState::new(group.clone(), now);
-                    if entry.offsets.is_empty() {
+                    entry.membership = Membership::vacant(&group, now);
+                    if entry.is_unused() {
                         self.groups.remove(&group);
                     }
                 }
             }
-            (Key::Other { .. }, _) => return Ok(Replayed::Unknown),
+            (Key::Other { .. }, _) => return self.replay_stored(record, now),
         }
         Ok(Replayed::Known)
     }
@@ -102,7 +101,7 @@ impl Shard for GroupShard {
     }
 
     fn loaded(&mut self, topics: &Arc<Image>, now: Now) -> Vec<Effect> {
-        self.level = topics.level();
+        (self.image, self.names_changed) = (Arc::clone(topics), topics.changed().topics);
         self.next_expiry_ms = now.timer_ms.saturating_add(self.config.offsets_retention_check_interval_ms);
         let mut effects = self.forget_topics(|name, id| match topics.topic_by_name(name) {
             Some(topic) => id.is_some_and(|id| id != topic.id),
@@ -110,18 +109,23 @@ impl Shard for GroupShard {
         });
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         for group_id in ids {
-            self.cx(&group_id, now, &mut effects, |group, cx| group.state.loaded(cx));
+            effects.extend(self.load_stored(&group_id, now));
+            self.cx(&group_id, now, &mut effects, |state, cx| state.loaded(cx));
         }
         effects
     }
 
     fn topics_changed(&mut self, before: &Arc<Image>, topics: &Arc<Image>, _now: Now) -> Vec<Effect> {
-        self.level = topics.level();
-        let removed = topics.topic_changes(before).filter_map(|change| match change {
-            TopicChange::Removed(topic) => Some((&*topic.name, topic.id)),
-            TopicChange::Added(_) | TopicChange::Updated { .. } => None,
-        });
-        let removed: BTreeMap<_, _> = removed.collect();
+        self.image = Arc::clone(topics);
+        let mut removed = BTreeMap::new();
+        for change in topics.topic_changes(before) {
+            match change {
+                TopicChange::Removed(topic) => drop(removed.insert(&*topic.name, topic.id)),
+                TopicChange::Added(_) => {}
+                TopicChange::Updated { .. } => continue,
+            }
+            self.names_changed = topics.changed().topics;
+        }
         if removed.is_empty() {
             return Vec::new();
         }
@@ -133,24 +137,17 @@ impl Shard for GroupShard {
         let mut effects = Vec::new();
         let Event { request, reply, uuid } = event;
         let response = match request {
-            Request::Join(request) => {
-                self.join(request, reply, uuid, now, &mut effects);
-                None
+            Request::Join(request) => return self.join(request, reply, uuid, now),
+            Request::Sync(request) => return self.sync(request, reply, now),
+            Request::Heartbeat(request) => return self.heartbeat(&request, reply, now),
+            Request::Leave(request) => return self.leave(request, reply, now),
+            Request::LeaveHeartbeat(request) => return self.leave_by_heartbeat(&request, reply, now),
+            Request::ConsumerHeartbeat(request) => {
+                return self.consumer_heartbeat(*request, reply, uuid, now);
             }
-            Request::Sync(request) => {
-                let group_id = request.group_id.clone();
-                let known = self.cx(&group_id, now, &mut effects, |group, cx| {
-                    group.state.sync(request, reply, cx);
-                });
-                known.is_none().then_some(Response::Sync(Err(GroupError::UnknownMemberId)))
+            Request::RegexResolved { group_id, resolution } => {
+                return self.regex_resolved(&group_id, resolution, reply, now);
             }
-            Request::Heartbeat(request) => {
-                let beat = self.cx(&request.group_id, now, &mut effects, |group, cx| {
-                    group.state.heartbeat(&request, cx)
-                });
-                Some(Response::Heartbeat(beat.unwrap_or(Err(GroupError::UnknownMemberId))))
-            }
-            Request::Leave(request) => Some(Response::Leave(Ok(self.leave(request, now, &mut effects)))),
             Request::Commit(request) => self.commit(request, reply, now, &mut effects),
             Request::EndTransaction { marker, transaction_version } => {
                 let before = self.overtaken(&marker, now);
@@ -160,7 +157,8 @@ impl Shard for GroupShard {
                 None
             }
             Request::FetchOffsets(request) => {
-                Some(Response::FetchOffsets(Ok(self.fetch_offsets(request, i64::MAX))))
+                let checked = self.check_fetch(&request);
+                Some(Response::FetchOffsets(checked.map(|()| self.fetch_offsets(request, i64::MAX))))
             }
             Request::DeleteOffsets(request) => self.delete_offsets(request, reply, &mut effects),
             Request::Delete(group_id) => self.delete(&group_id, reply, &mut effects),
@@ -174,11 +172,15 @@ impl Shard for GroupShard {
     fn look(&self, query: Query, now: Now) -> View {
         match query {
             Query::Describe(group_id) => {
-                let group = self.groups.get(&group_id).ok_or(GroupError::GroupIdNotFound);
-                View::Describe(group.map(|group| group.state.describe()))
+                let state = self.groups.get(&group_id).and_then(Group::classic);
+                View::Describe(state.map(GroupState::describe).ok_or(GroupError::GroupIdNotFound))
             }
-            Query::List => View::List(self.groups.values().map(|group| group.state.listed()).collect()),
-            Query::Offsets(request) => View::Offsets(self.look_at_offsets(request, now.durable)),
+            Query::DescribeConsumer(group_id) => self.describe_consumer_group(&group_id),
+            Query::List => View::List(self.groups.iter().map(|(id, group)| group.listed(id)).collect()),
+            Query::Offsets(request) => match self.check_fetch(&request) {
+                Ok(()) => View::Offsets(self.look_at_offsets(request, now.durable)),
+                Err(error) => View::Failed(error.into()),
+            },
             Query::Progress(most) => View::Progress(self.progress(most)),
         }
     }
@@ -194,19 +196,19 @@ impl Shard for GroupShard {
         let mut effects = Vec::new();
         match after {
             After::Generation { group_id, value } => {
-                self.cx(&group_id, now, &mut effects, |group, cx| {
-                    group.state.ended_written(value, taken, cx);
+                self.cx(&group_id, now, &mut effects, |state, cx| {
+                    state.ended_written(value, taken, cx);
                 });
             }
             After::Assignment { group_id, generation_id, assignment, value } => {
-                self.cx(&group_id, now, &mut effects, |group, cx| {
-                    group.state.assignment_written(generation_id, &assignment, value, taken, cx);
+                self.cx(&group_id, now, &mut effects, |state, cx| {
+                    state.assignment_written(generation_id, &assignment, value, taken, cx);
                 });
             }
             After::StaticMember(replaced) => {
                 let group_id = replaced.group_id.clone();
-                self.cx(&group_id, now, &mut effects, |group, cx| {
-                    group.state.static_member_written(*replaced, taken, cx);
+                self.cx(&group_id, now, &mut effects, |state, cx| {
+                    state.static_member_written(*replaced, taken, cx);
                 });
             }
             After::Offsets { group_id, changes, reply } => {
@@ -240,6 +242,9 @@ impl Shard for GroupShard {
                 let response = Response::EndTransaction(refusal.map_or(Ok(()), Err));
                 effects.push(Effect::Reply { to, response });
             }
+            After::Step { group_id, records, then } => {
+                return self.step_written(&group_id, records, then, taken, now);
+            }
             After::Deleted { group_id, reply } => {
                 if taken.is_ok() {
                     self.forget(&group_id);
@@ -271,7 +276,13 @@ impl Shard for GroupShard {
             if at_ms > now.timer_ms {
                 break;
             }
-            self.cx(&group_id, now, &mut effects, |group, cx| group.state.tick(cx));
+            if self.cx(&group_id, now, &mut effects, |state, cx| state.tick(cx)).is_none() {
+                effects = self.background_step(&group_id, now, |group, step| {
+                    if let Some(group) = group.membership.epochs_mut() {
+                        group.tick(step);
+                    }
+                });
+            }
         }
         effects
     }
@@ -293,94 +304,46 @@ impl GroupShard {
             open: BTreeMap::new(),
             wakes: BTreeSet::new(),
             next_expiry_ms: i64::MAX,
-            level: Level::FIRST,
+            image: Arc::default(),
+            names_changed: LogIndex::default(),
         }
-    }
-
-    fn join(
-        &mut self,
-        request: JoinRequest,
-        reply: ReplyId,
-        uuid: uuid::Uuid,
-        now: Now,
-        effects: &mut Vec<Effect>,
-    ) {
-        let group_id = request.group_id.clone();
-        let is_new = !self.groups.contains_key(&group_id);
-        if is_new && !request.member_id.is_empty() {
-            let refused = JoinRefused { error: GroupError::UnknownMemberId, member_id: request.member_id };
-            return effects.push(Effect::Reply { to: reply, response: Response::Join(Err(refused)) });
-        }
-        self.group_or_new(&group_id, now);
-        self.cx(&group_id, now, effects, |group, cx| group.state.join(request, reply, uuid, cx));
-        if !is_new {
-            return;
-        }
-        let state = &self.groups[&group_id].state;
-        if state.is_empty() && !state.has_pending_members() {
-            // Refused: nothing is left of it.
-            return self.forget(&group_id);
-        }
-        // Kafka writes a new group's first record before it has a generation, without a protocol type.
-        let value = GroupMetadataValue {
-            protocol_type: String::new(),
-            generation: 0,
-            protocol: None,
-            leader: None,
-            current_state_timestamp_ms: state.phase_since_ms.unwrap_or(-1),
-            members: Vec::new(),
-        };
-        let value = value.encode();
-        let record = LogRecord { key: group_key(&group_id), value: Some(value.clone()) };
-        effects
-            .insert(0, Effect::Write { records: vec![record], after: After::Generation { group_id, value } });
-    }
-
-    fn leave(&mut self, request: LeaveRequest, now: Now, effects: &mut Vec<Effect>) -> Vec<MemberLeft> {
-        if !self.groups.contains_key(&request.group_id) {
-            let unknown = Err(GroupError::UnknownMemberId);
-            let members = request.members.into_iter();
-            return members
-                .map(|it| MemberLeft {
-                    member_id: it.member_id,
-                    instance_id: it.instance_id,
-                    result: unknown,
-                })
-                .collect();
-        }
-        let left =
-            self.cx(&request.group_id, now, effects, |group, cx| group.state.leave(request.members, cx));
-        left.unwrap_or_default()
     }
 
     fn delete(&mut self, group_id: &str, reply: ReplyId, effects: &mut Vec<Effect>) -> Option<Response> {
         let Some(group) = self.groups.get(group_id) else {
             return Some(Response::Delete(Err(GroupError::GroupIdNotFound)));
         };
-        if group.state.phase() != GroupPhase::Empty {
+        if !group.is_empty() {
             return Some(Response::Delete(Err(GroupError::NonEmptyGroup)));
         }
         let partitions = group.offsets.partitions().into_iter();
         let mut records: Vec<_> =
             partitions.map(|partition| offset_record(group_id, &partition, None)).collect();
-        records.push(LogRecord { key: group_key(group_id), value: None });
+        records.extend(group.tombstones(group_id));
         let after = After::Deleted { group_id: group_id.to_owned(), reply: Some(reply) };
         effects.push(Effect::Write { records, after });
         None
     }
 
-    /// Runs one transition of a group and keeps its wake-up time.
+    /// Runs one transition of a classic group. Returns `None` if there is no such group.
     fn cx<T>(
         &mut self,
         group_id: &str,
         now: Now,
         effects: &mut Vec<Effect>,
-        transition: impl FnOnce(&mut Group, &mut StepContext<'_>) -> T,
+        transition: impl FnOnce(&mut GroupState, &mut StepContext<'_>) -> T,
     ) -> Option<T> {
-        let group = self.groups.get_mut(group_id)?;
-        let knows_ended = self.level >= Level::TRANSACTIONS;
-        let result = transition(group, &mut StepContext { config: &self.config, now, knows_ended, effects });
-        let wake_ms = group.state.timers.next_ms();
+        let Membership::Classic(state) = &mut self.groups.get_mut(group_id)?.membership else { return None };
+        let knows_ended = self.image.level() >= Level::TRANSACTIONS;
+        let result = transition(state, &mut StepContext { config: &self.config, now, knows_ended, effects });
+        self.schedule(group_id);
+        Some(result)
+    }
+
+    /// Updates the wake-up time of a group.
+    fn schedule(&mut self, group_id: &str) {
+        let Some(group) = self.groups.get_mut(group_id) else { return };
+        let wake_ms = group.next_ms();
         if wake_ms != group.wake_ms {
             if let Some(before) = group.wake_ms {
                 self.wakes.remove(&(before, group_id.to_owned()));
@@ -390,16 +353,10 @@ impl GroupShard {
             }
             group.wake_ms = wake_ms;
         }
-        Some(result)
     }
 
     fn group_or_new(&mut self, group_id: &str, now: Now) -> &mut Group {
-        let new = || Group {
-            state: GroupState::new(group_id.to_owned(), now),
-            offsets: Offsets::default(),
-            wake_ms: None,
-        };
-        self.groups.entry(group_id.to_owned()).or_insert_with(new)
+        self.groups.entry(group_id.to_owned()).or_insert_with(|| Group::new(group_id, now))
     }
 
     fn forget(&mut self, group_id: &str) {

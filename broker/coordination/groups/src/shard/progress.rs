@@ -21,7 +21,8 @@ impl GroupShard {
             });
             progress.groups.push(GroupProgress {
                 group_id: group_id.clone(),
-                members: group.state.members.len(),
+                kind: group.kind(),
+                members: group.member_count(),
                 offsets: offsets.collect(),
             });
         }

@@ -51,7 +51,7 @@ impl Scene {
     pub(crate) fn new(config: GroupConfig) -> Self {
         let (config, topics) = (Arc::new(config), Topics::new(&["t", "other"]));
         let mut shard = GroupShard::new(Arc::clone(&config));
-        shard.level = topics.image.level();
+        shard.image = Arc::clone(&topics.image);
         Self {
             shard,
             config,

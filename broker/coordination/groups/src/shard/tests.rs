@@ -27,7 +27,7 @@ fn look_at_offsets(
     partitions: Option<Vec<crate::TopicPartition>>,
     require_stable: bool,
 ) -> Option<Vec<FetchedOffset>> {
-    let request = FetchOffsetsRequest { group_id: GROUP.into(), partitions, require_stable };
+    let request = FetchOffsetsRequest { group_id: GROUP.into(), partitions, require_stable, member: None };
     match scene.shard.look(Query::Offsets(request), scene.now()) {
         View::Offsets(offsets) => offsets,
         other => panic!("not offsets: {other:?}"),
@@ -370,7 +370,7 @@ fn records_of_other_kinds_are_not_ours_and_unknown_versions_stop_the_load() {
         let record = LogRecord { key: key.into(), value: Some(value.into()) };
         scene.shard.replay(&record, scene.now())
     };
-    assert_eq!(replay(b"\x00\x03\x00\x01g", b"?"), Ok(Replayed::Unknown));
+    assert_eq!(replay(b"\x00\x63\x00\x01g", b"?"), Ok(Replayed::Unknown));
     let newer = replay(b"\x00\x02\x00\x01g", b"\x00\x09");
     assert!(matches!(newer, Err(SchemaError::UnknownVersion { version: 9, .. })));
 }

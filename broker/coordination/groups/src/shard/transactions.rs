@@ -40,7 +40,8 @@ fn end_of(scene: &mut Scene, producer_id: i64, commit: bool) -> Result<(), Refus
 /// The offset of `t-0`, and whether it is unstable for who wants stable ones.
 fn offset(scene: &Scene) -> (i64, bool) {
     let partitions = Some(vec![at("t", 0)]);
-    let request = FetchOffsetsRequest { group_id: GROUP.into(), partitions, require_stable: true };
+    let request =
+        FetchOffsetsRequest { group_id: GROUP.into(), partitions, require_stable: true, member: None };
     match scene.shard.look(Query::Offsets(request), scene.now()) {
         View::Offsets(Some(offsets)) => (offsets[0].offset, offsets[0].unstable),
         other => panic!("not offsets: {other:?}"),

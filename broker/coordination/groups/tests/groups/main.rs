@@ -107,7 +107,8 @@ fn commit(member: Option<&Joined>, partitions: std::ops::Range<i32>, offset: i64
 }
 
 async fn committed(groups: &Groups) -> Vec<(i32, i64, String)> {
-    let request = FetchOffsetsRequest { group_id: GROUP.into(), partitions: None, require_stable: true };
+    let request =
+        FetchOffsetsRequest { group_id: GROUP.into(), partitions: None, require_stable: true, member: None };
     let offsets = groups.fetch_offsets(request).await.expect("fetched");
     offsets.into_iter().map(|it| (it.partition.partition, it.offset, it.metadata)).collect()
 }
@@ -230,7 +231,12 @@ async fn while_the_log_takes_nothing_groups_can_be_looked_at() {
         let began = tokio::time::Instant::now();
         assert_eq!(phase(&node.groups).await, GroupPhase::Stable);
         assert_eq!(node.groups.list().await.expect("listed").len(), 1);
-        let request = FetchOffsetsRequest { group_id: GROUP.into(), partitions: None, require_stable: false };
+        let request = FetchOffsetsRequest {
+            group_id: GROUP.into(),
+            partitions: None,
+            require_stable: false,
+            member: None,
+        };
         assert_eq!(node.groups.fetch_offsets(request).await.expect("fetched")[0].offset, 7);
         assert_eq!(began.elapsed(), Duration::ZERO);
     };

@@ -3,7 +3,7 @@
 mod versions;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::{FetchOffsetsRequest, FetchedOffset, Groups, TopicPartition};
+use aquifer_groups::{FetchOffsetsRequest, FetchedOffset, FetchingMember, Groups, TopicPartition};
 use aquifer_image::Image;
 use aquifer_server::handler::{Answer, ApiError, Call, NONE, distinct, join_bounded, text, topic_name};
 use aquifer_types::TopicId;
@@ -34,6 +34,7 @@ struct GroupQuery {
     /// `None` for everything that the group has committed.
     topics: Option<Vec<(RequestedTopic, Vec<i32>)>>,
     require_stable: bool,
+    member: Option<FetchingMember>,
 }
 
 /// Offsets of a topic's partitions, each with its error code.
@@ -48,7 +49,7 @@ pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
                 let topics = topics.into_iter().map(|topic| (named(topic.name), topic.partition_indexes));
                 topics.collect()
             });
-            let query = GroupQuery { group_id: request.group_id, topics, require_stable };
+            let query = GroupQuery { group_id: request.group_id, topics, require_stable, member: None };
             let fetched = fetch(&call, &groups, query.clone()).await;
             return single(call.version(), query, fetched);
         }
@@ -59,7 +60,10 @@ pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
                 });
                 topics.collect()
             });
-            let query = GroupQuery { group_id: group.group_id.clone(), topics, require_stable };
+            let member_id = group.member_id.as_deref().unwrap_or_default().to_owned();
+            let member = (!member_id.is_empty() || group.member_epoch >= 0)
+                .then_some(FetchingMember { member_id, epoch: group.member_epoch });
+            let query = GroupQuery { group_id: group.group_id.clone(), topics, require_stable, member };
             let (call, groups) = (&call, &groups);
             async move {
                 let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
@@ -101,6 +105,7 @@ async fn fetch(call: &Call, groups: &Groups, query: GroupQuery) -> Result<Vec<To
         group_id: query.group_id.to_string(),
         partitions: query.topics.is_some().then_some(partitions),
         require_stable: query.require_stable,
+        member: query.member,
     };
     let fetched = groups.fetch_offsets(request).await.map_err(errors::group_code)?;
     if query.topics.is_none() {
@@ -225,8 +230,12 @@ mod tests {
         };
         for version in 1..GROUPS_FROM {
             let topics = vec![(requested("t"), vec![0, 1])];
-            let request =
-                GroupQuery { group_id: GroupId(text("g")), topics: Some(topics), require_stable: false };
+            let request = GroupQuery {
+                group_id: GroupId(text("g")),
+                topics: Some(topics),
+                require_stable: false,
+                member: None,
+            };
             let fetched = vec![
                 (requested("t"), vec![offset("t", 0), offset("t", 1)]),
                 (requested("u"), vec![offset("u", 0)]),

@@ -1,0 +1,124 @@
+//! The stored records of a group with epochs.
+//!
+//! The shard keeps the newest value of each key. A group is built from these values only after the whole log is read, so the result
+//! does not depend on where the log starts. Checkpoints and deletions need no knowledge of the group's kind either.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aquifer_coordinator::{LogRecord, SchemaError};
+use aquifer_messages::{RecordError, RecordKey, RecordValue};
+use bytes::Bytes;
+
+/// Encodes a record, or a tombstone if `value` is `None`.
+pub(crate) fn record(key: &impl RecordKey, value: Option<impl RecordValue>) -> LogRecord {
+    LogRecord { key: key.encode(), value: value.map(|value| value.encode()) }
+}
+
+/// A type of record that belongs to a kind of group. Its key begins with the group id.
+pub(crate) struct RecordType {
+    pub(crate) id: i16,
+    /// Checks that a record can be decoded.
+    pub(crate) check: fn(&LogRecord) -> Result<(), SchemaError>,
+}
+
+impl RecordType {
+    pub(crate) const fn of<K: RecordKey, V: RecordValue>() -> Self {
+        Self { id: K::TYPE, check: check::<K, V> }
+    }
+}
+
+fn check<K: RecordKey, V: RecordValue>(record: &LogRecord) -> Result<(), SchemaError> {
+    let decoded = K::decode(&record.key).and_then(|_| record.value.as_deref().map(V::decode).transpose());
+    decoded.map(drop).map_err(|error| match error {
+        RecordError::UnknownVersion { name, version } => SchemaError::UnknownVersion { what: name, version },
+        RecordError::Malformed { name, .. } => SchemaError::Invalid { what: name, at: 0 },
+    })
+}
+
+/// The newest value of each key of one group, apart from offsets and the record of a classic group.
+#[derive(Debug, Default)]
+pub(crate) struct StoredRecords {
+    values: BTreeMap<Bytes, Bytes>,
+    bytes: usize,
+    /// Keys whose value in the log is unknown, because a write failed after the log may have accepted a part of it.
+    in_doubt: BTreeSet<Bytes>,
+}
+
+impl StoredRecords {
+    /// The decoded records of one type.
+    pub(crate) fn read<K: RecordKey, V: RecordValue>(&self) -> impl Iterator<Item = (K, V)> {
+        self.of_type(K::TYPE).map(|(key, value)| {
+            let decoded = K::decode(key).ok().zip(V::decode(value).ok());
+            decoded.expect("stored records were checked during the load or encoded by this process")
+        })
+    }
+
+    pub(crate) fn has_type(&self, id: i16) -> bool {
+        self.of_type(id).next().is_some()
+    }
+
+    fn of_type(&self, id: i16) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+        let prefix = id.to_be_bytes();
+        self.values
+            .range(Bytes::copy_from_slice(&prefix)..)
+            .take_while(move |(key, _)| key.starts_with(&prefix))
+    }
+
+    /// Notes a record that is in the log.
+    pub(crate) fn apply(&mut self, record: LogRecord) {
+        self.in_doubt.remove(&record.key);
+        if let Some(value) = self.values.remove(&record.key) {
+            self.bytes -= LogRecord { key: record.key.clone(), value: Some(value) }.size();
+        }
+        let size = record.size();
+        if let Some(value) = record.value {
+            self.bytes += size;
+            self.values.insert(record.key, value);
+        }
+    }
+
+    /// Notes a key that may or may not have been written.
+    pub(crate) fn doubt(&mut self, key: Bytes) {
+        self.in_doubt.insert(key);
+    }
+
+    /// Treats all records as leftovers of an incomplete conversion, which [`repairs`](Self::repairs) then deletes.
+    pub(crate) fn discard(&mut self) {
+        self.in_doubt.extend(std::mem::take(&mut self.values).into_keys());
+        self.bytes = 0;
+    }
+
+    /// The records that make the log agree with the stored values again.
+    pub(crate) fn repairs(&self) -> Vec<LogRecord> {
+        let repair = |key: &Bytes| LogRecord { key: key.clone(), value: self.values.get(key).cloned() };
+        // Deleting first means that no prefix gives a unit a second owner. The record of a classic group has the lowest type. It
+        // overrides all others while it exists, so it is deleted last.
+        let (classic, others): (Vec<_>, Vec<_>) = self
+            .in_doubt
+            .iter()
+            .rev()
+            .map(repair)
+            .partition(|record| crate::schema::is_classic_key(&record.key));
+        let (deleted, restored): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|record| record.value.is_none());
+        [deleted, restored, classic].concat()
+    }
+
+    /// The keys that have a value.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.values.keys()
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = LogRecord> {
+        self.values.iter().map(|(key, value)| LogRecord { key: key.clone(), value: Some(value.clone()) })
+    }
+
+    /// The total size of [`records`](Self::records).
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.values.is_empty()
+    }
+}
