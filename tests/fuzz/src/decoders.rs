@@ -93,6 +93,8 @@ pub fn decoder(key: i16) -> Decoder {
         64 => decoded::<UnregisterBrokerRequest>,
         65 => decoded::<DescribeTransactionsRequest>,
         66 => decoded::<ListTransactionsRequest>,
+        68 => decoded::<ConsumerGroupHeartbeatRequest>,
+        69 => decoded::<ConsumerGroupDescribeRequest>,
         74 => decoded::<ListConfigResourcesRequest>,
         75 => decoded::<DescribeTopicPartitionsRequest>,
         key => panic!("add the decoder for API key {key} to tests/fuzz/src/decoders.rs"),

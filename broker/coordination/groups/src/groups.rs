@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use aquifer_coordinator::{Coordinator, MarkerWrite, OffsetsLog, Parts};
-use aquifer_image::{Image, Level};
+use aquifer_image::{
+    Image, Level,
+    features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION},
+};
 use aquifer_peer::{Listener, Peers};
 use aquifer_record::EndMarker;
 use aquifer_runtime::TaskGroup;
@@ -194,14 +197,16 @@ impl Groups {
         self.coordinator.image()
     }
 
-    /// Fails unless the cluster has enabled the `feature` of a group protocol.
+    /// Fails unless this broker serves the group protocol that `feature` enables, such as [`GROUP_VERSION`].
     pub fn require_feature(&self, feature: &str) -> Result<(), DetailedError> {
-        if self.image().group_feature(feature) > 0 {
-            return Ok(());
-        }
-        Err(GroupError::UnsupportedVersion.with(format!(
-            "This group protocol is not enabled. Finish the upgrade of the cluster and raise the feature {feature}."
-        )))
+        let (options, image) = (&self.config.options, self.image());
+        let checked = match feature {
+            GROUP_VERSION => options.check_consumer_enabled(&image),
+            SHARE_VERSION => options.check_share_enabled(&image),
+            STREAMS_VERSION => options.check_streams_enabled(&image),
+            other => Err(format!("{other} is not the feature of a group protocol.")),
+        };
+        checked.map_err(|message| GroupError::UnsupportedVersion.with(message))
     }
 
     /// Sends a request for a group with epochs, and waits until the result is durable.

@@ -6,6 +6,8 @@
 //!
 //! To add an API, write a handler as described in [`aquifer_server::handler`] and add a row to [`GROUP_APIS`].
 
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod delete_groups;
 mod describe_groups;
 mod errors;
@@ -41,6 +43,8 @@ pub const GROUP_APIS: &[Api<Groups>] = &[
     Api::with_state(28, 0..=5, &shapes::TXN_OFFSET_COMMIT, txn_offset_commit::handle),
     Api::with_state(42, 0..=2, &shapes::DELETE_GROUPS, delete_groups::handle),
     Api::with_state(47, 0..=0, &shapes::OFFSET_DELETE, offset_delete::handle),
+    Api::with_state(68, 0..=1, &shapes::CONSUMER_GROUP_HEARTBEAT, consumer_group_heartbeat::handle),
+    Api::with_state(69, 0..=1, &shapes::CONSUMER_GROUP_DESCRIBE, consumer_group_describe::handle),
 ];
 
 /// The versions of an API that are served.

@@ -32,7 +32,6 @@ impl ConsumerGroup {
         let is_full = request.rebalance_timeout_ms.is_some()
             && (request.topics.is_some() || request.regex.is_some())
             && request.owned.is_some();
-        let is_behind = known.is_some_and(|member| member.current.epoch != request.member_epoch);
         let metadata = self.updated_metadata(known.map(|member| &member.metadata), &mut request);
         self.check_regex_capacity(&metadata.subscription.regex)?;
         let member_id = request.member_id;
@@ -59,7 +58,7 @@ impl ConsumerGroup {
         let response = ConsumerHeartbeatResponse {
             member_epoch: member.current.epoch,
             heartbeat_interval_ms: settings.heartbeat_interval_ms,
-            assignment: (joins || is_full || is_behind || assignment_changed).then(|| member.assigned()),
+            assignment: (joins || is_full || assignment_changed).then(|| member.assigned()),
             member_id,
         };
         Ok((response, self.request_resolution(&subscription.regex, step)))

@@ -11,6 +11,8 @@ mod pattern;
 mod records;
 mod regexes;
 mod request;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 

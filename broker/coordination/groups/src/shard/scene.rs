@@ -33,6 +33,8 @@ pub(crate) struct Scene {
     /// What belongs to transactions, each with the number of records in `log` before it.
     transactions: Vec<(usize, Logged)>,
     pub(crate) refuse_writes: bool,
+    /// How many records of a rejected write reach the log. The last record never does.
+    pub(crate) torn_records: usize,
     pub(crate) topics: Topics,
     /// How many records of the log are on the disk: all, if nothing is said.
     pub(crate) durable: Option<i64>,
@@ -61,6 +63,7 @@ impl Scene {
             log: Vec::new(),
             transactions: Vec::new(),
             refuse_writes: false,
+            torn_records: 0,
             topics,
             durable: None,
             checkpoint: 0,
@@ -98,9 +101,12 @@ impl Scene {
         while let Some(effect) = effects.pop_front() {
             match effect {
                 Effect::Write { records, after } => {
-                    if !self.refuse_writes {
-                        self.log.extend(records);
-                    }
+                    let torn = self.torn_records.min(records.len().saturating_sub(1));
+                    self.log.extend(records.into_iter().take(if self.refuse_writes {
+                        torn
+                    } else {
+                        usize::MAX
+                    }));
                     let then = self.written(after);
                     then.into_iter().rev().for_each(|effect| effects.push_front(effect));
                 }

@@ -8,6 +8,7 @@ mod before_login;
 mod client;
 mod cold;
 mod connections;
+mod consumer_groups;
 mod control;
 mod creations;
 mod early_requests;

@@ -293,6 +293,8 @@ async fn each_group_api_answers_in_each_version() {
     each_version!(client, 0..=5, |_| ListGroupsRequest::default());
     each_version!(client, 0..=6, |_| DescribeGroupsRequest::default()
         .with_groups(vec![group(), GroupId(text("no"))]));
+    each_version!(client, 0..=1, |_| ConsumerGroupHeartbeatRequest::default().with_group_id(group()));
+    each_version!(client, 0..=1, |_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![group()]));
     each_version!(client, 0..=0, |_| OffsetDeleteRequest::default().with_group_id(group()));
     each_version!(client, 0..=2, |_| DeleteGroupsRequest::default().with_groups_names(vec![group()]));
     node.stop().await;

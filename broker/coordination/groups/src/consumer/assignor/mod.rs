@@ -30,14 +30,10 @@ impl Assignor {
         }
     }
 
-    /// The assignors in `group.consumer.assignors`, which may also name them by Kafka's classes. The first one is the default.
+    /// The assignors in `group.consumer.assignors`. The first one is the default.
     pub(super) fn enabled(config: &GroupConfig) -> impl Iterator<Item = Self> {
         config.options.consumer.assignors.iter().filter_map(|name| {
-            match name.strip_prefix("org.apache.kafka.coordinator.group.assignor.").unwrap_or(name) {
-                "uniform" | "UniformAssignor" => Some(Self::Uniform),
-                "range" | "RangeAssignor" => Some(Self::Range),
-                _ => None,
-            }
+            [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
         })
     }
 

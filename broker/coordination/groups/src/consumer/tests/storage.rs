@@ -1,0 +1,66 @@
+use super::*;
+
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+
+#[test]
+fn a_move_and_idle_heartbeats_write_nothing() {
+    let scene = &mut scene();
+    let (mut a, mut b) = pair(scene);
+    let (before, written) = (describe(scene), scene.log.len());
+    scene.restart();
+    assert_eq!([a.heartbeat(scene), b.heartbeat(scene)], [Ok((3, 2)), Ok((3, 1))]);
+    assert_eq!((describe(scene), scene.log.len()), (before, written));
+}
+
+#[test]
+fn a_rejected_request_creates_no_group() {
+    let scene = &mut scene();
+    let mut stranger = Client { epoch: 1, ..Client::new("a") };
+    assert_eq!(
+        [stranger.heartbeat(scene).map(drop), stranger.leave(scene, -1)],
+        [Err(GroupError::GroupIdNotFound); 2]
+    );
+    assert_eq!(scene.shard.look(Query::List, scene.now()), View::List(Vec::new()));
+}
+
+#[test]
+fn a_change_that_the_log_rejects_is_undone() {
+    let scene = &mut scene();
+    let (mut a, b) = pair(scene);
+    let before = describe(scene);
+    scene.refuse_writes = true;
+    assert_eq!(b.leave(scene, -1), Err(GroupError::CoordinatorNotAvailable));
+    scene.advance(2 * SESSION_MS + 1_000);
+    assert_eq!(describe(scene), before);
+    scene.refuse_writes = false;
+    b.leave(scene, -1).expect("left");
+    assert_eq!(a.heartbeat(scene), Ok((4, 3)));
+}
+
+#[test]
+fn deletion_leaves_no_record() {
+    let scene = &mut scene();
+    let (a, b) = pair(scene);
+    scene.commit(a.commit(3, 0)).expect("committed");
+    assert_eq!(scene.call(Request::Delete(GROUP.into())), Response::Delete(Err(GroupError::NonEmptyGroup)));
+    assert_eq!([a.leave(scene, -1), b.leave(scene, -1)], [Ok(()); 2]);
+    assert_eq!(scene.call(Request::Delete(GROUP.into())), Response::Delete(Ok(())));
+    scene.restart();
+    assert_eq!(scene.shard.look(Query::List, scene.now()), View::List(Vec::new()));
+}
+
+#[test]
+fn retention_counts_from_when_the_group_became_empty() {
+    let scene = &mut scene_with(|options| {
+        (options.session_timeout_ms, options.max_session_timeout_ms) = (i32::MAX, i32::MAX)
+    });
+    let a = Client::joined("a", scene);
+    scene.commit(a.commit(2, 0)).expect("committed");
+    scene.advance(8 * DAY_MS);
+    a.leave(scene, -1).expect("left");
+    scene.advance(6 * DAY_MS);
+    assert_eq!(state(scene), (GroupPhase::Empty, 3));
+    scene.advance(2 * DAY_MS);
+    scene.restart();
+    assert_eq!(describe(scene), None);
+}
