@@ -109,11 +109,14 @@ impl StoredRecords {
         self.values.keys()
     }
 
+    /// The records of a checkpoint. The repairs come first, or the values would be mixed with those of a failed write.
     pub(crate) fn records(&self) -> impl Iterator<Item = LogRecord> {
-        self.values.iter().map(|(key, value)| LogRecord { key: key.clone(), value: Some(value.clone()) })
+        let values = self.values.iter();
+        let values = values.map(|(key, value)| LogRecord { key: key.clone(), value: Some(value.clone()) });
+        self.repairs().into_iter().chain(values)
     }
 
-    /// The total size of [`records`](Self::records).
+    /// The total size of the keys and values, as records.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
