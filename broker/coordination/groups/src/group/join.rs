@@ -244,7 +244,6 @@ impl GroupState {
     /// `group.max.size`: a rebalancing group takes the first that come, a formed one keeps those it has.
     fn accepts(&self, member_id: &str, max_size: usize) -> bool {
         match self.phase {
-            _ => true,
             GroupPhase::PreparingRebalance => {
                 let waits = self.members.get(member_id).is_some_and(|member| member.awaiting_join.is_some());
                 waits || self.members.joining() < max_size
@@ -252,6 +251,7 @@ impl GroupState {
             GroupPhase::CompletingRebalance | GroupPhase::Stable => {
                 self.members.contains(member_id) || self.members.len() < max_size
             }
+            _ => true,
         }
     }
 

@@ -7,6 +7,7 @@ use super::{Group, GroupShard};
 use crate::{
     CommitRequest, CommitResult, DeleteOffsetsRequest, FetchOffsetsRequest, FetchedOffset, GroupError,
     TopicPartition,
+    epochs::EpochKind,
     event::{After, Effect, Response, WriteReply},
     offsets::{fetched, offset_record},
     schema::OffsetCommitValue,
@@ -192,7 +193,7 @@ impl GroupShard {
         reply: ReplyId,
         effects: &mut Vec<Effect>,
     ) -> Option<Response> {
-        let has_offsets = |group: &&Group| group.membership.epochs().is_none_or(|group| group.has_offsets());
+        let has_offsets = |group: &&Group| group.membership.epochs().is_none_or(EpochKind::has_offsets);
         let Some(group) = self.groups.get(&request.group_id).filter(has_offsets) else {
             return Some(Response::DeleteOffsets(Err(GroupError::GroupIdNotFound)));
         };

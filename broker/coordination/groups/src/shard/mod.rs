@@ -110,7 +110,7 @@ impl Shard for GroupShard {
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         for group_id in ids {
             effects.extend(self.load_stored(&group_id, now));
-            self.cx(&group_id, now, &mut effects, |state, cx| state.loaded(cx));
+            self.cx(&group_id, now, &mut effects, GroupState::loaded);
         }
         effects
     }
@@ -276,7 +276,7 @@ impl Shard for GroupShard {
             if at_ms > now.timer_ms {
                 break;
             }
-            if self.cx(&group_id, now, &mut effects, |state, cx| state.tick(cx)).is_none() {
+            if self.cx(&group_id, now, &mut effects, GroupState::tick).is_none() {
                 effects = self.background_step(&group_id, now, |group, step| {
                     if let Some(group) = group.membership.epochs_mut() {
                         group.tick(step);

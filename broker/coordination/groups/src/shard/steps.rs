@@ -11,7 +11,7 @@ use crate::{
     DetailedError, GroupError, GroupKind, LeaveHeartbeat,
     epochs::Step,
     event::{After, AfterStep, Effect, Response},
-    group::group_key,
+    group::{GroupState, group_key},
     schema::is_classic_key,
 };
 
@@ -153,7 +153,7 @@ impl GroupShard {
             replaced.abandon(&mut effects);
         }
         if became_classic {
-            self.cx(group_id, now, &mut effects, |state, cx| state.loaded(cx));
+            self.cx(group_id, now, &mut effects, GroupState::loaded);
         }
         effects.extend(self.continue_after(then, now));
         effects

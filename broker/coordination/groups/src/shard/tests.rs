@@ -8,8 +8,8 @@ use super::{
     *,
 };
 use crate::{
-    CommitRequest, DeleteOffsetsRequest, FetchOffsetsRequest, FetchedOffset, JoinRequest, OffsetToCommit,
-    Progress, offsets::fetched,
+    CommitRequest, DeleteOffsetsRequest, FetchOffsetsRequest, FetchedOffset, GroupPhase, JoinRequest,
+    OffsetToCommit, Progress, offsets::fetched,
 };
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
