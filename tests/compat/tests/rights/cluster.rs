@@ -1,5 +1,6 @@
 //! Requests of operators: configurations, users, ACLs, quotas, replicas, features and delegation tokens.
 
+use aquifer_messages::apis::{AddRaftVoterRequest, UnregisterControllerRequest};
 use bytes::Bytes;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
@@ -8,11 +9,12 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, DescribeDelegationTokenRequest, DescribeLogDirsRequest,
     DescribeQuorumRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest,
     ExpireDelegationTokenRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    ListPartitionReassignmentsRequest, RenewDelegationTokenRequest, UnregisterBrokerRequest,
-    UpdateFeaturesRequest, alter_client_quotas_request as quotas, alter_configs_request as alter,
-    alter_partition_reassignments_request as reassign, alter_replica_log_dirs_request as dirs,
-    alter_user_scram_credentials_request as scram, create_acls_request::AclCreation,
-    delete_acls_request::DeleteAclsFilter, describe_configs_request::DescribeConfigsResource,
+    ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, RenewDelegationTokenRequest,
+    UnregisterBrokerRequest, UpdateFeaturesRequest, alter_client_quotas_request as quotas,
+    alter_configs_request as alter, alter_partition_reassignments_request as reassign,
+    alter_replica_log_dirs_request as dirs, alter_user_scram_credentials_request as scram,
+    create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
+    describe_configs_request::DescribeConfigsResource,
     describe_delegation_token_request::DescribeDelegationTokenOwner,
     describe_log_dirs_request::DescribableLogDirTopic, describe_quorum_request as quorum,
     elect_leaders_request as elect, incremental_alter_configs_request as incremental,
@@ -46,6 +48,18 @@ fn set(kind: i8, name: &'static str, config: (&'static str, &'static str)) -> In
         .with_resource_name(text(name))
         .with_configs(vec![change.with_value(Some(text(config.1)))]);
     IncrementalAlterConfigsRequest::default().with_validate_only(true).with_resources(vec![resource])
+}
+
+/// Requests that would change the controller quorum. They name another cluster or an unknown node.
+pub(crate) fn rows_of_voters() -> Vec<Row> {
+    let cluster_id = || Some(text("AAAAAAAAAAAAAAAAAAAAAQ"));
+    let add = AddRaftVoterRequest { cluster_id: cluster_id(), voter_id: 99, ..Default::default() };
+    let remove = RemoveRaftVoterRequest::default().with_cluster_id(cluster_id()).with_voter_id(99);
+    vec![
+        row("AddRaftVoter", &[ALTERS], 1, add),
+        row("RemoveRaftVoter", &[ALTERS], 0, remove),
+        row("UnregisterController", &[ALTERS], 0, UnregisterControllerRequest { controller_id: 99 }),
+    ]
 }
 
 pub(crate) fn rows() -> Vec<Row> {

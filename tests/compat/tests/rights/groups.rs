@@ -1,16 +1,19 @@
 //! Requests of consumer groups and of transactions.
 
+use aquifer_messages::apis::{self, txn_offset_commit_request as txn_by_id};
 use bytes::Bytes;
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest,
-    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest, ListTransactionsRequest,
-    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProducerId, SyncGroupRequest,
-    TransactionalId, TxnOffsetCommitRequest, WriteTxnMarkersRequest, add_partitions_to_txn_request as add,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ConsumerGroupDescribeRequest,
+    ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest, DescribeTransactionsRequest,
+    EndTxnRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest, InitProducerIdRequest,
+    JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest, ListTransactionsRequest, OffsetCommitRequest,
+    OffsetDeleteRequest, OffsetFetchRequest, ProducerId, SyncGroupRequest, TransactionalId,
+    TxnOffsetCommitRequest, WriteTxnMarkersRequest, add_partitions_to_txn_request as add,
     join_group_request::JoinGroupRequestProtocol, leave_group_request::MemberIdentity,
     offset_commit_request as commit, offset_delete_request as delete, offset_fetch_request as fetch,
     txn_offset_commit_request as txn, write_txn_markers_request as markers,
 };
+use uuid::Uuid;
 
 use crate::row::Operation::{Alter, ClusterAction, Delete, Describe, IdempotentWrite, Read, Write};
 use crate::row::Resource::{Cluster, Group, Topic, Transactions};
@@ -92,6 +95,33 @@ pub(crate) fn rows() -> Vec<Row> {
         }),
         row("DeleteGroups", &[(Delete, Group("gone"))], 2, {
             DeleteGroupsRequest::default().with_groups_names(vec![group("gone")])
+        }),
+    ]
+}
+
+/// The APIs and versions that Kafka 4 added. `topic_id` is the id of the topic `t`.
+pub(crate) fn rows_of_kafka_4(topic_id: Uuid) -> Vec<Row> {
+    let heartbeat = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(group("gone"))
+        .with_member_id(text("nobody"))
+        .with_member_epoch(1)
+        .with_subscribed_topic_names(Some(vec![topic("t")]));
+    let partitions = vec![txn_by_id::TxnOffsetCommitRequestPartition::default()];
+    let commit = apis::TxnOffsetCommitRequest {
+        transactional_id: text("tx"),
+        group_id: text("g"),
+        producer_id: NOBODY.0,
+        topics: vec![txn_by_id::TxnOffsetCommitRequestTopic { topic_id, partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    vec![
+        row("ConsumerGroupHeartbeat", &[(Read, Group("gone")), (Describe, Topic("t"))], 1, heartbeat),
+        row("ConsumerGroupDescribe", &[(Describe, Group("gone"))], 1, {
+            ConsumerGroupDescribeRequest::default().with_group_ids(vec![group("gone")])
+        }),
+        row("TxnOffsetCommit by topic id", &[WRITES_TRANSACTIONS, READS_GROUP, READS_TOPIC], 6, commit),
+        row("DeleteGroups with messages", &[(Delete, Group("gone"))], 3, {
+            apis::DeleteGroupsRequest { groups_names: vec![text("gone")] }
         }),
     ]
 }

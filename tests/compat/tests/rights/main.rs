@@ -7,6 +7,8 @@ mod client;
 mod cluster;
 mod groups;
 mod row;
+mod shares;
+mod streams;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,6 +109,12 @@ fn rows(named: &Named) -> Vec<Row> {
     rows.extend(groups::rows_of_transactions());
     rows.extend(cluster::rows());
     rows.extend(cluster::rows_of_security(&named.token));
+    rows.extend(cluster::rows_of_voters());
+    rows.extend(groups::rows_of_kafka_4(named.t));
+    rows.extend(shares::rows_of_consumers(named.t));
+    rows.extend(shares::rows_of_administrators());
+    rows.extend(shares::rows_of_brokers(named.t));
+    rows.extend(streams::rows());
     rows
 }
 
@@ -130,6 +138,9 @@ async fn start(target: Target, dir: &Path, users: &Users) -> (Node, String) {
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:admin;User:ANONYMOUS"),
         ("delegation.token.secret.key", "shared-secret"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.replication.factor", "1"),
+        ("share.coordinator.state.topic.min.isr", "1"),
     ]);
     node.start_again().await;
     (node, secured)
