@@ -584,6 +584,4 @@ V3_ANSWER = [("error", "i16"), ("keys", ([("key", "i16"), ("min", "i16"), ("max"
 for name, version in [("good-name", "1.0"), ("bad name!", "1.0"), ("", ""), ("good", "-")]:
     answer = wire.call(18, 3, V3, {"name": name, "version": version}, V3_ANSWER, True, True)
     show(f"api versions for client '{name}' '{version}'", answer["error"])
-for key in wire.call(18, 0, [], {}, VERSIONS)["keys"]:
-    say("advertises", key["key"], key["min"], key["max"])
 say("done")

@@ -23,6 +23,7 @@ const ON_PURPOSE: &[(&str, &str)] = &[
     // Kafka fills the last bytes of a partition's limit with a batch that is cut off, because it sends a piece of a
     // file; every client drops it and fetches it again. The first batch is whole in both (KIP-74).
     ("fetch 100 bytes", "no batch is sent that no client can use"),
+    ("a removed version of produce", "Aquifer serves the versions that Kafka 4 removed"),
     // Kafka does not catch the IllegalArgumentException.
     (
         "produce an unknown codec",
@@ -30,16 +31,8 @@ const ON_PURPOSE: &[(&str, &str)] = &[
     ),
 ];
 
-/// Keys of the APIs of which older versions are served than by Kafka: OffsetCommit and OffsetFetch, for clients of its first releases.
-const OLDER: &[u16] = &[8, 9];
-
-/// What a broker said: answers by call, and the versions it advertises by key.
-struct Answers {
-    calls: BTreeMap<String, String>,
-    versions: BTreeMap<u16, (u16, u16)>,
-}
-
-async fn ask(target: Target) -> Option<Answers> {
+/// The broker's response to each call. The test `exchanges` compares the advertised versions.
+async fn ask(target: Target) -> Option<BTreeMap<String, String>> {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start_as(target, dir.path(), &[]).await;
     let said = run_script("differential.py", &[&node.bootstrap()], "", LIMIT).await?;
@@ -49,11 +42,7 @@ async fn ask(target: Target) -> Option<Answers> {
         .iter()
         .filter_map(|line| line.strip_prefix("answer ")?.split_once(" -> "))
         .map(|(call, answer)| (call.to_owned(), answer.to_owned()));
-    let versions = said.iter().filter_map(|line| line.strip_prefix("advertises ")).map(|line| {
-        let numbers: Vec<u16> = line.split(' ').map(|word| word.parse().expect("a number")).collect();
-        (numbers[0], (numbers[1], numbers[2]))
-    });
-    Some(Answers { calls: calls.collect(), versions: versions.collect() })
+    Some(calls.collect())
 }
 
 #[tokio::test]
@@ -64,24 +53,14 @@ async fn raw_calls_are_answered_as_kafka_answers_them() {
     let Some(ours) = ask(Target::chosen()).await else { return };
     let kafkas = ask(Target::Kafka).await.expect("it ran before");
     let mut differences = Vec::new();
-    for (call, theirs) in &kafkas.calls {
-        let our = ours.calls.get(call).map_or("nothing", String::as_str);
+    for (call, theirs) in &kafkas {
+        let our = ours.get(call).map_or("nothing", String::as_str);
         if our != theirs && !ON_PURPOSE.iter().any(|(known, _)| known == call) {
             differences.push(format!("{call}\n    Kafka   {theirs}\n    Aquifer {our}"));
         }
     }
-    let stale = ON_PURPOSE.iter().filter(|(known, _)| kafkas.calls.get(*known) == ours.calls.get(*known));
+    let stale = ON_PURPOSE.iter().filter(|(known, _)| kafkas.get(*known) == ours.get(*known));
     differences.extend(stale.map(|(known, _)| format!("{known}\n    is the same now: take it off the list")));
-    for (key, versions) in &ours.versions {
-        let theirs = kafkas.versions.get(key);
-        let is_lowest = |theirs: u16| match OLDER.contains(key) {
-            true => versions.0 < theirs,
-            false => versions.0 == theirs,
-        };
-        if theirs.is_none_or(|theirs| !is_lowest(theirs.0) || theirs.1 < versions.1) {
-            differences.push(format!("versions of {key}\n    Kafka   {theirs:?}\n    Aquifer {versions:?}"));
-        }
-    }
-    let count = kafkas.calls.len();
+    let count = kafkas.len();
     assert!(differences.is_empty(), "{} of {count} differ:\n{}", differences.len(), differences.join("\n"));
 }
