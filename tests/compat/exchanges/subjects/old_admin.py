@@ -24,7 +24,7 @@ def scenario_topics(x: Exchange) -> None:
             ),
             topic(f"defaults{version}", NumPartitions=-1, ReplicationFactor=-1),
             topic("no-partitions", NumPartitions=0),
-            topic("many-replicas", ReplicationFactor=9),
+            topic("no-replicas", ReplicationFactor=0),
             topic("invalid name"),
             topic("invalid-config", Configs=[{"Name": "unknown", "Value": "1"}]),
         ]

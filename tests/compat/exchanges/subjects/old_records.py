@@ -72,6 +72,9 @@ def fetch(
     partitions = [partition for each in response["Responses"] for partition in each["Partitions"]]
     for partition in partitions:
         partition["Records"] = shown(partition["Records"] or b"", offset)
+        # Clients ignore the high watermark of a partition with an error.
+        if partition["ErrorCode"]:
+            del partition["HighWatermark"]
     x.note(label, partitions)
 
 
