@@ -97,6 +97,9 @@ pub fn decoder(key: i16) -> Decoder {
         69 => decoded::<ConsumerGroupDescribeRequest>,
         74 => decoded::<ListConfigResourcesRequest>,
         75 => decoded::<DescribeTopicPartitionsRequest>,
+        88 => decoded::<aquifer_messages::apis::StreamsGroupHeartbeatRequest>,
+        89 => decoded::<aquifer_messages::apis::StreamsGroupDescribeRequest>,
+        93 => decoded::<aquifer_messages::apis::StreamsGroupTopologyDescriptionUpdateRequest>,
         key => panic!("add the decoder for API key {key} to tests/fuzz/src/decoders.rs"),
     }
 }

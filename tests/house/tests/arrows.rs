@@ -88,6 +88,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "messages",
             "group-configs",
             "options",
             "runtime",
@@ -110,6 +111,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "group-apis",
         &[
+            "messages",
             "types",
             "image",
             "record",
@@ -259,7 +261,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("model", &[]),
-    ("fuzz", &["guard", "record", "server", "group-apis"]),
+    ("fuzz", &["messages", "guard", "record", "server", "group-apis"]),
     (
         "sim",
         &[

@@ -86,6 +86,12 @@ pub enum GroupError {
     /// The subscription's regular expression is invalid or too large.
     #[error("the regular expression is invalid")]
     InvalidRegularExpression,
+    /// The topology of a streams group is invalid or too large.
+    #[error("the topology is invalid")]
+    InvalidTopology,
+    /// The epoch of a streams group's topology is negative.
+    #[error("the topology epoch must not be negative")]
+    InvalidTopologyEpoch,
 }
 
 /// A [`GroupError`] with the message for the client, for APIs whose responses have one.

@@ -7,6 +7,7 @@ use aquifer_record::EndMarker;
 use bytes::Bytes;
 use uuid::Uuid;
 
+use crate::streams::{StreamsGroupDescription, StreamsHeartbeat, StreamsHeartbeatRequest};
 use crate::{
     CommitRequest, CommitResponse, ConsumerDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse,
     DeleteOffsetsRequest, DeleteOffsetsResponse, DescribeResponse, DetailedError, FetchOffsetsRequest,
@@ -41,6 +42,12 @@ pub(crate) enum Request {
     FetchOffsets(FetchOffsetsRequest),
     DeleteOffsets(DeleteOffsetsRequest),
     Delete(String),
+    StreamsHeartbeat(Box<StreamsHeartbeatRequest>),
+    /// Answered with [`Response::Done`].
+    StreamsTopicsCreated {
+        group_id: String,
+        failure: Option<String>,
+    },
 }
 
 /// The answer in kind.
@@ -64,6 +71,7 @@ pub(crate) enum Response {
     FetchOffsets(FetchOffsetsResponse),
     DeleteOffsets(DeleteOffsetsResponse),
     Delete(Result<(), GroupError>),
+    StreamsHeartbeat(Box<StreamsHeartbeat>),
 }
 
 /// What is only looked at.
@@ -71,6 +79,7 @@ pub(crate) enum Response {
 pub(crate) enum Query {
     Describe(String),
     DescribeConsumer(String),
+    DescribeStreams(String),
     List,
     Offsets(FetchOffsetsRequest),
     /// Of groups with at most so many offsets in all.
@@ -82,6 +91,7 @@ pub(crate) enum Query {
 pub(crate) enum View {
     Describe(DescribeResponse),
     DescribeConsumer(ConsumerDescription),
+    DescribeStreams(Box<StreamsGroupDescription>),
     List(Vec<ListedGroup>),
     /// `None` if stable offsets are wanted, and commits of the group are on their way to the disk.
     Offsets(Option<Vec<FetchedOffset>>),

@@ -22,6 +22,7 @@ mod offsets;
 mod request;
 mod schema;
 mod shard;
+pub mod streams;
 mod timers;
 
 pub use aquifer_coordinator::OFFSETS_TOPIC;

@@ -31,6 +31,8 @@ pub(crate) fn group_code(error: GroupError) -> i16 {
         GroupError::UnreleasedInstanceId => Code::UnreleasedInstanceId,
         GroupError::UnsupportedAssignor => Code::UnsupportedAssignor,
         GroupError::InvalidRegularExpression => Code::InvalidRegularExpression,
+        GroupError::InvalidTopology => Code::StreamsInvalidTopology,
+        GroupError::InvalidTopologyEpoch => Code::StreamsInvalidTopologyEpoch,
         GroupError::ProducerFenced => Code::InvalidProducerEpoch,
     };
     code.code()

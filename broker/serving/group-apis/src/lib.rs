@@ -19,6 +19,7 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod partition_codes;
+mod streams;
 mod sync_group;
 mod txn_offset_commit;
 mod write_txn_markers;
@@ -45,6 +46,14 @@ pub const GROUP_APIS: &[Api<Groups>] = &[
     Api::with_state(47, 0..=0, &shapes::OFFSET_DELETE, offset_delete::handle),
     Api::with_state(68, 0..=1, &shapes::CONSUMER_GROUP_HEARTBEAT, consumer_group_heartbeat::handle),
     Api::with_state(69, 0..=1, &shapes::CONSUMER_GROUP_DESCRIBE, consumer_group_describe::handle),
+    Api::with_state(88, 0..=1, &shapes::STREAMS_GROUP_HEARTBEAT, streams::heartbeat::handle),
+    Api::with_state(89, 0..=1, &shapes::STREAMS_GROUP_DESCRIBE, streams::describe::handle),
+    Api::with_state(
+        93,
+        0..=0,
+        &shapes::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
+        streams::topology_description::handle,
+    ),
 ];
 
 /// The versions of an API that are served.

@@ -49,7 +49,9 @@ const CHANGING: [ApiKey; 22] = [
 
 /// Whether a request with this API key has to be carried to its end when its connection closes, so that its change is audited.
 pub(crate) fn may_change(key: i16) -> bool {
-    CHANGING.iter().any(|api| *api as i16 == key)
+    /// It creates internal topics. `kafka-protocol` has no name for its key.
+    const STREAMS_GROUP_HEARTBEAT: i16 = 88;
+    key == STREAMS_GROUP_HEARTBEAT || CHANGING.iter().any(|api| *api as i16 == key)
 }
 
 /// Records a refused login or TLS handshake. `user` is the name that the client gave, if any.

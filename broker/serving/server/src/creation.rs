@@ -1,4 +1,4 @@
-//! Creating topics, for CreateTopics and for Metadata's auto-creation.
+//! Creating topics, for CreateTopics, for Metadata's auto-creation, and for the internal topics of streams groups.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use kafka_protocol::ResponseError as Code;
 use crate::config::ServerConfig;
 use crate::dispatch::Call;
 use crate::errors::{ApiError, NONE, invalid};
+use crate::handlers::join_bounded;
 use crate::server::Context;
 use crate::view::{METADATA_TOPIC, is_internal};
 
@@ -162,6 +163,60 @@ pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), ApiE
     }
     call.audit(code, || (format!("topic:{name}"), "created automatically".to_owned()));
     created
+}
+
+/// A topic that a handler creates on behalf of its caller.
+#[derive(Clone, Debug)]
+pub struct RequestedTopic {
+    /// The name.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The replication factor, or `None` for the broker's default.
+    pub replication_factor: Option<i16>,
+    /// The topic's own configs.
+    pub configs: Vec<(String, String)>,
+}
+
+impl Call {
+    /// Creates topics with the caller's permissions and mutation quota, and returns the topics that failed. A topic that exists already is
+    /// no failure. If the caller may not create one of the topics, none is created.
+    pub async fn create_topics(&self, topics: Vec<RequestedTopic>) -> Vec<(String, ApiError)> {
+        let denied =
+            |topic: &RequestedTopic| Some((topic.name.clone(), self.allow_creation(&topic.name).err()?));
+        let denied: Vec<_> = topics.iter().filter_map(denied).collect();
+        if !denied.is_empty() {
+            return denied;
+        }
+        let mut plan = Plan::new(&self.context);
+        let mut creations = Vec::with_capacity(topics.len());
+        for RequestedTopic { name, partitions, replication_factor, configs } in topics {
+            let defaults = NewTopic::with_defaults(&name, &self.context.config);
+            let replication_factor = replication_factor.unwrap_or(defaults.replication_factor);
+            let planned = plan.add(NewTopic { partitions, replication_factor, configs, ..defaults });
+            let count = usize::try_from(partitions).unwrap_or(0);
+            let planned = planned.and_then(|planned| self.allow_change(count, 0).map(|()| planned));
+            creations.push(self.create_planned(name, planned));
+        }
+        join_bounded(creations).await.into_iter().flatten().collect()
+    }
+
+    async fn create_planned(
+        &self,
+        name: String,
+        planned: Result<PlannedTopic, ApiError>,
+    ) -> Option<(String, ApiError)> {
+        let failure = match planned {
+            Ok(planned) => planned.create(&self.context).await.err(),
+            Err(failure) => Some(failure),
+        };
+        let code = failure.as_ref().map_or(NONE, |failure| failure.code);
+        if code == Code::TopicAlreadyExists.code() {
+            return None;
+        }
+        self.audit(code, || (format!("topic:{name}"), "created automatically".to_owned()));
+        Some((name, failure?))
+    }
 }
 
 /// Who leads new partitions, of which `from` is the first, whose replicas a user assigned: the first that can.

@@ -30,11 +30,13 @@
 //! | respond | [`Call::now`], [`Call::later`], or [`Call::detached`] for a response that waits for other clients |
 //! | decode a version that `kafka-protocol` lacks | [`Call::read`], then [`Call::later_to`] |
 //! | authorize | [`Call::allow`], [`Call::topic`], [`Call::topic_by_id`]; [`Call::may`] to filter a list without auditing denials |
+//! | create topics for the caller | [`Call::create_topics`] |
 //! | audit a change | [`Call::audit`] |
 //! | read metadata, reach partitions | [`Call::image`], [`Call::services`] |
 //! | handle a list of groups or ids | [`distinct`], [`join_bounded`] |
 //! | write as part of a transaction | [`Call::transactions`], [`Call::verify_partitions`] |
 
+pub use crate::creation::RequestedTopic;
 pub use crate::dispatch::{Answer, Call, FatalRequestError};
 pub use crate::errors::{ApiError, NONE};
 pub use crate::handlers::duplicates::distinct;

@@ -10,6 +10,7 @@ use crate::{
     epochs::{EpochKind, RecordType, Step, StoredRecords},
     group::{GroupState, group_key},
     offsets::Offsets,
+    streams::{self, StreamsGroup},
 };
 
 /// The members of a group, in the form that its protocol needs.
@@ -18,6 +19,7 @@ pub(crate) enum Membership {
     /// Also a group that only stores offsets.
     Classic(Box<GroupState>),
     Consumer(Box<ConsumerGroup>),
+    Streams(Box<StreamsGroup>),
 }
 
 /// The record types of a kind with epochs, and the function that builds a group from such records.
@@ -32,6 +34,11 @@ pub(super) const KINDS: &[KindRecords] = &[
         types: consumer::RECORD_TYPES,
         load: |stored, step| Membership::Consumer(Box::new(ConsumerGroup::load(stored, step))),
     },
+    // Streams groups (KIP-1071).
+    KindRecords {
+        types: streams::RECORD_TYPES,
+        load: |stored, step| Membership::Streams(Box::new(StreamsGroup::load(stored, step))),
+    },
 ];
 
 impl Membership {
@@ -40,6 +47,7 @@ impl Membership {
         match self {
             Self::Classic(_) => None,
             Self::Consumer(group) => Some(&**group),
+            Self::Streams(group) => Some(&**group),
         }
     }
 
@@ -47,6 +55,7 @@ impl Membership {
         match self {
             Self::Classic(_) => None,
             Self::Consumer(group) => Some(&mut **group),
+            Self::Streams(group) => Some(&mut **group),
         }
     }
 

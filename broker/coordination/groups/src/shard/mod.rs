@@ -8,6 +8,7 @@ mod expiry;
 mod membership;
 mod progress;
 mod steps;
+mod streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -161,6 +162,10 @@ impl Shard for GroupShard {
                 Some(Response::FetchOffsets(checked.map(|()| self.fetch_offsets(request, i64::MAX))))
             }
             Request::DeleteOffsets(request) => self.delete_offsets(request, reply, &mut effects),
+            Request::StreamsHeartbeat(request) => return self.streams_heartbeat(*request, reply, now),
+            Request::StreamsTopicsCreated { group_id, failure } => {
+                Some(self.streams_topics_created(&group_id, failure))
+            }
             Request::Delete(group_id) => self.delete(&group_id, reply, &mut effects),
         };
         if let Some(response) = response {
@@ -176,6 +181,7 @@ impl Shard for GroupShard {
                 View::Describe(state.map(GroupState::describe).ok_or(GroupError::GroupIdNotFound))
             }
             Query::DescribeConsumer(group_id) => self.describe_consumer_group(&group_id),
+            Query::DescribeStreams(group_id) => self.describe_streams(&group_id),
             Query::List => View::List(self.groups.iter().map(|(id, group)| group.listed(id)).collect()),
             Query::Offsets(request) => match self.check_fetch(&request) {
                 Ok(()) => View::Offsets(self.look_at_offsets(request, now.durable)),

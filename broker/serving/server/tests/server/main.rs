@@ -30,5 +30,6 @@ mod records;
 mod rights;
 mod sequences;
 mod sessions;
+mod streams_groups;
 mod transactions;
 mod versions;
