@@ -179,7 +179,7 @@ pub fn newest_levels() -> Vec<(String, i16)> {
 }
 
 /// Kafka's number for 4.3-IV0.
-const KAFKA_4_3: i16 = 30;
+pub const KAFKA_4_3: i16 = 30;
 /// Kafka's number for 4.4-IV2.
 const KAFKA_4_4: i16 = 33;
 

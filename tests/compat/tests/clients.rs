@@ -256,7 +256,7 @@ async fn cluster_is_described(tour: &mut Tour) {
     }
     let said = tour.tools.run(FEATURES, &["--bootstrap-server", &bootstrap, "describe"]).await.ok();
     let version = said.lines().find(|line| line.contains("metadata.version")).unwrap_or_default();
-    assert!(version.contains("FinalizedVersionLevel: 4.3-IV0"), "{said}");
+    assert!(version.contains("FinalizedVersionLevel: 4.4-IV2"), "{said}");
 }
 
 /// `Name 0–13` for each line `Name(7): 0 to 13 [usable: 13],` of Kafka's tool, sorted.

@@ -167,6 +167,7 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     assert_eq!(manifests(&cluster).await, 0, "the released binary cannot read manifests");
     tools.run(FEATURES, &raise).await.ok();
     until_levels(&mut tools, &first, |finalized, _| finalized == newest).await;
+    tools.run(FEATURES, &["--bootstrap-server", &first, "upgrade", "--release-version", "4.4"]).await.ok();
     until_migrated(&cluster, &old_objects).await;
     more(&mut clients).await;
 

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use crate::trace::Trace;
 
 const READS_WHAT_IT_IS_SENT: &str = "an older release is sent only what it can read";
-/// The peer channels from this id on need [`Level::BALANCING`].
+/// The peer channels from this id on need [`Level::BALANCING`] or a later level.
 const FIRST_BALANCING_CHANNEL: u8 = 41;
 
 /// The nodes whose process is of the first release. Cheap to clone.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_client::ProposeError;
-use aquifer_image::features::AQUIFER_VERSION;
+use aquifer_image::features::{TRANSACTION_VERSION, newest_levels};
 use aquifer_image::{FeatureChange, FeatureUpdate, Level, UpdateFeatures};
 use aquifer_runtime::CancellationToken;
 use tokio::time::{Instant, sleep, timeout};
@@ -113,7 +113,10 @@ fn update(feature: &str, level: i16) -> UpdateFeatures {
 async fn raise(world: &World) -> Result<(), ProposeError> {
     let nobody = || ProposeError::Unavailable { reason: "no node serves".to_owned() };
     let process = world.process(world.any_node()).ok_or_else(nobody)?;
-    let asked = process.metadata.update_features(update(AQUIFER_VERSION, Level::NEWEST.0), false);
+    // The scenario determines the transaction protocol.
+    let levels = newest_levels().into_iter().filter(|(feature, _)| feature != TRANSACTION_VERSION);
+    let updates = levels.flat_map(|(feature, level)| update(&feature, level).updates).collect();
+    let asked = process.metadata.update_features(UpdateFeatures { updates }, false);
     let answer = process.body.dead.run_until_cancelled(timeout(ANSWER_LIMIT, asked)).await;
     answer.and_then(Result::ok).unwrap_or_else(|| Err(nobody()))
 }

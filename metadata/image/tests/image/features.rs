@@ -1,6 +1,8 @@
 use std::collections::BTreeSet;
 
-use aquifer_image::features::{AQUIFER_VERSION, FEATURES};
+use aquifer_image::features::{
+    AQUIFER_VERSION, FEATURES, GROUP_VERSION, METADATA_VERSION, TRANSACTION_VERSION,
+};
 use aquifer_image::*;
 use aquifer_types::NodeId;
 
@@ -88,7 +90,7 @@ fn an_update_is_checked_as_kafka_checks_it() {
         ((AQUIFER_VERSION, 1, SafeDowngrade), "cannot represent, so a downgrade"),
         ((AQUIFER_VERSION, 1, UnsafeDowngrade), "cannot represent, so a downgrade"),
         (("no.such.feature", 1, Upgrade), "Broker 1 does not support this feature."),
-        (("metadata.version", 31, Upgrade), "Broker 1 only supports versions 30 to 30."),
+        (("metadata.version", 34, Upgrade), "Broker 1 only supports versions 30 to 33."),
     ];
     for ((feature, level, change), expected) in cases {
         let reason = reason(&mut cluster, update(feature, level, change));
@@ -158,4 +160,25 @@ fn a_silent_controller_is_taken_for_what_its_broker_registered() {
     assert_eq!(refusal(2, [None, here()]), None);
     let reason = refusal(2, [here(), None]).expect("refused");
     assert!(reason.contains("Controller 9 did not report its supported features"), "{reason}");
+}
+
+#[test]
+fn this_release_and_release_0_2_accept_each_other_until_a_level_is_raised() {
+    let older = Supported::from([
+        (AQUIFER_VERSION, 1..=5),
+        (METADATA_VERSION, 30..=30),
+        (TRANSACTION_VERSION, 0..=2),
+    ]);
+    let mut cluster = Cluster::of_first_release();
+    cluster.ok(register(NODE, 2));
+    cluster.ok(register(OTHER, 2));
+    cluster.ok(raise(Level::SPOOL));
+    assert_eq!(cluster.image.lacking(&older), None);
+    assert_eq!(cluster.image.lacking(&Supported::here()), None);
+
+    cluster.ok(update(GROUP_VERSION, 1, FeatureChange::Upgrade));
+    assert!(cluster.image.lacking(&older).is_some());
+    assert_eq!(cluster.image.group_feature(GROUP_VERSION), 0, "the level of groups is not in force");
+    cluster.ok(raise(Level::GROUPS));
+    assert_eq!(cluster.image.group_feature(GROUP_VERSION), 1);
 }

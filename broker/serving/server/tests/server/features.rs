@@ -1,7 +1,10 @@
 //! Levels of features, as clients read them and `kafka-features.sh` changes them.
 
 use aquifer_image::Level;
-use aquifer_image::features::{AQUIFER_VERSION, TRANSACTION_VERSION};
+use aquifer_image::features::{
+    AQUIFER_VERSION, GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
+    newest_levels,
+};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -32,15 +35,28 @@ async fn only_features_that_are_built_are_finalized() {
         .map(|one| (one.name.as_str(), one.min_version_level, one.max_version_level))
         .collect();
     let newest = Level::NEWEST.0;
-    let levels =
-        [(AQUIFER_VERSION, newest, newest), ("metadata.version", 30, 30), (TRANSACTION_VERSION, 2, 2)];
+    let levels = [
+        (AQUIFER_VERSION, newest, newest),
+        (GROUP_VERSION, 1, 1),
+        (METADATA_VERSION, 33, 33),
+        (SHARE_VERSION, 2, 2),
+        (STREAMS_VERSION, 1, 1),
+        (TRANSACTION_VERSION, 2, 2),
+    ];
     assert_eq!(finalized, levels);
     let supported: Vec<_> = versions
         .supported_features
         .iter()
         .map(|one| (one.name.as_str(), one.min_version, one.max_version))
         .collect();
-    let levels = [(AQUIFER_VERSION, 1, newest), ("metadata.version", 30, 30), (TRANSACTION_VERSION, 0, 2)];
+    let levels = [
+        (AQUIFER_VERSION, 1, newest),
+        (GROUP_VERSION, 0, 1),
+        (METADATA_VERSION, 30, 33),
+        (SHARE_VERSION, 0, 2),
+        (STREAMS_VERSION, 0, 1),
+        (TRANSACTION_VERSION, 0, 2),
+    ];
     assert_eq!(supported, levels);
     let changed = node.metadata.image().changed().features;
     assert_eq!(versions.finalized_features_epoch, i64::try_from(changed.0).expect("small"));
@@ -71,7 +87,8 @@ async fn levels_are_changed_only_as_kafka_changes_them() {
         (AQUIFER_VERSION, 1, UNSAFE_DOWNGRADE, "cannot represent, so a downgrade"),
         (AQUIFER_VERSION, newest, 0, "does not support the given upgrade type"),
         (TRANSACTION_VERSION, 3, UPGRADE, "only supports versions 0 to 2"),
-        ("group.version", 1, UPGRADE, "does not support this feature"),
+        (SHARE_VERSION, 3, UPGRADE, "only supports versions 0 to 2"),
+        ("kraft.version", 1, UPGRADE, "does not support this feature"),
     ];
     for (feature, level, upgrade_type, expected) in refused {
         let response = update(&mut client, feature, level, upgrade_type).await;
@@ -79,7 +96,7 @@ async fn levels_are_changed_only_as_kafka_changes_them() {
         assert_eq!(response.error_code, Code::InvalidUpdateVersion.code(), "{message}");
         assert!(message.contains(expected), "{feature}={level}: {message}");
     }
-    for (feature, level) in [(AQUIFER_VERSION, newest), ("metadata.version", 30)] {
+    for (feature, level) in [(AQUIFER_VERSION, newest), (METADATA_VERSION, 33)] {
         let response = update(&mut client, feature, level, UPGRADE).await;
         assert_eq!((response.error_code, response.error_message), (0, None), "{feature} is there already");
     }
@@ -108,5 +125,56 @@ async fn an_upgraded_cluster_stays_at_its_level_until_it_is_raised() {
     let (raised, epoch) = level(&mut client).await;
     assert_eq!(raised, newest);
     assert!(epoch > 0, "clients keep the levels with the highest epoch");
+    node.stop().await;
+}
+
+/// The request of `kafka-features.sh upgrade --release-version`.
+fn release_upgrade(metadata_version: i16, share_version: i16) -> UpdateFeaturesRequest {
+    let levels = [
+        (METADATA_VERSION, metadata_version),
+        ("kraft.version", 1),
+        ("eligible.leader.replicas.version", 1),
+        (TRANSACTION_VERSION, 2),
+        (GROUP_VERSION, 1),
+        (SHARE_VERSION, share_version),
+        (STREAMS_VERSION, 1),
+    ];
+    let key = |(feature, level)| {
+        FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level)
+    };
+    UpdateFeaturesRequest::default().with_feature_updates(levels.map(key).to_vec())
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upgrade_to_release_4_4_raises_every_feature() {
+    let node = Node::start_as(Setup { features: Vec::new(), ..Setup::default() }).await;
+    let mut client = node.client();
+    assert_eq!(client.call(2, &release_upgrade(33, 2).with_validate_only(true)).await.error_code, 0);
+    assert_eq!(node.metadata.image().level(), Level::FIRST);
+    let response = client.call(1, &release_upgrade(33, 2)).await;
+    assert_eq!((response.error_code, response.results.len()), (0, 7), "{:?}", response.error_message);
+    for (feature, level) in newest_levels() {
+        assert_eq!(node.metadata.image().feature(&feature), level, "{feature}");
+    }
+    assert_eq!(client.call(2, &release_upgrade(33, 2)).await.error_code, 0, "it can be repeated");
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn group_features_depend_on_the_level_of_groups() {
+    let features = vec![(AQUIFER_VERSION.to_owned(), Level::BALANCING.0)];
+    let node = Node::start_as(Setup { features, ..Setup::default() }).await;
+    let mut client = node.client();
+    for response in
+        [update(&mut client, SHARE_VERSION, 1, UPGRADE).await, client.call(2, &release_upgrade(30, 1)).await]
+    {
+        assert_eq!(response.error_code, Code::InvalidUpdateVersion.code());
+        assert!(response.error_message.expect("a reason").contains("depends on aquifer.version 9"));
+    }
+    assert_eq!(update(&mut client, AQUIFER_VERSION, Level::GROUPS.0, UPGRADE).await.error_code, 0);
+    assert_eq!(update(&mut client, SHARE_VERSION, 1, UPGRADE).await.error_code, 0);
+    assert_eq!(node.metadata.image().group_feature(SHARE_VERSION), 1);
+    assert_eq!(update(&mut client, SHARE_VERSION, 0, SAFE_DOWNGRADE).await.error_code, 0);
+    assert_eq!(node.metadata.image().group_feature(SHARE_VERSION), 0);
     node.stop().await;
 }
