@@ -255,6 +255,14 @@ impl Image {
         }
     }
 
+    /// The ids of the groups that have dynamic configs, in order. Such a group need not exist.
+    pub fn configured_groups(&self) -> impl Iterator<Item = &str> {
+        self.configs.keys().filter_map(|resource| match resource {
+            ConfigResource::Group(group_id) => Some(group_id.as_str()),
+            ConfigResource::Topic(_) | ConfigResource::Broker(_) => None,
+        })
+    }
+
     /// A stream.
     pub fn stream(&self, id: StreamId) -> Option<&Stream> {
         self.streams.get(&id)

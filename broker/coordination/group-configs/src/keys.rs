@@ -32,8 +32,8 @@ const fn key(name: &'static str, kind: Kind) -> GroupKey {
     GroupKey { spec: kafka(name, kind), synonym: None, is_internal: false, value: None, min: None, max: None }
 }
 
-const fn assignor_offload(name: &'static str) -> GroupKey {
-    let key = key(name, Kind::Bool).default("true").internal();
+const fn assignor_offload(name: &'static str, option: &'static str) -> GroupKey {
+    let key = key(name, Kind::Bool).default("true").synonym(option).internal();
     GroupKey { spec: key.spec.idle("the coordinator's threads are not configurable"), ..key }
 }
 
@@ -119,7 +119,8 @@ pub(crate) const CONSUMER_ASSIGNMENT_INTERVAL: GroupKey = key("consumer.assignme
         options.consumer.max_assignment_interval_ms.into()
     });
 
-pub(crate) const CONSUMER_ASSIGNOR_OFFLOAD: GroupKey = assignor_offload("consumer.assignor.offload.enable");
+pub(crate) const CONSUMER_ASSIGNOR_OFFLOAD: GroupKey =
+    assignor_offload("consumer.assignor.offload.enable", "group.consumer.assignor.offload.enable");
 
 pub(crate) const SHARE_SESSION_TIMEOUT: GroupKey = key("share.session.timeout.ms", POSITIVE)
     .default("45000")
@@ -150,7 +151,8 @@ pub(crate) const SHARE_ASSIGNMENT_INTERVAL: GroupKey = key("share.assignment.int
         options.share.max_assignment_interval_ms.into()
     });
 
-pub(crate) const SHARE_ASSIGNOR_OFFLOAD: GroupKey = assignor_offload("share.assignor.offload.enable");
+pub(crate) const SHARE_ASSIGNOR_OFFLOAD: GroupKey =
+    assignor_offload("share.assignor.offload.enable", "group.share.assignor.offload.enable");
 
 pub(crate) const SHARE_RECORD_LOCK_DURATION: GroupKey = key("share.record.lock.duration.ms", int(1000))
     .default("30000")
@@ -226,7 +228,8 @@ pub(crate) const STREAMS_ASSIGNMENT_INTERVAL: GroupKey = key("streams.assignment
         options.streams.max_assignment_interval_ms.into()
     });
 
-pub(crate) const STREAMS_ASSIGNOR_OFFLOAD: GroupKey = assignor_offload("streams.assignor.offload.enable");
+pub(crate) const STREAMS_ASSIGNOR_OFFLOAD: GroupKey =
+    assignor_offload("streams.assignor.offload.enable", "group.streams.assignor.offload.enable");
 
 pub(crate) const STREAMS_NUM_STANDBY_REPLICAS: GroupKey = key("streams.num.standby.replicas", NATURAL)
     .default("0")

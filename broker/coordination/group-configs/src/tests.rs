@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use aquifer_image::{AlterConfigs, Bootstrap, Command, ConfigResource, Image};
-use aquifer_options::{Nothing, Options};
+use aquifer_options::{Effect, Nothing, Options};
 use aquifer_types::{ClusterId, NodeId};
 
 use super::*;
@@ -40,7 +40,9 @@ fn every_config_has_the_default_of_its_broker_option() {
     let options = [ConsumerOptions::OPTIONS, ShareOptions::OPTIONS, StreamsOptions::OPTIONS].concat();
     let default = |name: &str| options.iter().find(|spec| spec.name == name).expect(name).default;
     for key in KEYS {
-        if let Some(synonym) = key.synonym.filter(|_| key.spec.default.is_some()) {
+        if let Some(synonym) =
+            key.synonym.filter(|_| key.spec.default.is_some() && key.spec.effect == Effect::Full)
+        {
             assert_eq!(key.spec.default, default(synonym), "{synonym}");
         }
         for number in [key.value, key.min, key.max].into_iter().flatten() {

@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aquifer_image::retention::Expiry;
-use aquifer_image::{Image, Partition as PartitionMetadata, PartitionChange, TopicChange};
+use aquifer_image::{ConfigResource, Image, Partition as PartitionMetadata, PartitionChange, TopicChange};
 use aquifer_options::Options as _;
 use aquifer_runtime::{Backoff, OnEnd};
-use aquifer_types::TopicId;
+use aquifer_types::{NodeId, TopicId};
 use tokio::time::{MissedTickBehavior, timeout};
 use tracing::{info, warn};
 
@@ -100,7 +100,7 @@ fn apply(inner: &Arc<Inner>, old: &Image, new: &Image) {
             apply_partition(inner, new, change);
         }
     }
-    if old.changed().configs != new.changed().configs {
+    if topic_defaults_changed(inner.config.node, old, new) {
         // Defaults of brokers concern every topic.
         let topics: Vec<_> = new.topics().map(|topic| topic.id).collect();
         topics.into_iter().for_each(|topic| configure(inner, new, topic));
@@ -111,6 +111,13 @@ fn apply(inner: &Arc<Inner>, old: &Image, new: &Image) {
             }
         }
     }
+}
+
+/// Whether the dynamic options of this broker or of all brokers have changed. The configs of groups and of other brokers affect no topic here.
+fn topic_defaults_changed(node: NodeId, old: &Image, new: &Image) -> bool {
+    let resources = [Some(node), None].map(ConfigResource::Broker);
+    old.changed().configs != new.changed().configs
+        && resources.iter().any(|resource| old.configs(resource) != new.configs(resource))
 }
 
 fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_>) {

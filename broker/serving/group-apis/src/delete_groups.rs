@@ -2,9 +2,9 @@
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::Groups;
-use aquifer_server::handler::{Answer, Call, join_bounded};
-use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
-use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use aquifer_messages::apis::delete_groups_response::DeletableGroupResult;
+use aquifer_messages::apis::{DeleteGroupsRequest, DeleteGroupsResponse};
+use aquifer_server::handler::{Answer, ApiError, Call, NONE, join_bounded};
 
 use crate::errors;
 
@@ -13,14 +13,22 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
         let results = request.groups_names.into_iter().map(|group_id| {
             let (call, groups) = (&call, &groups);
             async move {
-                let code = match call.allow(Operation::Delete, Resource::Group(&group_id)) {
-                    Ok(()) => errors::group_result(groups.delete(&group_id).await),
-                    Err(failure) => failure.code,
+                let deleted = match call.allow(Operation::Delete, Resource::Group(&group_id)) {
+                    Ok(()) => groups.delete(&group_id).await.map_err(|error| ApiError {
+                        message: format!("The group was not deleted: {error}."),
+                        code: errors::group_code(error),
+                    }),
+                    Err(failure) => Err(failure),
                 };
-                call.audit(code, || (format!("group:{}", &*group_id.0), String::new()));
-                DeletableGroupResult::default().with_group_id(group_id).with_error_code(code)
+                let error_code = deleted.as_ref().map_or_else(|failure| failure.code, |()| NONE);
+                call.audit(error_code, || (format!("group:{}", &*group_id), String::new()));
+                DeletableGroupResult {
+                    group_id,
+                    error_code,
+                    error_message: deleted.err().and_then(ApiError::text),
+                }
             }
         });
-        DeleteGroupsResponse::default().with_results(join_bounded(results.collect()).await)
+        DeleteGroupsResponse { throttle_time_ms: 0, results: join_bounded(results.collect()).await }
     })
 }

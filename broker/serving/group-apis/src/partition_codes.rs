@@ -79,6 +79,14 @@ impl PartitionCodes {
         self.open().for_each(|open| *open = code);
     }
 
+    /// For versions that name topics by id: the nil id is an unknown id, and not a topic with an empty name.
+    pub(super) fn refuse_nil_ids(&mut self) {
+        let unknown = self.0.iter_mut().filter(|(topic, _)| topic.id.is_nil());
+        unknown
+            .flat_map(|(_, partitions)| partitions)
+            .for_each(|(_, code)| *code = Code::UnknownTopicId.code());
+    }
+
     /// Refuses every partition.
     pub(super) fn refuse_all(&mut self, code: i16) {
         self.0.iter_mut().flat_map(|(_, partitions)| partitions).for_each(|(_, any)| *any = code);

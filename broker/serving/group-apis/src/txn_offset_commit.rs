@@ -3,15 +3,15 @@
 use aquifer_access::{Operation, Resource};
 use aquifer_coordinator::{OffsetsLog, TransactionalProducer};
 use aquifer_groups::{CommitRequest, GroupError, Groups, OFFSETS_TOPIC, OffsetToCommit, TopicPartition};
+use aquifer_messages::apis::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use aquifer_messages::apis::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use aquifer_partition::VerificationGuard;
 use aquifer_server::handler::{Answer, ApiError, Call, VerifyOptions, owned};
 use aquifer_transactions::{Partitions, Producer};
 use kafka_protocol::ResponseError as Code;
-use kafka_protocol::messages::txn_offset_commit_response::{
-    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
-use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-use uuid::Uuid;
+use kafka_protocol::messages::TopicName;
 
 use crate::errors;
 use crate::partition_codes::{PartitionCode, PartitionCodes, RequestedTopic};
@@ -22,6 +22,10 @@ const LOADING_FROM: i16 = 2;
 const ABORTABLE_FROM: i16 = 4;
 /// From here on the group's partition joins the transaction by itself (KIP-890).
 const JOINS_FROM: i16 = 5;
+/// From here on clients know GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
+const GROUP_ERRORS_FROM: i16 = 6;
+/// From here on requests name topics by id (KIP-1319).
+const TOPIC_IDS_FROM: i16 = 6;
 
 pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     call.later(|call, request: TxnOffsetCommitRequest| async move {
@@ -30,9 +34,12 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
                 let said = (partition.committed_offset, partition.committed_leader_epoch);
                 (partition.partition_index, (said, partition.committed_metadata.clone()))
             });
-            (RequestedTopic { name: topic.name.clone(), id: Uuid::nil() }, partitions)
+            (RequestedTopic { name: TopicName(topic.name.clone()), id: topic.topic_id }, partitions)
         });
         let (mut codes, existing) = PartitionCodes::new(&call, asked);
+        if call.version() >= TOPIC_IDS_FROM {
+            codes.refuse_nil_ids();
+        }
         let offsets =
             existing.into_iter().map(|(partition, topic_id, ((offset, leader_epoch), metadata))| {
                 (partition, OffsetToCommit { topic_id, offset, leader_epoch, metadata: owned(metadata) })
@@ -50,7 +57,7 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
                 Err(code) => codes.refuse(code),
             }
         }
-        TxnOffsetCommitResponse::default().with_topics(codes.into_topics(topic))
+        TxnOffsetCommitResponse { throttle_time_ms: 0, topics: codes.into_topics(topic) }
     })
 }
 
@@ -64,7 +71,7 @@ async fn commit(
         true if call.version() < LOADING_FROM => Code::CoordinatorNotAvailable.code(),
         _ => code,
     };
-    let (id, epoch) = (request.producer_id.0, request.producer_epoch);
+    let (id, epoch) = (request.producer_id, request.producer_epoch);
     let options = VerifyOptions {
         join: call.version() >= JOINS_FROM,
         knows_abortable: call.version() >= ABORTABLE_FROM,
@@ -76,11 +83,11 @@ async fn commit(
         .map_err(|failure| failure.code)?;
     let request = CommitRequest {
         group_id: request.group_id.to_string(),
-        generation_id: request.generation_id,
+        generation_id: request.generation_id_or_member_epoch,
         member_id: request.member_id.to_string(),
         instance_id: owned(request.group_instance_id.clone()),
         retention_ms: None,
-        understands_group_id_not_found: false,
+        understands_group_id_not_found: call.version() >= GROUP_ERRORS_FROM,
         transaction: Some(TransactionalProducer { id, epoch, admitted }),
         offsets,
     };
@@ -112,8 +119,8 @@ async fn verify(
 }
 
 fn topic(asked: RequestedTopic, partitions: Vec<PartitionCode>) -> TxnOffsetCommitResponseTopic {
-    let partitions = partitions.into_iter().map(|(index, code)| {
-        TxnOffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(code)
+    let partitions = partitions.into_iter().map(|(partition_index, error_code)| {
+        TxnOffsetCommitResponsePartition { partition_index, error_code }
     });
-    TxnOffsetCommitResponseTopic::default().with_name(asked.name).with_partitions(partitions.collect())
+    TxnOffsetCommitResponseTopic { name: asked.name.0, topic_id: asked.id, partitions: partitions.collect() }
 }

@@ -32,5 +32,5 @@ pub(crate) fn check(config: &ServerConfig, name: &str, spec: &Spec, value: &str)
             );
         }
     }
-    Ok(())
+    config.groups.check_broker_option(name, value)
 }

@@ -70,13 +70,16 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        names: &["group.coordinator.", "group.consumer.assignor.offload.enable", "group.share.assignor.offload.enable", "group.streams.assignor.offload.enable", "offsets.load.buffer.size", "offsets.topic.segment.bytes"],
+        names: &["group.coordinator.", "offsets.load.buffer.size", "offsets.topic.segment.bytes"],
         reason: "the coordinators' batching, buffers and threads are not configurable",
         options: &[
+            kafka("group.consumer.assignor.offload.enable", Kind::Bool).default("true").update(ClusterWide),
             kafka("group.coordinator.append.linger.ms", int(-1)).default("-1"),
             kafka("group.coordinator.background.threads", POSITIVE).default("2"),
             kafka("group.coordinator.cached.buffer.max.bytes", int(524288)).default("1048588"),
             kafka("group.coordinator.threads", POSITIVE).default("4"),
+            kafka("group.share.assignor.offload.enable", Kind::Bool).default("true").update(ClusterWide),
+            kafka("group.streams.assignor.offload.enable", Kind::Bool).default("true").update(ClusterWide),
             kafka("offsets.load.buffer.size", POSITIVE).default("5242880"),
             kafka("offsets.topic.segment.bytes", POSITIVE).default("104857600"),
         ],

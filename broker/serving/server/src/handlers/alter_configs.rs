@@ -1,9 +1,10 @@
-//! IncrementalAlterConfigs and the older AlterConfigs, for topics, brokers and their loggers.
+//! IncrementalAlterConfigs and the older AlterConfigs, for topics, groups, brokers and their loggers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_access::Operation;
 use aquifer_client::ProposeError;
+use aquifer_group_configs::GroupKey;
 use aquifer_image::{AlterConfigs, ConfigResource, Configs, Image, Level, Rejection};
 use aquifer_options::{KafkaType, Kind, Update, entries};
 use aquifer_partition::config::{ConfigSources, InvalidConfig, check_topic_configs};
@@ -15,9 +16,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::messages::{alter_configs_response, incremental_alter_configs_response};
 use kafka_protocol::protocol::StrBytes;
 
-use super::broker_loggers;
-use super::describe_configs::{self, BROKER, BROKER_LOGGER, TOPIC};
+use super::describe_configs::{self, BROKER, BROKER_LOGGER, GROUP, TOPIC};
 use super::duplicates::{Occurrence, Occurrences};
+use super::{broker_loggers, group_configs};
 use crate::dispatch::{Answer, Call};
 use crate::dynamic;
 use crate::errors::{ApiError, NONE, invalid, unknown_partition};
@@ -149,6 +150,7 @@ async fn alter(
                 TOPIC => "topic",
                 BROKER => "broker",
                 BROKER_LOGGER => "broker-logger",
+                GROUP => "group",
                 _ => "resource",
             };
             (format!("{kind}:{}", &*resource.1), details)
@@ -161,7 +163,9 @@ async fn alter(
 fn shown(call: &Call, resource_type: i8, changes: &Changes) -> String {
     let is_open = |name: &str| {
         let option = describe_configs::find_broker_option(call, name);
-        describe_configs::topic_config(name).is_ok() || option.is_some_and(|option| !option.is_secret())
+        describe_configs::topic_config(name).is_ok()
+            || GroupKey::find(name).is_some()
+            || option.is_some_and(|option| !option.is_secret())
     };
     let shown = changes.iter().map(|(name, change)| {
         let (sign, value) = match change {
@@ -199,6 +203,11 @@ async fn carry_out(
             BROKER => {
                 let resource = ConfigResource::Broker(describe_configs::broker(call, name)?);
                 let changes = broker(call, &image, &resource, changes.clone(), replace)?;
+                (resource, changes)
+            }
+            GROUP => {
+                let resource = group_configs::resource(name)?;
+                let changes = group(call, &image, &resource, changes.clone(), replace)?;
                 (resource, changes)
             }
             BROKER_LOGGER if replace => {
@@ -277,6 +286,43 @@ fn topic(
     }
     let defaults = ConfigSources::new(image, config.node, &config.options, None);
     check_topic_configs(after, |definition| defaults.value(definition))?;
+    Ok(plain)
+}
+
+/// The plain changes of a group's configs. Validates all configs that the group would have afterwards.
+fn group(
+    call: &Call,
+    image: &Image,
+    resource: &ConfigResource,
+    changes: Changes,
+    replace: bool,
+) -> Result<Vec<(String, Option<String>)>, ApiError> {
+    let invalid_config = |message: String| ApiError::new(Code::InvalidConfig, message);
+    let present = image.configs(resource).cloned().unwrap_or_default();
+    let mut plain = removed(&present, &changes, replace);
+    let mut after: BTreeMap<String, String> = present.into_iter().filter(|_| !replace).collect();
+    for (name, change) in changes {
+        let value = match change {
+            Change::Set(value) => value,
+            Change::Delete => {
+                plain.extend(after.remove(&name).map(|_| (name, None)));
+                continue;
+            }
+            // Kafka rejects both operations for groups too.
+            Change::Append(_) | Change::Subtract(_) => {
+                let message = format!(
+                    "APPEND and SUBTRACT do not apply to group configs. Set the whole value of {name}."
+                );
+                return Err(invalid_config(message));
+            }
+        };
+        let key = GroupKey::find(&name)
+            .ok_or_else(|| invalid_config(format!("Unknown group config name: {name}")))?;
+        // The stored text is canonical. A text that does not parse is rejected below.
+        plain.push((name.clone(), key.spec.kind.check(&value).ok().map(|value| value.to_string())));
+        after.insert(name, value);
+    }
+    call.context.config.groups.check_group(&after).map_err(invalid_config)?;
     Ok(plain)
 }
 

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use aquifer_image::Image;
 use aquifer_image::features::FEATURES;
+use aquifer_messages::apis::ApiVersionsRequest;
+use aquifer_types::NodeId;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::ApiSpec;
@@ -23,35 +25,56 @@ const FEATURES_FROM: i16 = 3;
 /// The first version that may list a supported feature whose minimum level is 0. Java clients 3.3 to 3.7, which send
 /// version 3, reject the whole response if it has one (KAFKA-17011, KAFKA-17492).
 const LEVEL_ZERO_FROM: i16 = 4;
+/// The newest version of the response in `kafka-protocol`. Version 5 has the same layout.
+const NEWEST_RESPONSE: i16 = 4;
 const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_REQUEST: i16 = 42;
+const REBOOTSTRAP_REQUIRED: i16 = 129;
 /// Who asks in an unknown version is answered at once.
 const NO_PAUSE: (Duration, ThrottleTime) = (Duration::ZERO, ThrottleTime::Absent);
 
-pub(super) fn handle(call: Call) -> Answer {
+pub(super) fn handle(mut call: Call) -> Answer {
     call.peer.negotiating_versions();
-    call.now(|call, request: ApiVersionsRequest| {
-        let named = |text: &str| call.version < 3 || is_software_name(text);
-        if !named(&request.client_software_name) || !named(&request.client_software_version) {
-            return ApiVersionsResponse::default().with_error_code(INVALID_REQUEST);
+    let request = call.decode::<ApiVersionsRequest>();
+    call.treat_as_version(call.version.min(NEWEST_RESPONSE));
+    Answer::Ready(request.and_then(|request| call.reply(&respond(&call, &request))))
+}
+
+fn respond(call: &Call, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+    let named = |text: &str| call.version < 3 || is_software_name(text);
+    if !named(&request.client_software_name) || !named(&request.client_software_version) {
+        return ApiVersionsResponse::default().with_error_code(INVALID_REQUEST);
+    }
+    if let Some(code) = check_destination(call, request) {
+        return ApiVersionsResponse::default().with_error_code(code);
+    }
+    let legacy = call.context.config.legacy_protocol;
+    let response = ApiVersionsResponse::default()
+        .with_api_keys(call.context.apis.specs().map(|api| line(api, legacy)).collect())
+        .with_throttle_time_ms(if call.version < THROTTLE_TIME_FROM { 0 } else { throttle_ms(call.pause()) });
+    if call.version < FEATURES_FROM {
+        return response;
+    }
+    with_features(response, call.version, &call.context.image())
+}
+
+/// From version 5 on, a client can name the cluster and the node that it means to reach (KIP-1242). If the address now belongs to another
+/// node, the error makes the client discard its metadata.
+fn check_destination(call: &Call, request: &ApiVersionsRequest) -> Option<i16> {
+    match (request.cluster_id.as_deref(), request.node_id) {
+        (None, -1) => None,
+        (None, _) | (Some(_), -1) => Some(INVALID_REQUEST),
+        (Some(cluster_id), node_id) => {
+            let is_this_cluster =
+                call.context.image().cluster_id().is_some_and(|own| own.to_string() == cluster_id);
+            let is_this_node = NodeId::from_kafka(node_id) == Some(call.context.config.node);
+            (!is_this_cluster || !is_this_node).then_some(REBOOTSTRAP_REQUIRED)
         }
-        let legacy = call.context.config.legacy_protocol;
-        let response = ApiVersionsResponse::default()
-            .with_api_keys(call.context.apis.specs().map(|api| line(api, legacy)).collect())
-            .with_throttle_time_ms(if call.version < THROTTLE_TIME_FROM {
-                0
-            } else {
-                throttle_ms(call.pause())
-            });
-        if call.version < FEATURES_FROM {
-            return response;
-        }
-        with_features(response, call.version, &call.context.image())
-    })
+    }
 }
 
 /// Adds the features that this broker supports and their finalized levels (KIP-584). A feature that is not implemented,
-/// such as `group.version`, is not listed, which means level 0.
+/// such as `kraft.version`, is not listed, which means level 0.
 fn with_features(response: ApiVersionsResponse, version: i16, image: &Image) -> ApiVersionsResponse {
     let supported =
         FEATURES.iter().filter(|feature| version >= LEVEL_ZERO_FROM || *feature.supported.start() > 0);

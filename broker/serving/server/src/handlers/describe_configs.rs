@@ -1,4 +1,4 @@
-//! DescribeConfigs for topics, brokers and their loggers; groups and client metrics have none.
+//! DescribeConfigs for topics, groups, brokers and their loggers. Client metrics have no configs.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_image::{ConfigResource, Image, check_topic_name};
@@ -34,8 +34,8 @@ const LISTED_WHILE_SET: [&str; 3] = [
 
 /// The optional parts of the response that a request includes.
 #[derive(Clone, Copy)]
-struct Include {
-    synonyms: bool,
+pub(super) struct Include {
+    pub(super) synonyms: bool,
     documentation: bool,
 }
 
@@ -79,8 +79,9 @@ fn describe(
             None => default_broker_configs(call, &image, include),
         },
         BROKER_LOGGER => super::broker_loggers::describe(call, &resource.resource_name)?,
+        GROUP => super::group_configs::describe(call, &image, &resource.resource_name, include)?,
         // None can be set.
-        CLIENT_METRICS | GROUP => Vec::new(),
+        CLIENT_METRICS => Vec::new(),
         other => return Err(unsupported(other)),
     };
     // As in Kafka no names are all names.
@@ -102,7 +103,7 @@ pub(crate) fn accessed(resource_type: i8, name: &str) -> Resource<'_> {
 /// The answer to a resource type that has no configs here.
 pub(crate) fn unsupported(resource_type: i8) -> ApiError {
     invalid(format!(
-        "Unsupported resource type {resource_type}: only topics, brokers and broker loggers have configs."
+        "Unsupported resource type {resource_type}: only topics, groups, brokers and broker loggers have configs."
     ))
 }
 
@@ -240,7 +241,7 @@ pub(crate) fn find_broker_option(call: &Call, name: &str) -> Option<Spec> {
     aquifer_options::find(call.context.config.broker_options.iter().map(|option| option.spec), name)
 }
 
-fn line(name: &str, value: Option<String>, from: ConfigSource) -> DescribeConfigsResourceResult {
+pub(super) fn line(name: &str, value: Option<String>, from: ConfigSource) -> DescribeConfigsResourceResult {
     DescribeConfigsResourceResult::default()
         .with_name(view::text(name))
         .with_value(value.map(view::text))
@@ -248,7 +249,7 @@ fn line(name: &str, value: Option<String>, from: ConfigSource) -> DescribeConfig
 }
 
 /// Type and documentation, which only newer versions have.
-fn documented(
+pub(super) fn documented(
     call: &Call,
     line: DescribeConfigsResourceResult,
     spec: &Spec,
@@ -262,7 +263,7 @@ fn documented(
     line.with_config_type(spec.kind.kafka_type() as i8).with_documentation(doc)
 }
 
-fn synonym(value: SynonymValue, is_secret: bool) -> DescribeConfigsSynonym {
+pub(super) fn synonym(value: SynonymValue, is_secret: bool) -> DescribeConfigsSynonym {
     DescribeConfigsSynonym::default()
         .with_name(view::text(value.name))
         .with_value(Some(view::text(value.value)).filter(|_| !is_secret))

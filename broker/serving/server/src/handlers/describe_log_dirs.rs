@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_image::{Image, Topic};
-use kafka_protocol::messages::describe_log_dirs_response::{
+use aquifer_image::{Image, Leaving, Topic};
+use aquifer_messages::apis::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use aquifer_messages::apis::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::dispatch::{Answer, Call};
-use crate::errors::{ApiError, NONE};
+use crate::errors::ApiError;
 use crate::view;
 
 pub(super) fn handle(call: Call) -> Answer {
@@ -34,20 +34,22 @@ pub(super) fn handle(call: Call) -> Answer {
             }
         };
         let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty()).collect();
-        let dir = DescribeLogDirsResult::default()
-            .with_log_dir(view::text(&*call.context.config.log_dir))
-            .with_topics(topics)
-            .with_total_bytes(-1)
-            .with_usable_bytes(-1);
-        DescribeLogDirsResponse::default().with_results(vec![dir])
+        // As with a cordoned directory in Kafka, no partition is placed on a broker that an operator drains.
+        let leaving = image.broker(call.context.config.node).and_then(|broker| broker.leaving);
+        let dir = DescribeLogDirsResult {
+            log_dir: view::text(&*call.context.config.log_dir),
+            topics,
+            is_cordoned: matches!(leaving, Some(Leaving::Drain | Leaving::Decommission)),
+            ..Default::default()
+        };
+        DescribeLogDirsResponse { results: vec![dir], ..Default::default() }
     })
 }
 
 pub(super) fn refuse(call: Call, failure: ApiError) -> Answer {
-    const ERRORS_FROM: i16 = 3;
-    call.now(|call, _: DescribeLogDirsRequest| {
-        let code = if call.version >= ERRORS_FROM { failure.code } else { NONE };
-        DescribeLogDirsResponse::default().with_error_code(code)
+    call.now(|_, _: DescribeLogDirsRequest| DescribeLogDirsResponse {
+        error_code: failure.code,
+        ..Default::default()
     })
 }
 
@@ -65,14 +67,14 @@ fn sizes(
     let partitions = here
         .map(|(index, partition)| {
             if partition.leader != Some(node) {
-                return DescribeLogDirsPartition::default().with_partition_index(index);
+                return DescribeLogDirsPartition { partition_index: index, ..Default::default() };
             }
             let offloaded = image.stream(partition.data).map_or(0, |stream| stream.bytes);
             let open = call.context.services.partitions.get(topic.id, index).ok();
             let waiting = open.map_or(0, |partition| partition.tail_bytes());
             let bytes = i64::try_from(offloaded.saturating_add(waiting)).unwrap_or(i64::MAX);
-            DescribeLogDirsPartition::default().with_partition_index(index).with_partition_size(bytes)
+            DescribeLogDirsPartition { partition_index: index, partition_size: bytes, ..Default::default() }
         })
         .collect();
-    DescribeLogDirsTopic::default().with_name(view::topic_name(&topic.name)).with_partitions(partitions)
+    DescribeLogDirsTopic { name: view::topic_name(&topic.name).0, partitions }
 }

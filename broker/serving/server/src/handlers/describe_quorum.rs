@@ -93,7 +93,7 @@ fn with_members(
     let member = |member: &DescribedMember| {
         let mut state = state(member.node, member.end, member.silent);
         if version >= NODES_FROM {
-            state.replica_directory_id = Uuid::from_u128(member.directory.into());
+            state.replica_directory_id = super::voters::directory_id(member);
         }
         state
     };

@@ -31,6 +31,9 @@ pub(super) fn handle(call: Call) -> Answer {
         if asked.contains(&TOPIC) {
             image.topics().for_each(|topic| add(TOPIC, topic.name.to_string()));
         }
+        if asked.contains(&GROUP) {
+            image.configured_groups().for_each(|group_id| add(GROUP, group_id.to_owned()));
+        }
         for kind in [BROKER, BROKER_LOGGER].into_iter().filter(|kind| asked.contains(kind)) {
             let reachable = view::reachable(&image, &call.peer.listener);
             reachable.for_each(|(broker, _)| add(kind, view::broker_id(broker.node).0.to_string()));

@@ -40,6 +40,7 @@ mod elect_leaders;
 mod end_txn;
 mod fetch;
 mod find_coordinator;
+mod group_configs;
 mod init_producer_id;
 mod list_config_resources;
 mod list_offsets;
@@ -54,6 +55,7 @@ mod transactional;
 mod unregister_broker;
 mod update_features;
 pub(crate) mod verification;
+mod voters;
 
 /// The rows of [`ApiTable::core`](crate::ApiTable::core).
 pub const CORE_APIS: &[Api] = &[
@@ -64,7 +66,7 @@ pub const CORE_APIS: &[Api] = &[
     Api::new(3, 0..=13, &shapes::METADATA, metadata::handle),
     Api::new(10, 0..=6, &shapes::FIND_COORDINATOR, find_coordinator::handle),
     Api::new(sasl::HANDSHAKE, 0..=1, &shapes::SASL_HANDSHAKE, sasl::handle),
-    Api::new(api_versions::KEY, 0..=4, &shapes::API_VERSIONS, api_versions::handle),
+    Api::new(api_versions::KEY, 0..=5, &shapes::API_VERSIONS, api_versions::handle),
     Api::new(19, 0..=7, &shapes::CREATE_TOPICS, create_topics::handle).converting_legacy(),
     Api::new(20, 0..=6, &shapes::DELETE_TOPICS, delete_topics::handle).converting_legacy(),
     Api::new(21, 0..=2, &shapes::DELETE_RECORDS, delete_records::handle),
@@ -89,7 +91,7 @@ pub const CORE_APIS: &[Api] = &[
     Api::new(34, 0..=2, &shapes::ALTER_REPLICA_LOG_DIRS, alter_replica_log_dirs::handle)
         .converting_legacy()
         .needs(Alter, alter_replica_log_dirs::refuse),
-    Api::new(35, 0..=4, &shapes::DESCRIBE_LOG_DIRS, describe_log_dirs::handle)
+    Api::new(35, 0..=5, &shapes::DESCRIBE_LOG_DIRS, describe_log_dirs::handle)
         .converting_legacy()
         .needs(Describe, describe_log_dirs::refuse),
     Api::new(sasl::AUTHENTICATE, 0..=2, &shapes::SASL_AUTHENTICATE, sasl::handle),
@@ -125,6 +127,10 @@ pub const CORE_APIS: &[Api] = &[
     Api::new(74, 0..=1, &shapes::LIST_CONFIG_RESOURCES, list_config_resources::handle)
         .needs(DescribeConfigs, list_config_resources::refuse),
     Api::new(75, 0..=0, &shapes::DESCRIBE_TOPIC_PARTITIONS, describe_topic_partitions::handle),
+    Api::new(80, 0..=1, &shapes::ADD_RAFT_VOTER, voters::add).needs(Alter, voters::refuse_addition),
+    Api::new(81, 0..=0, &shapes::REMOVE_RAFT_VOTER, voters::remove).needs(Alter, voters::refuse_removal),
+    Api::new(94, 0..=0, &shapes::UNREGISTER_CONTROLLER, voters::unregister)
+        .needs(Alter, voters::refuse_unregistration),
 ];
 
 /// Maximum number of coordinator calls in progress for one request. Each may wait for a different log.

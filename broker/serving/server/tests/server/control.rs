@@ -41,7 +41,7 @@ impl Loggers for StoredLevels {
     }
 }
 
-/// Starts to decommission any broker but the one under test. No controller completes that.
+/// Starts to decommission any node but the one under test. No controller completes that.
 pub(crate) struct Drainer(pub(crate) MetadataClient);
 
 impl Decommissioner for Drainer {
@@ -50,7 +50,10 @@ impl Decommissioner for Drainer {
             if node == NODE {
                 return Err("it is the only voter".to_owned());
             }
-            let drained = self.0.propose(DrainBroker { node, for_good: true }).await;
+            let drained = match self.0.image().broker(node).is_some() {
+                true => self.0.propose(DrainBroker { node, for_good: true }).await,
+                false => self.0.propose(UnregisterBroker { node }).await,
+            };
             drained.map(drop).map_err(|error| error.to_string())
         })
     }

@@ -45,7 +45,7 @@ async fn the_table_holds_what_older_clients_look_for() {
     assert_eq!(range(ApiKey::FindCoordinator), (0, 6));
     assert_eq!(range(ApiKey::InitProducerId), (0, 5));
     assert_eq!(range(ApiKey::Metadata), (0, 13));
-    assert_eq!(range(ApiKey::ApiVersions), (0, 4));
+    assert_eq!(range(ApiKey::ApiVersions), (0, 5));
     node.stop().await;
 }
 
@@ -60,7 +60,7 @@ async fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let response =
         <ApiVersionsResponse as kafka_protocol::protocol::Decodable>::decode(&mut frame, 0).expect("v0");
     assert_eq!(response.error_code, Code::UnsupportedVersion.code());
-    assert_eq!((response.api_keys[0].api_key, response.api_keys[0].max_version), (18, 4));
+    assert_eq!((response.api_keys[0].api_key, response.api_keys[0].max_version), (18, 5));
     assert_eq!(api_versions(&mut client).await.error_code, 0, "the connection goes on");
     let nameless = ApiVersionsRequest::default().with_client_software_name(text("-"));
     assert_eq!(client.call(3, &nameless).await.error_code, Code::InvalidRequest.code());
@@ -108,7 +108,9 @@ async fn each_api_answers_in_each_version() {
         assert_eq!((described.error_code, described.leader_id.0, voters), (0, 1, vec![1]));
     }
     each_version!(client, 0..=2, |_| UpdateFeaturesRequest::default().with_feature_updates(vec![
-        features::FeatureUpdateKey::default().with_feature(text("aquifer.version")).with_max_version_level(9),
+        features::FeatureUpdateKey::default()
+            .with_feature(text("aquifer.version"))
+            .with_max_version_level(99),
     ]));
     each_version!(client, 0..=0, |_| DescribeTopicPartitionsRequest::default().with_topics(vec![
         describe::TopicRequest::default().with_name(topic("t")),
