@@ -123,13 +123,13 @@ impl<'a> Messages<'a> {
             return Err(BatchError::BadChecksum { stated, computed });
         }
         let attributes = bytes[MAGIC_AT + 1];
+        let malformed = |what| BatchError::Malformed { index: self.index, what };
         let compression = match Compression::from_code(i16::from(attributes & CODEC_BITS)) {
             Ok(Compression::Zstd) | Err(_) => {
-                return Err(BatchError::UnsupportedCompression { code: i16::from(attributes & CODEC_BITS) });
+                return Err(malformed("formats 0 and 1 do not have this codec"));
             }
             Ok(compression) => compression,
         };
-        let malformed = |what| BatchError::Malformed { index: self.index, what };
         let mut fields = &bytes[MAGIC_AT + 2..];
         let timestamp_ms = match magic {
             Magic::V0 => NO_TIMESTAMP,

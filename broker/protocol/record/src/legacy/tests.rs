@@ -145,10 +145,7 @@ fn malformed_sets_are_rejected() {
     assert!(matches!(error(&[&good[..], &good[..20]].concat()), BatchError::Truncated { .. }));
     assert!(matches!(error(&gzip(&gzip(&good))), BatchError::Malformed { .. }));
     assert!(matches!(error(&gzip(&[])), BatchError::Malformed { .. }));
-    assert_eq!(
-        error(&wrapped(Magic::V1, Compression::Zstd, &good)),
-        BatchError::UnsupportedCompression { code: 4 }
-    );
+    assert!(matches!(error(&wrapped(Magic::V1, Compression::Zstd, &good)), BatchError::Malformed { .. }));
     // Only format 0 may have the wrong LZ4 header checksum.
     let old = unhex(JAVA[3].2);
     let wrapper = Messages::new(&old).next().unwrap().unwrap();

@@ -173,7 +173,9 @@ impl<'a> Writer<'a> {
     }
 
     fn refused(&mut self, index: i32, refused: &PartitionFailure, leaders: &mut BTreeSet<NodeId>) {
-        let offsets = [refused.high_watermark, -1, refused.log_start_offset];
+        // Kafka reports no high watermark with an error to the clients of the old message formats.
+        let high_watermark = if self.call.version >= BATCHES_FROM { refused.high_watermark } else { -1 };
+        let offsets = [high_watermark, -1, refused.log_start_offset];
         let code = refused.failure.code;
         let code = if self.call.version >= STORAGE_ERROR_FROM { code } else { without_storage_error(code) };
         self.fixed(index, code, offsets, None);
