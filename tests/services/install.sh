@@ -163,7 +163,7 @@ install_matrix() {
   need javac "a JDK 17 (Debian: openjdk-17-jdk-headless)"
   need mvn "Maven (Debian: maven)"
   say "installing the clients of the matrix"
-  rm -rf "$cache/matrix"
+  rm -f "$cache/matrix/complete"
   "$here/../compat/matrix/install" "$cache/matrix"
   matrix_version >"$cache/matrix/complete"
 }

@@ -60,6 +60,7 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
         "/console/",
         "/console/nodes",
         "/console/node id",
+        "/console/legacy-clients",
         "/console/balance",
         "/console/topics",
         "/console/topic name",

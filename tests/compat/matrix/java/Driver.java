@@ -1,9 +1,12 @@
 import java.lang.reflect.Method;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
 import java.util.Properties;
+import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.AdminClient;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -31,17 +34,48 @@ public final class Driver {
 
   public static void main(String[] args) throws Exception {
     Driver driver = new Driver(args[0], args[1]);
-    driver.createTopic();
-    driver.produce();
-    driver.consumeInGroup();
-    for (String topic : Arrays.copyOfRange(args, 2, args.length)) {
-      driver.readToEnd(topic);
+    List<String> rest = Arrays.asList(args).subList(2, args.length);
+    if (!rest.isEmpty() && rest.get(0).equals("--write")) {
+      for (String codec : rest.subList(1, rest.size())) {
+        driver.write(codec);
+      }
+    } else {
+      driver.run(rest);
     }
+  }
+
+  private void run(List<String> topics) throws Exception {
+    if (!isRelease("0.8", "0.9", "0.10")) {
+      createTopic();
+    }
+    produce();
+    if (isRelease("0.8")) {
+      SimpleReader reader = new SimpleReader(bootstrap, name);
+      for (int partition = 0; partition < PARTITIONS; partition++) {
+        reader.commit(name, partition, reader.read(name, partition));
+      }
+      topics.forEach(topic -> reader.read(topic, 0));
+      // The Scala consumer's metrics keep a thread running.
+      System.exit(0);
+    }
+    consumeInGroup();
+    for (String topic : topics) {
+      readToEnd(topic);
+    }
+  }
+
+  private boolean isRelease(String... releases) {
+    return Arrays.stream(releases).anyMatch(release -> name.startsWith("java-" + release + "."));
   }
 
   private Properties properties() {
     Properties properties = new Properties();
     properties.put("bootstrap.servers", bootstrap);
+    for (String key : System.getProperties().stringPropertyNames()) {
+      if (key.startsWith("client.")) {
+        properties.put(key.substring("client.".length()), System.getProperty(key));
+      }
+    }
     return properties;
   }
 
@@ -61,6 +95,23 @@ public final class Driver {
     }
   }
 
+  private void write(String codec) throws Exception {
+    Properties properties = properties();
+    properties.put("compression.type", codec);
+    properties.put("linger.ms", "50");
+    StringSerializer text = new StringSerializer();
+    try (KafkaProducer<String, String> producer = new KafkaProducer<>(properties, text, text)) {
+      List<Future<?>> results = new ArrayList<>();
+      for (String key : List.of("0", "1", "2")) {
+        String value = name + "/" + key + "/" + "x".repeat(100);
+        results.add(producer.send(new ProducerRecord<>("exchange-" + codec, key, value)));
+      }
+      for (Future<?> result : results) {
+        result.get();
+      }
+    }
+  }
+
   private KafkaConsumer<String, String> consumer() {
     Properties properties = properties();
     properties.put("group.id", name);
@@ -73,7 +124,7 @@ public final class Driver {
 
   private void consumeInGroup() throws Exception {
     try (KafkaConsumer<String, String> consumer = consumer()) {
-      consumer.subscribe(List.of(name));
+      call(consumer, "subscribe", List.of(name));
       for (int seen = 0; seen < RECORDS; ) {
         for (ConsumerRecord<?, ?> record : poll(consumer)) {
           print(record);
@@ -86,7 +137,7 @@ public final class Driver {
 
   private void readToEnd(String topic) throws Exception {
     try (KafkaConsumer<String, String> consumer = consumer()) {
-      consumer.assign(List.of(new TopicPartition(topic, 0)));
+      call(consumer, "assign", List.of(new TopicPartition(topic, 0)));
       while (true) {
         for (ConsumerRecord<?, ?> record : poll(consumer)) {
           print(record);
@@ -108,8 +159,19 @@ public final class Driver {
     }
   }
 
-  private static void print(ConsumerRecord<?, ?> record) {
-    String value = Objects.toString(record.value(), "");
-    System.out.println(record.topic() + " " + record.offset() + " " + value);
+  /** Release 0.10 changed the parameter of these methods from a list to a collection. */
+  private void call(KafkaConsumer<?, ?> consumer, String method, List<?> items) throws Exception {
+    Class<?> parameter = isRelease("0.9") ? List.class : Collection.class;
+    KafkaConsumer.class.getMethod(method, parameter).invoke(consumer, items);
+  }
+
+  private void print(ConsumerRecord<?, ?> record) {
+    long timestamp = isRelease("0.9") ? -1 : record.timestamp();
+    print(record.topic(), record.offset(), timestamp, record.key(), record.value());
+  }
+
+  static void print(String topic, long offset, long timestamp, Object key, Object value) {
+    String contents = Objects.toString(key, "") + " " + Objects.toString(value, "");
+    System.out.println(topic + " " + offset + " " + timestamp + " " + contents);
   }
 }

@@ -1,6 +1,6 @@
 // The matrix driver for kafkajs.
 
-const { Kafka, logLevel } = require("kafkajs");
+const { CompressionTypes, Kafka, logLevel } = require("kafkajs");
 
 const PARTITIONS = 3;
 const RECORDS = 20;
@@ -26,7 +26,7 @@ async function consume(groupId, topic, isLast) {
     /** @type {import("kafkajs").EachMessageHandler} */
     const eachMessage = async ({ message }) => {
       const value = message.value?.toString() ?? "";
-      console.log(topic, message.offset, value);
+      console.log(topic, message.offset, message.timestamp, message.key?.toString() ?? "", value);
       finished = isLast(value);
     };
     consumer.run({ eachMessage }).catch(reject);
@@ -34,7 +34,20 @@ async function consume(groupId, topic, isLast) {
   await consumer.disconnect();
 }
 
+/** @param {string[]} codecs */
+async function write(codecs) {
+  const producer = kafka.producer();
+  await producer.connect();
+  const messages = [0, 1, 2].map((key) => ({ key: `${key}`, value: `${name}/${key}/${"x".repeat(100)}` }));
+  for (const codec of codecs) {
+    const compression = codec === "gzip" ? CompressionTypes.GZIP : CompressionTypes.None;
+    await producer.send({ topic: `exchange-${codec}`, compression, messages });
+  }
+  await producer.disconnect();
+}
+
 async function main() {
+  if (topics[0] === "--write") return write(topics.slice(1));
   const admin = kafka.admin();
   await admin.connect();
   await admin.createTopics({ topics: [{ topic: name, numPartitions: PARTITIONS, replicationFactor: 1 }] });

@@ -5,7 +5,7 @@ import asyncio
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 
-from driver import BOOTSTRAP, END, NAME, PARTITIONS, TOPICS, VALUES, report
+from driver import BOOTSTRAP, CODECS, END, EXCHANGED, NAME, PARTITIONS, TOPICS, VALUES, report
 
 
 def new_consumer(*topics: str) -> AIOKafkaConsumer:
@@ -17,6 +17,16 @@ def new_consumer(*topics: str) -> AIOKafkaConsumer:
         enable_auto_commit=False,
         isolation_level="read_committed",
     )
+
+
+async def write() -> None:
+    for codec in CODECS:
+        compression = None if codec == "none" else codec
+        producer = AIOKafkaProducer(bootstrap_servers=BOOTSTRAP, compression_type=compression, linger_ms=50)
+        async with producer:
+            await asyncio.gather(
+                *[await producer.send(f"exchange-{codec}", value, key) for key, value in EXCHANGED]
+            )
 
 
 async def main() -> None:
@@ -32,16 +42,16 @@ async def main() -> None:
     async with new_consumer(NAME) as consumer:
         for _ in VALUES:
             record = await consumer.getone()
-            report(NAME, record.offset, record.value)
+            report(NAME, record.offset, record.timestamp, record.key, record.value)
         await consumer.commit()
 
     for topic in TOPICS:
         async with new_consumer() as consumer:
             consumer.assign([TopicPartition(topic, 0)])
             async for record in consumer:
-                report(topic, record.offset, record.value)
+                report(topic, record.offset, record.timestamp, record.key, record.value)
                 if record.value == END:
                     break
 
 
-asyncio.run(main())
+asyncio.run(write() if CODECS else main())

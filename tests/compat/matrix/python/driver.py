@@ -3,12 +3,19 @@
 import sys
 
 BOOTSTRAP, NAME, *TOPICS = sys.argv[1:]
+CODECS = TOPICS[1:] if TOPICS[:1] == ["--write"] else []
 PARTITIONS = 3
 VALUES = [str(number).encode() for number in range(20)]
+EXCHANGED = [(f"{key}".encode(), f"{NAME}/{key}/{'x' * 100}".encode()) for key in range(3)]
 END = b"end"
 
 
-def report(topic: str | None, offset: int | None, value: bytes | None) -> None:
-    """Prints a record. Only a transaction marker has a value that starts with a zero byte."""
-    text = "marker" if value and value[0] == 0 else (value or b"").decode()
-    print(topic, offset, text, flush=True)
+def text(data: bytes | None) -> str:
+    """Only the key and the value of a transaction marker start with a zero byte."""
+    return "marker" if data and data[0] == 0 else (data or b"").decode()
+
+
+def report(
+    topic: str | None, offset: int | None, timestamp: int | None, key: bytes | None, value: bytes | None
+) -> None:
+    print(topic, offset, timestamp or -1, text(key), text(value), flush=True)

@@ -2,6 +2,8 @@
 
 fixture.py compacted|transactional|trimmed BOOTSTRAP TOPIC   prints "OFFSET STATE VALUE" for each offset
 fixture.py committed BOOTSTRAP GROUP...                      prints "GROUP SUM" of the committed offsets
+fixture.py create-1|create-3 BOOTSTRAP TOPIC...              creates topics with one or three partitions
+fixture.py seal BOOTSTRAP TOPIC...                           appends "end" and prints records like a driver
 
 STATE is "committed", "aborted" or "marker". The expected records follow from the writes, not from a read.
 """
@@ -158,9 +160,31 @@ def committed(group: str) -> int:
     return sum(max(partition.offset, 0) for partition in found.topic_partitions if partition.topic == group)
 
 
+def seal(topic: str) -> None:
+    producer = new_producer({})
+    producer.produce(topic, "end", "end", 0)
+    producer.flush(LIMIT_S)
+    config = {"group.id": "fixture", "enable.auto.commit": "false", "check.crcs": "true"}
+    consumer = Consumer({"bootstrap.servers": BOOTSTRAP, "fetch.wait.max.ms": 50, **config})
+    consumer.assign([TopicPartition(topic, 0, 0)])
+    value = ""
+    while value != "end":
+        if (message := consumer.poll(LIMIT_S)) is None or message.error() is not None:
+            sys.exit(f"{topic}: cannot read to the end: {message and message.error()}")
+        key, value = ((part or b"").decode() for part in (message.key(), message.value()))
+        print(topic, message.offset(), message.timestamp()[1], key, value)
+    consumer.close()
+
+
+WRITERS = {"compacted": compacted, "transactional": transactional, "trimmed": trimmed}
+
 for name in NAMES:
     if ACTION == "committed":
         print(name, committed(name))
-        continue
-    for entry in {"compacted": compacted, "transactional": transactional, "trimmed": trimmed}[ACTION](name):
-        print(entry.offset, entry.state, entry.value or "")
+    elif ACTION == "seal":
+        seal(name)
+    elif ACTION.startswith("create-"):
+        admin.create_topics([NewTopic(name, int(ACTION.removeprefix("create-")), 1)])[name].result(LIMIT_S)
+    else:
+        for entry in WRITERS[ACTION](name):
+            print(entry.offset, entry.state, entry.value or "")

@@ -1,12 +1,13 @@
 """The matrix driver for librdkafka, through confluent-kafka."""
 
+import sys
 from collections.abc import Iterator
 from itertools import islice
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from driver import BOOTSTRAP, END, NAME, PARTITIONS, TOPICS, VALUES, report
+from driver import BOOTSTRAP, CODECS, END, EXCHANGED, NAME, PARTITIONS, TOPICS, VALUES, report
 
 
 def delivered(error: KafkaError | None, _message: Message) -> None:
@@ -35,6 +36,14 @@ def messages(consumer: Consumer) -> Iterator[Message]:
         yield message
 
 
+for codec in CODECS:
+    producer = Producer({"bootstrap.servers": BOOTSTRAP, "compression.type": codec})
+    for key, value in EXCHANGED:
+        producer.produce(f"exchange-{codec}", value, key, on_delivery=delivered)
+    producer.flush()
+if CODECS:
+    sys.exit()
+
 admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
 admin.create_topics([NewTopic(NAME, PARTITIONS, 1)])[NAME].result()
 
@@ -46,7 +55,7 @@ producer.flush()
 consumer = new_consumer()
 consumer.subscribe([NAME])
 for message in islice(messages(consumer), len(VALUES)):
-    report(NAME, message.offset(), message.value())
+    report(NAME, message.offset(), message.timestamp()[1], message.key(), message.value())
 consumer.commit(asynchronous=False)
 consumer.close()
 
@@ -54,7 +63,7 @@ for topic in TOPICS:
     consumer = new_consumer()
     consumer.assign([TopicPartition(topic, 0)])
     for message in messages(consumer):
-        report(topic, message.offset(), message.value())
+        report(topic, message.offset(), message.timestamp()[1], message.key(), message.value())
         if message.value() == END:
             break
     consumer.close()

@@ -1,14 +1,19 @@
 //! The client releases in `matrix/clients.txt`, and how to run their drivers.
 //!
 //! A driver takes `BOOTSTRAP NAME TOPIC…`. It creates the topic `NAME`, produces the values 0 to 19 to it, consumes and
-//! commits them in the group `NAME`, and then reads each `TOPIC` up to the value `end`. It prints `TOPIC OFFSET VALUE` for
-//! each record that it receives, and judges nothing.
+//! commits them in the group `NAME`, and then reads each `TOPIC` up to the value `end`. It prints
+//! `TOPIC OFFSET TIMESTAMP KEY VALUE` for each record that it receives, and judges nothing.
+//!
+//! With `BOOTSTRAP NAME --write CODEC…`, a driver only writes to the topics `exchange-CODEC`: the keys 0 to 2, each with the
+//! value `NAME/KEY/` followed by 100 times `x`.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::process::Command;
+
+use crate::exchange::CODECS;
 
 /// A driver needs a few seconds. A client that cannot get past an offset never exits.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -32,6 +37,12 @@ pub(crate) struct Client {
     pub(crate) library: &'static str,
     pub(crate) release: &'static str,
     pub(crate) visibility: Visibility,
+    /// The message format that it writes and requests.
+    pub(crate) format: u8,
+    /// The codecs that it has, including `none`.
+    pub(crate) codecs: Vec<&'static str>,
+    /// Further options of the JVM. `-Dclient.NAME=VALUE` sets a property of the client.
+    pub(crate) java_options: Vec<String>,
 }
 
 pub(crate) fn source(path: &str) -> PathBuf {
@@ -45,13 +56,34 @@ impl Client {
     }
 
     fn parse(line: &'static str) -> Self {
-        let (library, release, visibility) = match line.split_whitespace().collect::<Vec<_>>()[..] {
-            [library, release, "committed"] => (library, release, Visibility::Committed),
-            [library, release, "uncommitted"] => (library, release, Visibility::Uncommitted),
-            [library, release, "markers"] => (library, release, Visibility::Markers),
+        let [library, release, visibility, format, codecs] = line.split_whitespace().collect::<Vec<_>>()[..]
+        else {
+            panic!("clients.txt has an invalid line: {line}")
+        };
+        let visibility = match visibility {
+            "committed" => Visibility::Committed,
+            "uncommitted" => Visibility::Uncommitted,
+            "markers" => Visibility::Markers,
             _ => panic!("clients.txt has an invalid line: {line}"),
         };
-        Self { library, release, visibility }
+        let codecs = ["none"].into_iter().chain(codecs.split(',')).collect();
+        let format = format.parse().expect("a message format");
+        Self { library, release, visibility, format, codecs, java_options: Vec::new() }
+    }
+
+    /// Whether it needs versions that Kafka 4 has removed.
+    pub(crate) fn is_legacy(&self) -> bool {
+        self.format < 2
+    }
+
+    /// Whether it has an admin call that creates its topic.
+    pub(crate) fn creates_topics(&self) -> bool {
+        !self.is_legacy() || self.library == "kafka-node"
+    }
+
+    /// The broker decompresses the records that it converts to an old format, so a legacy client reads every codec.
+    pub(crate) fn readable_codecs(&self) -> &[&'static str] {
+        if self.is_legacy() { &CODECS } else { &self.codecs }
     }
 
     /// Also the name of the client's own topic and group.
@@ -66,23 +98,31 @@ impl Client {
             command.arg("-B").arg(source("python").join(driver)).env("PYTHONPATH", &home);
             command
         };
+        let node = |driver: &str| {
+            let mut command = Command::new("node");
+            command.arg(source(driver)).env("NODE_PATH", home.join("node_modules"));
+            command
+        };
         match self.library {
             "java" => {
                 let client = format!("kafka-clients-{}.jar", self.release);
-                let entries = [".", &client, "slf4j-api-1.7.36.jar", "slf4j-simple-1.7.36.jar"];
+                let libraries = include_str!("../../matrix/java/libraries.txt").lines();
+                let libraries =
+                    libraries.filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(':'));
+                let jars = libraries.map(|(_, artifact)| format!("{}.jar", artifact.replace(':', "-")));
+                let jars = jars.filter(|jar| self.format == 0 || !jar.starts_with("lz4-1."));
+                let entries: Vec<_> = [".".to_owned(), client].into_iter().chain(jars).collect();
                 let mut command = Command::new("java");
-                command.current_dir(installed.join("java")).args(JAVA_OPTIONS);
+                command.current_dir(installed.join("java")).args(JAVA_OPTIONS).args(&self.java_options);
                 command.args(["-cp", &entries.join(":"), "Driver"]);
                 command
             }
             "librdkafka" => python("librdkafka_driver.py"),
             "kafka-python" => python("kafka_python_driver.py"),
             "aiokafka" => python("aiokafka_driver.py"),
-            "kafkajs" => {
-                let mut command = Command::new("node");
-                command.arg(source("node/driver.js")).env("NODE_PATH", home.join("node_modules"));
-                command
-            }
+            "kafkajs" => node("node/driver.js"),
+            "kafka-node" => node("kafka-node/driver.js"),
+            "sarama-default" => Command::new(installed.join(format!("sarama-{}/driver", self.release))),
             _ => Command::new(home.join("driver")),
         }
     }
@@ -92,14 +132,14 @@ impl Client {
         &self,
         installed: &Path,
         bootstrap: &str,
-        topics: &[&str],
+        arguments: &[&str],
     ) -> Result<String, String> {
         // Files keep the output of a driver that has to be killed.
         let dir = tempfile::tempdir().expect("a temporary directory");
         let paths = ["out", "err"].map(|name| dir.path().join(name));
         let [out, err] = paths.each_ref().map(|path| File::create(path).expect("a file for the output"));
         let mut command = self.command(installed);
-        command.arg(bootstrap).arg(self.name()).args(topics).stdout(out).stderr(err).kill_on_drop(true);
+        command.arg(bootstrap).arg(self.name()).args(arguments).stdout(out).stderr(err).kill_on_drop(true);
         let status = tokio::time::timeout(LIMIT, command.status()).await;
         let [out, err] =
             paths.map(|path| String::from_utf8_lossy(&fs::read(path).expect("readable")).into_owned());

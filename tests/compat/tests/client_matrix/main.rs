@@ -5,6 +5,8 @@
 //! `AQUIFER_MATRIX=PREFIX` runs only the clients whose `LIBRARY-RELEASE` starts with the prefix.
 
 mod client;
+mod exchange;
+mod legacy;
 mod topic;
 
 use std::fs;
@@ -15,6 +17,7 @@ use aquifer_services::{Artifact, or_skip};
 use futures::{StreamExt as _, stream};
 
 use crate::client::{Client, Visibility};
+use crate::exchange::{CODECS, Exchange};
 use crate::topic::{Topic, fixture, records_of};
 
 const STORED_BY: &str = "e404473";
@@ -28,7 +31,7 @@ const SETTINGS: [(&str, &str); 5] = [
     ("wal.unoffloaded.max.bytes", "16MiB"),
     ("store.offload.interval.ms", "100"),
     ("log.cleaner.backoff.ms", "200"),
-    // A topic exists only if a client's admin call has created it.
+    // A topic exists only if an admin call has created it.
     ("auto.create.topics.enable", "false"),
 ];
 
@@ -60,11 +63,36 @@ async fn prepare(dir: &Path) -> Option<(Node, Vec<Topic>)> {
     Some((node, topics))
 }
 
-async fn check(client: &Client, installed: &Path, bootstrap: &str, topics: &[Topic]) -> Result<(), String> {
-    let names: Vec<_> = topics.iter().map(|topic| topic.name.as_str()).collect();
+/// Lets the writers fill the topics of the exchange. Returns their contents, and the failures.
+async fn write_exchange(clients: &[Client], installed: &Path, bootstrap: &str) -> (Exchange, Vec<String>) {
+    fixture("create-1", bootstrap, &CODECS.map(exchange::topic)).await.expect("it ran before");
+    let runs = stream::iter(exchange::writers(clients)).map(async |client| {
+        (client, client.run(installed, bootstrap, &[&["--write"], &client.codecs[..]].concat()).await)
+    });
+    let results: Vec<_> = runs.buffer_unordered(CONCURRENT_CLIENTS).collect().await;
+    let exchange = Exchange::seal(bootstrap).await;
+    let failures = results.into_iter().filter_map(|(client, result)| {
+        let problem = result.and_then(|_| exchange.check_writer(client)).err()?;
+        Some(format!("{} as a writer: {problem}", client.name()))
+    });
+    let failures = failures.collect();
+    (exchange, failures)
+}
+
+async fn check(
+    client: &Client,
+    installed: &Path,
+    bootstrap: &str,
+    topics: &[Topic],
+    exchange: &Exchange,
+) -> Result<(), String> {
+    let exchanged: Vec<_> = client.readable_codecs().iter().map(|codec| exchange::topic(codec)).collect();
+    let names: Vec<_> =
+        topics.iter().map(|topic| &topic.name).chain(&exchanged).map(String::as_str).collect();
     let output = client.run(installed, bootstrap, &names).await?;
+    exchange.check_reader(client, &output)?;
     let own = records_of(&client.name(), &output);
-    let mut values: Vec<_> = own.iter().map(|record| record.split_once(' ')?.1.parse().ok()).collect();
+    let mut values: Vec<_> = own.iter().map(|record| record.value.parse().ok()).collect();
     values.sort_unstable();
     if !values.into_iter().eq((0..RECORDS).map(Some)) {
         return Err(format!("its group did not return each produced record once: {own:?}"));
@@ -82,13 +110,19 @@ async fn every_client_release_produces_consumes_administers_and_reads_to_the_end
     let prefix = std::env::var("AQUIFER_MATRIX").unwrap_or_default();
     let mut clients = Client::all();
     clients.retain(|client| client.name().starts_with(&prefix));
+    // The reference broker is Kafka 4.
+    clients.retain(|client| !(client.is_legacy() && Target::chosen().is_kafka()));
     assert!(!clients.is_empty(), "no client's name starts with {prefix}");
     let Some((mut node, topics)) = prepare(dir.path()).await else { return };
     let bootstrap = node.bootstrap();
+    let without_admin: Vec<_> =
+        clients.iter().filter(|client| !client.creates_topics()).map(Client::name).collect();
+    fixture("create-3", &bootstrap, &without_admin).await.expect("it ran before");
+    let (exchange, mut failures) = write_exchange(&clients, &installed, &bootstrap).await;
 
     let runs = stream::iter(&clients)
-        .map(async |client| (client.name(), check(client, &installed, &bootstrap, &topics).await));
-    let (mut passed, mut failures) = (Vec::new(), Vec::new());
+        .map(async |client| (client.name(), check(client, &installed, &bootstrap, &topics, &exchange).await));
+    let mut passed = Vec::new();
     for (name, result) in runs.buffer_unordered(CONCURRENT_CLIENTS).collect::<Vec<_>>().await {
         match result {
             Ok(()) => passed.push(name),

@@ -18,10 +18,26 @@ pub(crate) async fn fixture(action: &str, bootstrap: &str, names: &[String]) -> 
     Some(String::from_utf8(output.stdout).expect("UTF-8"))
 }
 
-/// The lines of a driver's output that belong to a topic, as `OFFSET VALUE`.
-pub(crate) fn records_of<'a>(topic: &str, output: &'a str) -> Vec<&'a str> {
-    let lines = output.lines().filter_map(|line| line.split_once(' '));
-    lines.filter(|(name, _)| *name == topic).map(|(_, record)| record).collect()
+/// A line of a driver's output.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Record<'a> {
+    pub(crate) offset: &'a str,
+    pub(crate) timestamp: Option<i64>,
+    pub(crate) key: &'a str,
+    pub(crate) value: &'a str,
+}
+
+/// The records in a driver's output that belong to a topic.
+pub(crate) fn records_of<'a>(topic: &str, output: &'a str) -> Vec<Record<'a>> {
+    let record = |line: &'a str| match line.splitn(5, ' ').collect::<Vec<_>>()[..] {
+        [name, offset, timestamp, key, value] if name == topic => {
+            // Clients represent a missing timestamp by various numbers below 1.
+            let timestamp = timestamp.parse().ok().filter(|timestamp| *timestamp > 0);
+            Some(Record { offset, timestamp, key, value })
+        }
+        _ => None,
+    };
+    output.lines().filter_map(record).collect()
 }
 
 #[derive(Debug)]
@@ -58,8 +74,9 @@ impl Topic {
     /// Compares a driver's output with the records that its client must return.
     pub(crate) fn check(&self, output: &str, visibility: Visibility) -> Result<(), String> {
         let (found, expected) = (records_of(&self.name, output), self.expected(visibility));
-        let pairs = (0..found.len().max(expected.len()))
-            .map(|index| (found.get(index).copied(), expected.get(index).map(String::as_str)));
+        let found: Vec<_> =
+            found.iter().map(|record| format!("{} {}", record.offset, record.value)).collect();
+        let pairs = (0..found.len().max(expected.len())).map(|index| (found.get(index), expected.get(index)));
         match pairs.into_iter().find(|(found, expected)| found != expected) {
             None => Ok(()),
             Some((found, expected)) => {

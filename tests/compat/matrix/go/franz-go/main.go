@@ -36,12 +36,29 @@ func (c client) Produce(topic string, values [][]byte) {
 	}
 }
 
+func (c client) Write(topic, codec string, records []driver.Record) {
+	codecs := map[string]kgo.CompressionCodec{
+		"none":   kgo.NoCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
+	}
+	producer := connect(kgo.ProducerBatchCompression(codecs[codec]))
+	defer producer.Close()
+	var batch []*kgo.Record
+	for _, record := range records {
+		batch = append(batch, &kgo.Record{Topic: topic, Key: record.Key, Value: record.Value})
+	}
+	driver.Check(producer.ProduceSync(c.ctx, batch...).FirstErr())
+}
+
 func (c client) poll(consumer *kgo.Client, visit driver.Visit) {
 	for {
 		fetches := consumer.PollFetches(c.ctx)
 		driver.Check(fetches.Err())
 		for _, record := range fetches.Records() {
-			if visit(record.Offset, record.Value) {
+			if visit(driver.Record{Offset: record.Offset, Timestamp: record.Timestamp, Key: record.Key, Value: record.Value}) {
 				return
 			}
 		}

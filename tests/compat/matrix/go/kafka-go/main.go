@@ -31,6 +31,22 @@ func (c client) Produce(topic string, values [][]byte) {
 	driver.Check(writer.Close())
 }
 
+func (c client) Write(topic, codec string, records []driver.Record) {
+	writer := kafka.Writer{
+		Addr:         kafka.TCP(driver.Bootstrap()),
+		Topic:        topic,
+		RequiredAcks: kafka.RequireAll,
+		BatchSize:    len(records),
+	}
+	driver.Check(writer.Compression.UnmarshalText([]byte(codec)))
+	var batch []kafka.Message
+	for _, record := range records {
+		batch = append(batch, kafka.Message{Key: record.Key, Value: record.Value})
+	}
+	driver.Check(writer.WriteMessages(c.ctx, batch...))
+	driver.Check(writer.Close())
+}
+
 // ReadMessage commits each record if the reader has a group.
 func (c client) read(group, topic string, visit driver.Visit) {
 	reader := kafka.NewReader(kafka.ReaderConfig{
@@ -40,7 +56,8 @@ func (c client) read(group, topic string, visit driver.Visit) {
 		MaxWait: time.Second,
 	})
 	for {
-		if message := driver.Must(reader.ReadMessage(c.ctx)); visit(message.Offset, message.Value) {
+		message := driver.Must(reader.ReadMessage(c.ctx))
+		if visit(driver.Record{Offset: message.Offset, Timestamp: message.Time, Key: message.Key, Value: message.Value}) {
 			break
 		}
 	}

@@ -3,12 +3,17 @@ package main
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/IBM/sarama"
 
 	"matrix/driver"
 )
+
+// The codecs in the order of their numbers.
+var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
 type client struct{ brokers []string }
 
@@ -37,6 +42,24 @@ func (c client) Produce(topic string, values [][]byte) {
 	driver.Check(producer.Close())
 }
 
+func (c client) Write(topic, codec string, records []driver.Record) {
+	config := newConfig()
+	config.Producer.Compression = sarama.CompressionCodec(slices.Index(codecs, codec))
+	config.Producer.Flush.Frequency = 50 * time.Millisecond
+	producer := driver.Must(sarama.NewSyncProducer(c.brokers, config))
+	var batch []*sarama.ProducerMessage
+	for _, record := range records {
+		key, value := sarama.ByteEncoder(record.Key), sarama.ByteEncoder(record.Value)
+		batch = append(batch, &sarama.ProducerMessage{Topic: topic, Key: key, Value: value, Timestamp: time.Now()})
+	}
+	driver.Check(producer.SendMessages(batch))
+	driver.Check(producer.Close())
+}
+
+func record(message *sarama.ConsumerMessage) driver.Record {
+	return driver.Record{Offset: message.Offset, Timestamp: message.Timestamp, Key: message.Key, Value: message.Value}
+}
+
 // member receives each partition in a goroutine of its own.
 type member struct {
 	mutex  sync.Mutex
@@ -51,7 +74,7 @@ func (m *member) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.
 	for message := range claim.Messages() {
 		m.mutex.Lock()
 		session.MarkMessage(message, "")
-		if m.visit(message.Offset, message.Value) {
+		if m.visit(record(message)) {
 			m.finish()
 		}
 		m.mutex.Unlock()
@@ -73,7 +96,7 @@ func (c client) Read(topic string, visit driver.Visit) {
 	consumer := driver.Must(sarama.NewConsumer(c.brokers, newConfig()))
 	partition := driver.Must(consumer.ConsumePartition(topic, 0, sarama.OffsetOldest))
 	for message := range partition.Messages() {
-		if visit(message.Offset, message.Value) {
+		if visit(record(message)) {
 			break
 		}
 	}
@@ -81,4 +104,11 @@ func (c client) Read(topic string, visit driver.Visit) {
 	driver.Check(consumer.Close())
 }
 
-func main() { driver.Run(client{[]string{driver.Bootstrap()}}) }
+func main() {
+	current := client{[]string{driver.Bootstrap()}}
+	if usesDefaultVersion() {
+		driver.Run(unversioned{current})
+	} else {
+		driver.Run(current)
+	}
+}
