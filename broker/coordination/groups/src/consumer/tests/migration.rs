@@ -95,7 +95,7 @@ fn an_incomplete_conversion_has_no_effect_or_its_whole_effect() {
         scene.restart();
         match describe(scene) {
             Some(group) => {
-                assert!(end >= upgraded && group.members.iter().any(|it| it.assignment.len() == 3))
+                assert!(end >= upgraded && group.members.iter().any(|it| it.assignment.len() == 3));
             }
             None => {
                 assert_eq!(scene.describe().expect("classic").members.len(), 1);
