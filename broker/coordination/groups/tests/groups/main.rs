@@ -361,8 +361,8 @@ async fn a_log_of_few_large_records_is_shortened_too() {
 async fn what_a_newer_release_keeps_here_survives_a_checkpoint() {
     let machine = Machine::new(10).await;
     let node = machine.start(GroupConfig::default()).await;
-    // Key version 3: a group of the newer protocol, as Kafka writes it; one was deleted again.
-    let (group, deleted): (&[u8], &[u8]) = (b"\x00\x03\x00\x03new", b"\x00\x03\x00\x04gone");
+    // No release knows record type 99. One of the two records was deleted again.
+    let (group, deleted): (&[u8], &[u8]) = (b"\x00\x63\x00\x03new", b"\x00\x63\x00\x04gone");
     node.append(GROUP, &[(group, Some(b"1")), (deleted, Some(b"1")), (group, Some(b"2")), (deleted, None)]);
     node.stop().await;
     let node = machine.start(GroupConfig::default()).await;
@@ -375,7 +375,7 @@ async fn what_a_newer_release_keeps_here_survives_a_checkpoint() {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     let kept = node.records(GROUP).await;
-    let kept: Vec<_> = kept.into_iter().filter(|(key, _)| key.starts_with(b"\x00\x03")).collect();
+    let kept: Vec<_> = kept.into_iter().filter(|(key, _)| key.starts_with(b"\x00\x63")).collect();
     assert_eq!(kept, [(Bytes::from(group), Some(Bytes::from_static(b"2")))]);
     node.stop().await;
 }
