@@ -69,6 +69,12 @@ pub(super) const FAMILIES: &[Family] = &[
             kafka("group.streams.topology.description.plugin.class", Kind::Class),
         ],
     },
+    // Earlier releases accepted every name with these prefixes.
+    Family {
+        names: &["group.consumer.", "group.share.", "group.streams.", "share.", "errors.deadletterqueue."],
+        reason: "Kafka 4.4 has no option with this name; check its spelling",
+        options: &[],
+    },
     Family {
         names: &["group.coordinator.", "offsets.load.buffer.size", "offsets.topic.segment.bytes"],
         reason: "the coordinators' batching, buffers and threads are not configurable",

@@ -292,3 +292,11 @@ fn group_options_reach_the_coordinator_and_the_server() {
     );
     assert!(error(&["group.coordinator.rebalance.protocols=consumer"]).contains("classic"));
 }
+
+#[test]
+fn an_unknown_group_option_is_reported_and_does_not_prevent_the_start() {
+    let mut raw = RawConfig::default();
+    LEAST.iter().chain(&["group.share.max.sise=7"]).for_each(|assignment| raw.set(assignment));
+    assert!(Settings::from_raw(&raw).is_ok());
+    assert!(crate::idle::reason("group.share.max.sise").is_some_and(|reason| reason.contains("spelling")));
+}
