@@ -131,6 +131,11 @@ async fn members_and_descriptions_see_only_permitted_topics() {
     let first = joined(&mut client, 1, &by_regex("t-.*")).await;
     assert_eq!(assigned(&client.call(1, &heartbeat(first.member_epoch)).await), [(id, vec![0])]);
     assert_eq!(describe(&mut client, 1).await.members.len(), 1);
+    // The Java client looks up the topics of such an assignment by id, with an empty name.
+    let by_id =
+        metadata_request::MetadataRequestTopic::default().with_topic_id(id).with_name(Some(topic("")));
+    let found = client.call(12, &MetadataRequest::default().with_topics(Some(vec![by_id]))).await;
+    assert_eq!(found.topics[0].name, Some(topic("t-open")));
 
     rights.set(&[(Describe, Group("g"))]);
     let hidden = describe(&mut client, 1).await;

@@ -90,11 +90,16 @@ fn partitions(call: &Call, request: &MetadataRequest) -> usize {
     if wants_all(call, request) {
         return image.partition_count();
     }
-    let found = request.topics.iter().flatten().filter_map(|asked| match &asked.name {
+    let found = request.topics.iter().flatten().filter_map(|asked| match requested_name(asked) {
         Some(name) => image.topic_by_name(name),
         None => image.topic(TopicId(asked.topic_id)),
     });
     found.map(|topic| usize::try_from(topic.partition_count).unwrap_or(0)).sum()
+}
+
+/// `None` for a topic that is requested by id. The Java client then sends an empty name rather than null.
+fn requested_name(asked: &MetadataRequestTopic) -> Option<&TopicName> {
+    asked.name.as_ref().filter(|_| asked.topic_id.is_nil())
 }
 
 /// Version 0 had no null: an empty list asks for everything.
@@ -146,7 +151,7 @@ async fn one(
         let name = Some(asked.name.unwrap_or_default());
         return refused(name, asked.topic_id, Code::InvalidRequest.code());
     }
-    let Some(name) = asked.name else {
+    let Some(name) = requested_name(&asked).cloned() else {
         return match call.topic_by_id(&image, TopicId(asked.topic_id), Operation::Describe) {
             Ok(topic) => describe(call, &image, topic, with_operations),
             Err(failure) => refused(None, asked.topic_id, failure.code),
