@@ -71,7 +71,7 @@ impl ConsumerGroup {
             client_host: member.metadata.client_host.clone(),
             topics: member.metadata.subscription.topics.iter().cloned().collect(),
             regex: member.metadata.subscription.regex.clone(),
-            assignment: member.assigned(),
+            assignment: member.current.held().copied().collect(),
             target: member.target.clone(),
             is_classic: member.metadata.classic.is_some(),
         });

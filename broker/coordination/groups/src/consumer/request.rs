@@ -107,7 +107,7 @@ pub struct ConsumerMemberDescription {
     pub topics: Vec<String>,
     /// The member's regular expression; empty for none.
     pub regex: String,
-    /// The partitions that the member may use.
+    /// The partitions that the member may be using, including those whose revocation it has not confirmed.
     pub assignment: BTreeSet<PartitionId>,
     /// The partitions that the member will have after reconciliation.
     pub target: BTreeSet<PartitionId>,
