@@ -53,9 +53,9 @@ fn deletion_leaves_no_record() {
 fn retention_counts_from_when_the_group_became_empty() {
     let scene = &mut scene_with(|options| {
         (options.session_timeout_ms, options.max_session_timeout_ms) = (i32::MAX, i32::MAX);
-        // Offsets expire only on a shard that has been loaded.
-        scene.restart();
     });
+    // Offsets expire only on a shard that has been loaded.
+    scene.restart();
     let a = Client::joined("a", scene);
     scene.commit(a.commit(2, 0)).expect("committed");
     scene.advance(8 * DAY_MS);
