@@ -7,6 +7,9 @@ use aquifer_record::EndMarker;
 use bytes::Bytes;
 use uuid::Uuid;
 
+use crate::share::{
+    ShareAction, ShareDescription, ShareGroupPartitions, ShareHeartbeat, ShareHeartbeatResponse, Work,
+};
 use crate::streams::{StreamsGroupDescription, StreamsHeartbeat, StreamsHeartbeatRequest};
 use crate::{
     CommitRequest, CommitResponse, ConsumerDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse,
@@ -42,6 +45,12 @@ pub(crate) enum Request {
     FetchOffsets(FetchOffsetsRequest),
     DeleteOffsets(DeleteOffsetsRequest),
     Delete(String),
+    ShareHeartbeat(Box<ShareHeartbeat>),
+    /// Answered with [`Response::ShareWork`].
+    Share {
+        group_id: String,
+        action: ShareAction,
+    },
     StreamsHeartbeat(Box<StreamsHeartbeatRequest>),
     /// Answered with [`Response::Done`].
     StreamsTopicsCreated {
@@ -71,6 +80,13 @@ pub(crate) enum Response {
     FetchOffsets(FetchOffsetsResponse),
     DeleteOffsets(DeleteOffsetsResponse),
     Delete(Result<(), GroupError>),
+    /// The share group cannot be deleted before its state in the share coordinator.
+    HasShareState,
+    ShareHeartbeat {
+        response: ShareHeartbeatResponse,
+        work: Option<Work>,
+    },
+    ShareWork(Option<Work>),
     StreamsHeartbeat(Box<StreamsHeartbeat>),
 }
 
@@ -84,6 +100,9 @@ pub(crate) enum Query {
     Offsets(FetchOffsetsRequest),
     /// Of groups with at most so many offsets in all.
     Progress(usize),
+    DescribeShare(String),
+    /// Of one share group, or of all share groups.
+    SharePartitions(Option<String>),
 }
 
 /// What is seen.
@@ -98,6 +117,8 @@ pub(crate) enum View {
     /// The query was rejected.
     Failed(DetailedError),
     Progress(Progress),
+    DescribeShare(ShareDescription),
+    SharePartitions(Vec<ShareGroupPartitions>),
 }
 
 /// What the owner is to do.

@@ -10,6 +10,7 @@ use aquifer_image::{
 use aquifer_peer::{Listener, Peers};
 use aquifer_record::EndMarker;
 use aquifer_runtime::TaskGroup;
+use aquifer_share_state::ShareStates;
 use aquifer_types::NodeId;
 use tokio::time::timeout;
 
@@ -20,13 +21,15 @@ use crate::{
     Progress, SyncRequest, SyncResponse,
     event::{Query, Request, Response, View},
     shard::GroupShard,
+    share::ShareAction,
 };
 
 /// The groups that this node coordinates. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Groups {
     pub(crate) config: Arc<GroupConfig>,
-    coordinator: Coordinator<GroupShard>,
+    pub(crate) coordinator: Coordinator<GroupShard>,
+    pub(crate) share_states: ShareStates,
     pub(crate) node: NodeId,
     /// Absent where there are no others.
     pub(crate) peers: Option<Peers>,
@@ -38,6 +41,7 @@ impl Groups {
     pub fn start(
         config: GroupConfig,
         parts: Parts,
+        share_states: ShareStates,
         port: Option<(&Peers, &Listener)>,
         tasks: &TaskGroup,
     ) -> Self {
@@ -46,7 +50,8 @@ impl Groups {
         let empty = move || GroupShard::new(Arc::clone(&settings));
         let compression = config.compression();
         let coordinator = Coordinator::start(OFFSETS_TOPIC, compression, parts, empty, tasks);
-        let groups = Self { config, coordinator, node, peers: port.map(|(peers, _)| peers.clone()) };
+        let groups =
+            Self { config, coordinator, share_states, node, peers: port.map(|(peers, _)| peers.clone()) };
         if let Some((_, listener)) = port {
             groups.serve_leaving(listener);
         }
@@ -157,10 +162,18 @@ impl Groups {
         }
     }
 
-    /// DeleteGroups, one group: the group and its offsets.
+    /// DeleteGroups, one group: the group with its offsets or its share state.
     pub async fn delete(&self, group_id: &str) -> Result<(), GroupError> {
-        match self.ask_soon(group_id, Request::Delete(group_id.to_owned())).await {
+        let delete = || self.ask_soon(group_id, Request::Delete(group_id.to_owned()));
+        let mut response = delete().await;
+        if response == Ok(Response::HasShareState) {
+            self.change_share_state(group_id, ShareAction::Delete(None)).await?;
+            response = delete().await;
+        }
+        match response {
             Ok(Response::Delete(response)) => response,
+            // The group was used again meanwhile.
+            Ok(Response::HasShareState) => Err(GroupError::CoordinatorNotAvailable),
             other => Err(unexpected(other)),
         }
     }

@@ -22,6 +22,7 @@ mod offsets;
 mod request;
 mod schema;
 mod shard;
+mod share;
 pub mod streams;
 mod timers;
 
@@ -40,4 +41,8 @@ pub use request::{
     JoinRequest, JoinResponse, Joined, JoinedMember, LeaveHeartbeat, LeaveRequest, LeaveResponse,
     LeavingMember, ListedGroup, MemberDescription, MemberLeft, OffsetToCommit, Progress, Protocol,
     SyncRequest, SyncResponse, Synced, TopicPartition,
+};
+pub use share::{
+    ShareDescription, ShareGroupProgress, ShareHeartbeat, ShareHeartbeatResponse, ShareMemberDescription,
+    ShareOffset, ShareProgress,
 };

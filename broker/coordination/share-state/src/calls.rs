@@ -27,7 +27,7 @@ const REQUESTS: Channel = Channel {
 };
 
 /// All channels of this crate, to be declared to [`Peers::new`].
-pub const CHANNELS: [Channel; 1] = [REQUESTS];
+pub const CHANNELS: [Channel; 2] = [REQUESTS, crate::progress::END_OFFSETS];
 
 /// So many small requests fit in one call, even with the longest group ids.
 const REQUESTS_PER_CALL: usize = 256;
@@ -139,11 +139,11 @@ async fn call(peers: &Peers, node: NodeId, queued: Vec<Queued>, limit: Duration)
     }
 }
 
-fn encode(message: &impl Serialize) -> Bytes {
+pub(crate) fn encode(message: &impl Serialize) -> Bytes {
     rmp_serde::to_vec_named(message).expect("messages of numbers and strings always encode").into()
 }
 
-fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, String> {
+pub(crate) fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, String> {
     rmp_serde::from_slice(bytes).map_err(|error| error.to_string())
 }
 

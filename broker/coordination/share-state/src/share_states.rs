@@ -11,11 +11,13 @@ use aquifer_peer::{Listener, Peers};
 use aquifer_record::Compression;
 use aquifer_runtime::{Backoff, Random, TaskGroup};
 use aquifer_types::{NodeId, TopicId};
+use futures::{StreamExt, stream};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::calls::{Local, Remote};
 use crate::operation::{Operation, Outcome, Request, Response};
+use crate::progress::{EndOffsets, PartitionProgress};
 use crate::shard::ShareStateShard;
 use crate::{
     SHARE_STATE_TOPIC, ShareKey, ShareState, ShareStateError, StateSummary, StateWrite, state_topic_configs,
@@ -25,6 +27,7 @@ const FIRST_RETRY: Duration = Duration::from_millis(5);
 const SLOWEST_RETRY: Duration = Duration::from_millis(100);
 /// How often a waiting call checks whether the coordinator has moved. A broker that has died sends no response.
 const MOVE_CHECK: Duration = Duration::from_millis(100);
+const SUMMARIES_AT_ONCE: usize = 512;
 
 type Result<T> = std::result::Result<T, ShareStateError>;
 
@@ -47,6 +50,7 @@ struct Inner {
     local: Local,
     /// A standalone node has none.
     remote: Option<Remote>,
+    end_offsets: EndOffsets,
     /// Lets only one of many concurrent first calls propose the topic.
     creating: Mutex<()>,
 }
@@ -61,6 +65,12 @@ impl ShareStates {
         tasks: &TaskGroup,
     ) -> Self {
         let (node, metadata, random) = (parts.node, parts.metadata.clone(), parts.random.clone());
+        let end_offsets = EndOffsets {
+            node,
+            metadata: metadata.clone(),
+            partitions: parts.partitions.clone(),
+            peers: port.map(|(peers, _)| peers.clone()),
+        };
         let limit = Duration::from_millis(config.write_timeout_ms);
         let compression =
             Compression::from_code(config.compression_codec).expect("the option has the same bounds");
@@ -69,9 +79,11 @@ impl ShareStates {
         let local = Local { coordinator, limit };
         let remote = port.map(|(peers, listener)| {
             local.serve(listener);
+            end_offsets.serve(listener);
             Remote::start(peers.clone(), limit, tasks)
         });
-        let inner = Inner { config, node, metadata, random, local, remote, creating: Mutex::new(()) };
+        let inner =
+            Inner { config, node, metadata, random, local, remote, end_offsets, creating: Mutex::new(()) };
         Self { inner: Arc::new(inner), forwards: true }
     }
 
@@ -123,6 +135,35 @@ impl ShareStates {
         }
     }
 
+    /// The start offset and the lag of each share partition, in the given order. A share partition that does not exist has neither.
+    pub async fn progress(&self, keys: &[ShareKey]) -> Vec<Result<PartitionProgress>> {
+        let deadline = Instant::now() + self.inner.local.limit;
+        let summaries = (0..keys.len()).map(|at| self.summary_until(&keys[at], deadline));
+        let summaries: Vec<_> = stream::iter(summaries).buffered(SUMMARIES_AT_ONCE).collect().await;
+        let mut started = Vec::new();
+        for (key, summary) in keys.iter().zip(&summaries) {
+            if matches!(summary, Ok(Some(summary)) if summary.start_offset >= 0) {
+                started.push((key.topic_id, key.partition));
+            }
+        }
+        // The end offsets are read after the summaries, so they are not older.
+        let ends = self.inner.end_offsets.query(started).await;
+        let progress = |key: &ShareKey, summary: StateSummary| PartitionProgress {
+            start_offset: Some(summary.start_offset).filter(|offset| *offset >= 0),
+            leader_epoch: summary.leader_epoch,
+            lag: ends.get(&(key.topic_id, key.partition)).and_then(|end| summary.lag(*end)),
+        };
+        let each = keys.iter().zip(summaries);
+        each.map(|(key, summary)| Ok(summary?.map(|it| progress(key, it)).unwrap_or_default())).collect()
+    }
+
+    async fn summary_until(&self, key: &ShareKey, deadline: Instant) -> Result<Option<StateSummary>> {
+        if !key.is_valid() || !key.exists_in(&self.inner.metadata.image()) {
+            return Ok(None);
+        }
+        timeout_at(deadline, self.summary(key)).await.unwrap_or(Err(ShareStateError::NotAvailable))
+    }
+
     /// Deletes the state, if there is one. The state of a deleted topic is deleted without a call.
     pub async fn delete(&self, key: &ShareKey) -> Result<()> {
         self.execute(key, Operation::Delete).await.map(drop)
@@ -140,6 +181,12 @@ impl ShareStates {
         }
         if !self.forwards {
             return inner.local.execute(request).await;
+        }
+        // A query must not create the topic.
+        if request.operation == Operation::Summary
+            && inner.metadata.image().topic_by_name(SHARE_STATE_TOPIC).is_none()
+        {
+            return Ok(Outcome::Summary(None));
         }
         let deadline = Instant::now() + inner.local.limit;
         let mut backoff = Backoff::new(FIRST_RETRY, SLOWEST_RETRY);

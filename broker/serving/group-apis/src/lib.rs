@@ -19,6 +19,7 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod partition_codes;
+mod share;
 mod streams;
 mod sync_group;
 mod txn_offset_commit;
@@ -46,6 +47,16 @@ pub const GROUP_APIS: &[Api<Groups>] = &[
     Api::with_state(47, 0..=0, &shapes::OFFSET_DELETE, offset_delete::handle),
     Api::with_state(68, 0..=1, &shapes::CONSUMER_GROUP_HEARTBEAT, consumer_group_heartbeat::handle),
     Api::with_state(69, 0..=1, &shapes::CONSUMER_GROUP_DESCRIBE, consumer_group_describe::handle),
+    Api::with_state(76, 1..=1, &shapes::SHARE_GROUP_HEARTBEAT, share::heartbeat::handle),
+    Api::with_state(77, 1..=1, &shapes::SHARE_GROUP_DESCRIBE, share::describe::handle),
+    Api::new(83, 0..=0, &shapes::INITIALIZE_SHARE_GROUP_STATE, share::state::initialize),
+    Api::new(84, 0..=0, &shapes::READ_SHARE_GROUP_STATE, share::state::read),
+    Api::new(85, 0..=1, &shapes::WRITE_SHARE_GROUP_STATE, share::state::write),
+    Api::new(86, 0..=0, &shapes::DELETE_SHARE_GROUP_STATE, share::state::delete),
+    Api::new(87, 0..=1, &shapes::READ_SHARE_GROUP_STATE_SUMMARY, share::state::summary),
+    Api::with_state(90, 0..=1, &shapes::DESCRIBE_SHARE_GROUP_OFFSETS, share::describe_offsets::handle),
+    Api::with_state(91, 0..=0, &shapes::ALTER_SHARE_GROUP_OFFSETS, share::alter_offsets::handle),
+    Api::with_state(92, 0..=0, &shapes::DELETE_SHARE_GROUP_OFFSETS, share::delete_offsets::handle),
     Api::with_state(88, 0..=1, &shapes::STREAMS_GROUP_HEARTBEAT, streams::heartbeat::handle),
     Api::with_state(89, 0..=1, &shapes::STREAMS_GROUP_DESCRIBE, streams::describe::handle),
     Api::with_state(

@@ -340,7 +340,8 @@ impl<H: Host> Start<'_, H> {
             port,
             &tasks.serving,
         );
-        let groups = Groups::start(config.groups.clone(), parts.clone(), port, &tasks.serving);
+        let groups =
+            Groups::start(config.groups.clone(), parts.clone(), share_states.clone(), port, &tasks.serving);
         let transactions =
             Transactions::start(config.transactions.clone(), parts, groups.clone(), port, &tasks.serving);
         logging_waits("its partitions to open", String::new, until_open(&partitions)).await;

@@ -10,6 +10,7 @@ use crate::{
     epochs::{EpochKind, RecordType, Step, StoredRecords},
     group::{GroupState, group_key},
     offsets::Offsets,
+    share::{self, ShareGroup},
     streams::{self, StreamsGroup},
 };
 
@@ -19,6 +20,7 @@ pub(crate) enum Membership {
     /// Also a group that only stores offsets.
     Classic(Box<GroupState>),
     Consumer(Box<ConsumerGroup>),
+    Share(Box<ShareGroup>),
     Streams(Box<StreamsGroup>),
 }
 
@@ -34,6 +36,11 @@ pub(super) const KINDS: &[KindRecords] = &[
         types: consumer::RECORD_TYPES,
         load: |stored, step| Membership::Consumer(Box::new(ConsumerGroup::load(stored, step))),
     },
+    // Share groups (KIP-932).
+    KindRecords {
+        types: share::RECORD_TYPES,
+        load: |stored, step| Membership::Share(Box::new(ShareGroup::load(stored, step))),
+    },
     // Streams groups (KIP-1071).
     KindRecords {
         types: streams::RECORD_TYPES,
@@ -47,6 +54,7 @@ impl Membership {
         match self {
             Self::Classic(_) => None,
             Self::Consumer(group) => Some(&**group),
+            Self::Share(group) => Some(&**group),
             Self::Streams(group) => Some(&**group),
         }
     }
@@ -55,6 +63,7 @@ impl Membership {
         match self {
             Self::Classic(_) => None,
             Self::Consumer(group) => Some(&mut **group),
+            Self::Share(group) => Some(&mut **group),
             Self::Streams(group) => Some(&mut **group),
         }
     }

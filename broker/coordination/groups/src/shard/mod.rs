@@ -7,6 +7,7 @@ mod consumer;
 mod expiry;
 mod membership;
 mod progress;
+mod share;
 mod steps;
 mod streams;
 
@@ -28,6 +29,7 @@ use crate::{
     group::{GroupState, StepContext},
     offsets::offset_record,
     schema::{GroupMetadataValue, Key, OffsetCommitValue},
+    share::ShareGroup,
 };
 
 /// All groups of one partition.
@@ -167,6 +169,10 @@ impl Shard for GroupShard {
                 Some(self.streams_topics_created(&group_id, failure))
             }
             Request::Delete(group_id) => self.delete(&group_id, reply, &mut effects),
+            Request::ShareHeartbeat(request) => return self.share_heartbeat(*request, reply, uuid, now),
+            Request::Share { group_id, action } => {
+                return self.share_action(&group_id, action, reply, uuid, now);
+            }
         };
         if let Some(response) = response {
             effects.push(Effect::Reply { to: reply, response });
@@ -188,6 +194,8 @@ impl Shard for GroupShard {
                 Err(error) => View::Failed(error.into()),
             },
             Query::Progress(most) => View::Progress(self.progress(most)),
+            Query::DescribeShare(group_id) => self.describe_share_group(&group_id),
+            Query::SharePartitions(group_id) => self.share_partitions(group_id.as_deref()),
         }
     }
 
@@ -322,6 +330,9 @@ impl GroupShard {
         if !group.is_empty() {
             return Some(Response::Delete(Err(GroupError::NonEmptyGroup)));
         }
+        if group.share().is_some_and(ShareGroup::has_state) {
+            return Some(Response::HasShareState);
+        }
         let partitions = group.offsets.partitions().into_iter();
         let mut records: Vec<_> =
             partitions.map(|partition| offset_record(group_id, &partition, None)).collect();
@@ -379,6 +390,6 @@ pub(crate) mod scene;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
-mod topics;
+pub(crate) mod topics;
 #[cfg(test)]
 mod transactions;

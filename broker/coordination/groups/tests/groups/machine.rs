@@ -18,6 +18,7 @@ use aquifer_partition::{
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord, Records};
 use aquifer_runtime::{Clock, Random, TaskGroup};
+use aquifer_share_state::{SHARE_STATE_TOPIC, ShareStates};
 use aquifer_stream::{Streams, StreamsConfig, StreamsParts};
 use aquifer_types::{DiskId, NodeId, TopicId};
 use aquifer_wal::{Identity, WalConfig};
@@ -42,6 +43,7 @@ pub(crate) struct Machine {
 
 pub(crate) struct Node {
     pub(crate) groups: Groups,
+    pub(crate) share_states: ShareStates,
     partitions: Partitions,
     metadata: MetadataClient,
     streams: Streams,
@@ -150,8 +152,19 @@ impl Machine {
             clock: self.clock.clone(),
             random: self.random.clone(),
         };
-        let groups = Groups::start(config, parts, None, &tasks);
-        Node { groups, partitions, metadata, streams, quorum, tasks, random: self.random.clone() }
+        let share_states =
+            ShareStates::start(config.options.share_state.clone(), parts.clone(), None, &tasks);
+        let groups = Groups::start(config, parts, share_states.clone(), None, &tasks);
+        Node {
+            groups,
+            share_states,
+            partitions,
+            metadata,
+            streams,
+            quorum,
+            tasks,
+            random: self.random.clone(),
+        }
     }
 
     /// Power is cut.
@@ -196,6 +209,11 @@ impl Node {
     pub(crate) fn partition_of(&self, group_id: &str) -> Arc<Partition> {
         let index = partition_for(group_id, OFFSETS_PARTITIONS as u32);
         self.partitions.get_by_name(OFFSETS_TOPIC, index).expect("open")
+    }
+
+    /// The log start offset of the first partition of `__share_group_state`.
+    pub(crate) fn share_log_start(&self) -> i64 {
+        self.partitions.get_by_name(SHARE_STATE_TOPIC, 0).expect("open").log_start_offset()
     }
 
     /// Gives a group's partition to a broker that is not there, and waits until it has gone.

@@ -2,6 +2,7 @@
 //! memory, on paused time.
 
 mod machine;
+mod share;
 mod transactions;
 
 use std::{collections::BTreeSet, time::Duration};

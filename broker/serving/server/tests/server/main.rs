@@ -32,6 +32,8 @@ mod records;
 mod rights;
 mod sequences;
 mod sessions;
+mod share_coordinators;
+mod share_groups;
 mod streams_groups;
 mod transactions;
 mod versions;

@@ -17,6 +17,7 @@ use aquifer_image::features::newest_levels;
 use aquifer_image::{Endpoint, Outcome, RegisterBroker, SecurityProtocol};
 use aquifer_objects::{Store, StoreOptions};
 use aquifer_partition::{Partitions, PartitionsConfig};
+use aquifer_peer::{Listener, Peers, SimulatedNetwork};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Pool, Random, TaskGroup};
 use aquifer_server::{ApiTable, Forwarder, Server, ServerConfig, Services};
@@ -36,6 +37,8 @@ pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 /// A node with its clients' way in.
 pub(crate) struct Node {
     pub(crate) server: Server,
+    pub(crate) groups: Groups,
+    pub(crate) share_states: ShareStates,
     pub(crate) metadata: MetadataClient,
     pub(crate) partitions: Partitions,
     pub(crate) tasks: TaskGroup,
@@ -55,6 +58,8 @@ pub(crate) struct Setup {
     /// The metadata of the cluster that it joins.
     pub(crate) cluster: Option<MetadataClient>,
     pub(crate) forwarder: Option<Arc<dyn Forwarder>>,
+    /// Connects the share coordinators of the nodes 1 to 3.
+    pub(crate) network: Option<SimulatedNetwork>,
 }
 
 impl Default for Setup {
@@ -68,6 +73,7 @@ impl Default for Setup {
             audit: AuditOptions::default(),
             cluster: None,
             forwarder: None,
+            network: None,
         }
     }
 }
@@ -92,7 +98,7 @@ impl Node {
     }
 
     pub(crate) async fn start_as(
-        Setup { features, store, config, streams, authorizer, audit, cluster, forwarder }: Setup,
+        Setup { features, store, config, streams, authorizer, audit, cluster, forwarder, network }: Setup,
     ) -> Self {
         let store = match store {
             Some(store) => store,
@@ -135,8 +141,11 @@ impl Node {
             clock: clock.clone(),
             random: random.clone(),
         };
-        let share_states = ShareStates::start(config.groups.share_state.clone(), parts.clone(), None, &tasks);
-        let groups = Groups::start(GroupConfig::default(), parts.clone(), None, &tasks);
+        let port = network.map(|network| internal_port(&network, node, &tasks));
+        let port = port.as_ref().map(|(peers, listener)| (peers, listener));
+        let share_states = ShareStates::start(config.groups.share_state.clone(), parts.clone(), port, &tasks);
+        let group_config = GroupConfig { options: Arc::clone(&config.groups), ..GroupConfig::default() };
+        let groups = Groups::start(group_config, parts.clone(), share_states.clone(), None, &tasks);
         let transactions =
             Transactions::start(TransactionConfig::default(), parts, groups.clone(), None, &tasks);
         let (metadata_client, readers) = (metadata.clone(), Pool::none());
@@ -146,7 +155,7 @@ impl Node {
             random,
             metadata: metadata_client,
             partitions: partitions.clone(),
-            share_states,
+            share_states: share_states.clone(),
             transactions,
             loggers: Arc::new(StoredLevels::default()),
             decommissioner: Arc::new(Drainer(metadata.clone())),
@@ -156,9 +165,9 @@ impl Node {
             forwarder,
             audit,
         };
-        let apis = ApiTable::core().with(GROUP_APIS, groups);
+        let apis = ApiTable::core().with(GROUP_APIS, groups.clone());
         let server = Server::start(config, apis, Vec::new(), services, &tasks);
-        Self { server, metadata, partitions, tasks, disk }
+        Self { server, groups, share_states, metadata, partitions, tasks, disk }
     }
 
     /// A client with a connection of its own.
@@ -192,6 +201,15 @@ async fn metadata(features: Vec<(String, i16)>, random: &Random, tasks: &TaskGro
     let network = Router::new(random.clone()).endpoint(NODE);
     let quorum = Quorum::start(config, network, random, tasks).await.expect("starts");
     MetadataClient::start(quorum, ClientConfig::default(), random, tasks).await.expect("follows")
+}
+
+fn internal_port(network: &SimulatedNetwork, node: NodeId, tasks: &TaskGroup) -> (Peers, Listener) {
+    let address = |node: NodeId| format!("node-{node}:9093");
+    let peers =
+        Peers::new(node, 1, &aquifer_share_state::CHANNELS, network.transport(node, &address(node)), tasks);
+    (1..=3).map(NodeId).for_each(|other| peers.set_address(other, &address(other)));
+    let listener = Listener::start(&peers);
+    (peers, listener)
 }
 
 fn registration(node: NodeId, random: &Random) -> RegisterBroker {
