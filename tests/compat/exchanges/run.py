@@ -20,11 +20,10 @@ sys.path.append(str(Path(__file__).resolve().parents[3] / "broker/protocol/messa
 import brokers  # noqa: E402
 import transcripts  # noqa: E402
 from exchange import Exchange  # noqa: E402
-from transcripts import Transcript  # noqa: E402
+from transcripts import FAILURE, Transcript  # noqa: E402
 
 SUBJECTS = sorted(file.stem for file in (transcripts.HERE / "subjects").glob("*.py"))
 PREFIX = "scenario_"
-FAILURE = "the scenario failed"
 # Scenarios mostly wait for timeouts and long polls.
 CONCURRENCY = 6
 

@@ -6,6 +6,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ARROW = " -> "
+# The label of the last step of a scenario that raised an exception.
+FAILURE = "the scenario failed"
 
 # The normalized response for each step. A step is named "scenario: label".
 Transcript = dict[str, str]
@@ -50,7 +52,10 @@ def read_deliberate(subject: str) -> Transcript:
 def compare(expected: Transcript, deliberate: Transcript, actual: Transcript) -> list[str]:
     """A report for each step that differs without a listed reason, and for each stale entry of the list."""
     reports = []
+    failed = tuple(step.removesuffix(FAILURE) for step in actual if step.endswith(FAILURE))
     for step in expected | actual | deliberate:
+        if step not in actual and step.startswith(failed):
+            continue
         kafka, aquifer = expected.get(step, "absent"), actual.get(step, "absent")
         responses = f"{step}\n    Kafka   {kafka}\n    Aquifer {aquifer}"
         if step not in deliberate:
