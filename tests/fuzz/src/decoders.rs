@@ -99,6 +99,8 @@ pub fn decoder(key: i16) -> Decoder {
         75 => decoded::<DescribeTopicPartitionsRequest>,
         76 => decoded::<ShareGroupHeartbeatRequest>,
         77 => decoded::<ShareGroupDescribeRequest>,
+        78 => decoded::<aquifer_messages::apis::ShareFetchRequest>,
+        79 => decoded::<aquifer_messages::apis::ShareAcknowledgeRequest>,
         80 => decoded::<aquifer_messages::apis::AddRaftVoterRequest>,
         81 => decoded::<RemoveRaftVoterRequest>,
         83 => decoded::<InitializeShareGroupStateRequest>,

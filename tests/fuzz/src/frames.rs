@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use aquifer_group_apis::GROUP_APIS;
 use aquifer_guard::{DECODED_ELEMENT_BYTES, Passed, check, convert, parse_header, parse_prefix, produce};
 use aquifer_server::{ApiSpec, CORE_APIS};
+use aquifer_share_apis::SHARE_APIS;
 use bytes::{BufMut, Bytes, BytesMut};
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -24,7 +25,7 @@ const RAW_BYTES: usize = 300;
 /// Every API that a node serves, ordered by key.
 pub static APIS: LazyLock<Vec<&'static ApiSpec>> = LazyLock::new(|| {
     let (core, groups) = (CORE_APIS.iter().map(|api| &api.spec), GROUP_APIS.iter().map(|api| &api.spec));
-    let mut apis: Vec<_> = core.chain(groups).collect();
+    let mut apis: Vec<_> = core.chain(groups).chain(SHARE_APIS.iter().map(|api| &api.spec)).collect();
     apis.sort_by_key(|api| api.key);
     apis
 });

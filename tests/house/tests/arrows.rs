@@ -127,6 +127,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "server",
         ],
     ),
+    (
+        "shares",
+        &[
+            "controller",
+            "coordinator",
+            "group-configs",
+            "image",
+            "partition",
+            "peer",
+            "record",
+            "runtime",
+            "share-state",
+            "types",
+        ],
+    ),
+    ("share-apis", &["access", "guard", "image", "messages", "partition", "server", "shares", "types"]),
     ("kafka-client", &["sasl", "guard", "options", "properties", "record", "runtime", "tls", "types"]),
     ("console", &["controller", "kafka-client", "options", "runtime", "types"]),
     ("cli", &["sasl", "kafka-client", "options", "record", "runtime", "tls", "types"]),
@@ -153,6 +169,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transactions",
             "types",
             "wal",
+            "shares",
         ],
     ),
     (
@@ -216,6 +233,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transactions",
             "types",
             "wal",
+            "share-apis",
+            "shares",
         ],
     ),
     (
@@ -263,7 +282,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("model", &[]),
-    ("fuzz", &["messages", "guard", "record", "server", "group-apis"]),
+    ("fuzz", &["guard", "record", "server", "group-apis", "messages", "share-apis"]),
     (
         "sim",
         &[
@@ -288,6 +307,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "lifecycle",
             "groups",
+            "shares",
         ],
     ),
 ];

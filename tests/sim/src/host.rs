@@ -10,6 +10,7 @@ use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSett
 use aquifer_objects::Store;
 use aquifer_partition::PartitionsConfig;
 use aquifer_runtime::Random;
+use aquifer_shares::SharesConfig;
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::{Durability, StreamsConfig};
 use aquifer_transactions::TransactionConfig;
@@ -117,6 +118,7 @@ impl SimulatedHost<'_> {
                 min_session_timeout_ms: 500,
                 ..GroupConfig::default()
             },
+            shares: SharesConfig::default(),
             transactions: TransactionConfig {
                 abort_interval_ms: 500,
                 first_epoch: machine.first_epoch,

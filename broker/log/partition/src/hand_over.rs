@@ -164,6 +164,9 @@ impl Inner {
                 }
             }
             open.truncate(ROUND);
+            if let Some(listener) = self.handover_listener.get().and_then(Weak::upgrade) {
+                listener.prepare(&open.iter().map(|(key, ..)| *key).collect::<Vec<_>>()).await;
+            }
             self.barrier.pass().await;
             self.holding.store(true, Ordering::Relaxed);
             for (key, asked_at, partition) in open {

@@ -36,6 +36,7 @@ mod follow;
 mod gaps;
 mod hand_over;
 mod handover_barrier;
+mod handover_listener;
 mod lead;
 mod offsets;
 mod partition;
@@ -63,6 +64,7 @@ pub use error::{
     AppendError, DeleteError, EndError, EpochError, LookupError, OpenError, ReadError, Unsettled,
 };
 pub use handover_barrier::{HandoverBarrier, HandoverGuard};
+pub use handover_listener::HandoverListener;
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use partition::{Acks, AppendRequest, Appended, Partition, PartitionId, describe};
 pub use partitions::{Partitions, PartitionsConfig, ProducerConfig};

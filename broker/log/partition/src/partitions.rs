@@ -1,8 +1,8 @@
 //! All partitions that this node leads, following the metadata image.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
@@ -22,6 +22,7 @@ use crate::error::{LookupError, OpenError};
 use crate::expiry::ExpirySchedule;
 use crate::first_batch::DeletedTopics;
 use crate::handover_barrier::HandoverBarrier;
+use crate::handover_listener::HandoverListener;
 use crate::lead::LeadershipCheck;
 use crate::partition::{Partition, PartitionId};
 use crate::recent_rejections::RecentRejections;
@@ -86,7 +87,7 @@ type Key = (TopicId, i32);
 
 /// The partitions of this node. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Partitions(Arc<Inner>);
+pub struct Partitions(pub(crate) Arc<Inner>);
 
 #[derive(Debug)]
 pub(crate) struct Inner {
@@ -105,6 +106,7 @@ pub(crate) struct Inner {
     /// Whether a hand-over holds appends.
     pub(crate) holding: AtomicBool,
     pub(crate) barrier: HandoverBarrier,
+    pub(crate) handover_listener: OnceLock<Weak<dyn HandoverListener>>,
     refusals: Mutex<RecentRejections>,
     deleted_topics: Mutex<DeletedTopics>,
     pub(crate) expiry: Mutex<ExpirySchedule>,
@@ -167,6 +169,7 @@ impl Partitions {
             expiry: Mutex::default(),
             holding: AtomicBool::new(false),
             barrier: HandoverBarrier::default(),
+            handover_listener: OnceLock::new(),
             refusals: Mutex::default(),
             compaction: Compaction::default(),
             shared,

@@ -10,6 +10,7 @@ use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_objects::Store;
 use aquifer_runtime::{Clock, Random};
 use aquifer_settings::{Settings, StorageSettings};
+use aquifer_shares::SharesConfig;
 use aquifer_types::DiskId;
 use aquifer_wal::{MirrorStoreConfig, OpenError};
 use tokio::sync::watch;
@@ -50,6 +51,13 @@ impl Machine<'_> {
             streams: storage.streams.clone(),
             partitions: settings.partitions.clone(),
             groups: settings.groups.clone(),
+            shares: SharesConfig {
+                options: settings.groups.options.clone(),
+                topic_defaults: settings.partitions.options.clone(),
+                default_partitions: settings.server.default_partitions,
+                default_replication_factor: settings.server.default_replication_factor,
+                ..SharesConfig::default()
+            },
             transactions: settings.transactions.clone(),
         }
     }

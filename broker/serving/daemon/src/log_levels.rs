@@ -31,6 +31,7 @@ const CRATES: &[&str] = &[
     "aquifer_runtime",
     "aquifer_server",
     "aquifer_share_state",
+    "aquifer_shares",
     "aquifer_spool",
     "aquifer_stream",
     "aquifer_tls",

@@ -11,6 +11,7 @@ use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits
 use aquifer_runtime::{Clock, Pool, Random};
 use aquifer_server::{ApiTable, Server, Services};
 use aquifer_settings::{ClusterSettings, Settings};
+use aquifer_share_apis::{SHARE_APIS, ShareSessions};
 use tokio::sync::watch;
 use tracing::info;
 
@@ -118,8 +119,8 @@ impl Node {
             let (clock, random, port, tasks) = (clock.clone(), random.clone(), port.clone(), tasks.clone());
             let deps = BrokerDeps { config, clock, random, incarnation, port, source, tasks };
             let server = ServerDeps { audit, readers: readers.clone(), log_levels, operations, check };
-            let (started, server) = Box::pin(start_broker(&deps, &machine, clients, server)).await?;
-            measured = Some(measured_layers(&started, server));
+            let (started, layers) = Box::pin(start_broker(&deps, &machine, clients, server)).await?;
+            measured = Some(layers);
             broker = Some(started);
         }
         let scraped = broker.as_ref().filter(|_| http.is_some());
@@ -172,7 +173,7 @@ async fn start_broker(
     machine: &Machine<'_>,
     clients: Bound,
     server: ServerDeps,
-) -> Result<(Broker, Server)> {
+) -> Result<(Broker, BrokerLayers)> {
     let (settings, serving) = (machine.settings, &deps.tasks.serving);
     let open = open_broker(deps, machine).await?;
     let listeners = clients.listen(serving)?;
@@ -192,12 +193,15 @@ async fn start_broker(
         health: Some(Arc::new(server.check)),
         forwarder: deps.port.as_ref().map(|port| forwarding::forwarder(port, broker.forwarding.clone())),
     };
-    let apis = ApiTable::core().with(GROUP_APIS, broker.groups.clone());
+    let share_sessions = ShareSessions::new(broker.shares.clone());
+    let apis =
+        ApiTable::core().with(GROUP_APIS, broker.groups.clone()).with(SHARE_APIS, share_sessions.clone());
     let server = Server::start(settings.server.clone(), apis, listeners, services, serving);
     if let Some(port) = &deps.port {
         forwarding::serve(port, server.clone());
     }
-    Ok((broker, server))
+    let measured = measured_layers(&broker, server, share_sessions);
+    Ok((broker, measured))
 }
 
 /// Authorizes by the cluster's ACLs if an authorizer is configured, and allows everything otherwise.
@@ -208,10 +212,11 @@ fn authorizer(settings: &Settings, metadata: &MetadataClient) -> Arc<dyn Authori
 }
 
 /// The layers that the metrics page reads.
-fn measured_layers(broker: &Broker, server: Server) -> BrokerLayers {
+fn measured_layers(broker: &Broker, server: Server, share_sessions: ShareSessions) -> BrokerLayers {
     BrokerLayers {
         metadata: broker.metadata.clone(),
         server,
+        share_sessions,
         streams: broker.streams.clone(),
         partitions: broker.partitions.clone(),
         transactions: broker.transactions.clone(),

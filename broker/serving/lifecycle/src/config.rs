@@ -5,6 +5,7 @@ use std::time::Duration;
 use aquifer_groups::GroupConfig;
 use aquifer_image::Endpoint;
 use aquifer_partition::PartitionsConfig;
+use aquifer_shares::SharesConfig;
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::StreamsConfig;
 use aquifer_transactions::TransactionConfig;
@@ -40,6 +41,8 @@ pub struct BrokerConfig {
     pub partitions: PartitionsConfig,
     /// The group coordinator.
     pub groups: GroupConfig,
+    /// The records that share groups have in flight.
+    pub shares: SharesConfig,
     /// The transaction coordinator.
     pub transactions: TransactionConfig,
 }

@@ -30,6 +30,7 @@ pub fn channels() -> impl Iterator<Item = Channel> {
         .chain([crate::tails::MOVED_TAIL])
         .chain(aquifer_groups::CHANNELS)
         .chain(aquifer_share_state::CHANNELS)
+        .chain(aquifer_shares::CHANNELS)
         .chain(aquifer_transactions::CHANNELS)
 }
 

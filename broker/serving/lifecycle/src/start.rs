@@ -27,6 +27,7 @@ use aquifer_partition::Partitions;
 use aquifer_rebalancing::ForwardingActivity;
 use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
 use aquifer_share_state::ShareStates;
+use aquifer_shares::Shares;
 use aquifer_spool::{Spool, SpoolFiles, SpoolParts};
 use aquifer_stream::{LostSpool, Mirroring, Recoverer, Streams, StreamsParts};
 use aquifer_transactions::Transactions;
@@ -87,6 +88,8 @@ pub struct Broker {
     pub groups: Groups,
     /// The share coordinator.
     pub share_states: ShareStates,
+    /// The records that share groups have in flight.
+    pub shares: Shares,
     /// The transaction coordinator.
     pub transactions: Transactions,
     /// Measures the broker's load and health for the active controller.
@@ -342,6 +345,8 @@ impl<H: Host> Start<'_, H> {
         );
         let groups =
             Groups::start(config.groups.clone(), parts.clone(), share_states.clone(), port, &tasks.serving);
+        let shares =
+            Shares::start(config.shares.clone(), parts.clone(), share_states.clone(), port, &tasks.serving);
         let transactions =
             Transactions::start(config.transactions.clone(), parts, groups.clone(), port, &tasks.serving);
         logging_waits("its partitions to open", String::new, until_open(&partitions)).await;
@@ -362,6 +367,7 @@ impl<H: Host> Start<'_, H> {
             partitions,
             groups,
             share_states,
+            shares,
             transactions,
             load_meter,
             forwarding: ForwardingActivity::default(),

@@ -141,6 +141,17 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Some(Frame { bytes, alone: true, claim }))
     }
 
+    /// Resolves when the peer has closed the connection. It reads ahead only a little, so a close behind further requests is
+    /// noticed later. Cancel-safe.
+    pub(crate) async fn closed(&mut self) {
+        while self.buffer.len() < BEGUN_BYTES {
+            if !matches!(self.read_more(0).await, Ok(1..)) {
+                return;
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
     async fn size(&mut self) -> Result<Option<usize>, FrameError> {
         if self.buffer.is_empty() {
             let quiet = QUIET.min(self.idle);

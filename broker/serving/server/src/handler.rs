@@ -34,6 +34,8 @@
 //! | audit a change | [`Call::audit`] |
 //! | read metadata, reach partitions | [`Call::image`], [`Call::services`] |
 //! | handle a list of groups or ids | [`distinct`], [`join_bounded`] |
+//! | send records | [`Call::begin_fetch`], [`Call::claim_for_cached_records`], [`Call::charge_fetched`], [`ResponseWriter`] |
+//! | keep state until the client disconnects | [`Call::connection_state`], [`Call::disconnected`] |
 //! | write as part of a transaction | [`Call::transactions`], [`Call::verify_partitions`] |
 
 pub use crate::creation::RequestedTopic;
@@ -42,4 +44,6 @@ pub use crate::errors::{ApiError, NONE};
 pub use crate::handlers::duplicates::distinct;
 pub use crate::handlers::join_bounded;
 pub use crate::handlers::verification::VerifyOptions;
+pub use crate::record_replies::{MemoryClaim, ResponseWriter};
+pub use crate::reply::Reply;
 pub use crate::view::{owned, text, topic_name};

@@ -40,6 +40,7 @@ mod moves;
 mod pace;
 mod peer;
 mod quotas;
+mod record_replies;
 mod reply;
 mod server;
 mod session_cache;

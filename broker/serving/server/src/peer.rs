@@ -1,10 +1,12 @@
 //! The client of a connection, as request handlers see it.
 
+use std::any::Any;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use aquifer_runtime::CancellationToken;
 use aquifer_sasl::{Identity, Principal, Proof};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -43,6 +45,8 @@ pub(crate) struct Activity {
     negotiated_versions: AtomicBool,
     fetch_hold: Mutex<FetchHold>,
     forward_queue: ForwardQueue,
+    handler_state: OnceLock<Arc<dyn Any + Send + Sync>>,
+    hung_up: CancellationToken,
 }
 
 impl Peer {
@@ -129,6 +133,16 @@ impl Peer {
     /// See [`FetchHold::update`].
     pub(crate) fn hold_fetch(&self, has_early: bool) -> Option<Instant> {
         self.activity.fetch_hold.lock().update(has_early)
+    }
+
+    /// See [`Call::connection_state`](crate::handler::Call::connection_state).
+    pub(crate) fn handler_state(&self) -> &OnceLock<Arc<dyn Any + Send + Sync>> {
+        &self.activity.handler_state
+    }
+
+    /// Cancelled when the client closes a connection that has a handler state while a request is in progress.
+    pub(crate) fn hung_up(&self) -> &CancellationToken {
+        &self.activity.hung_up
     }
 
     /// The connection's batches for partitions that are moving or have moved.

@@ -75,7 +75,7 @@ pub const TOPIC_CONFIGS: &[Definition] = &[
         .doc("How long a compacted topic retains tombstones, so that a slow consumer still sees the deletion."),
         &[same("log.cleaner.delete.retention.ms")]),
     topic(kafka("errors.deadletterqueue.group.enable", Kind::Bool).default("false")
-        .doc("Whether share groups may use this topic as a dead letter queue.").idle("share groups have no dead letter queue"),
+        .doc("Whether share groups may write their dead letters to this topic."),
         &[]),
     topic(kafka("file.delete.delay.ms", long(0)).default("60000")
         .doc("The time to wait before deleting a file from the file system.").idle("'store.delete.delay.ms' sets this delay for objects"),

@@ -15,6 +15,8 @@ pub(crate) struct ReadAhead {
 
 #[derive(Debug, Clone, Copy)]
 struct Cursor {
+    /// Where the last read began.
+    offset: u64,
     /// Where the reader goes on if it is sequential.
     next: u64,
     window: u64,
@@ -23,23 +25,28 @@ struct Cursor {
 impl ReadAhead {
     /// How many bytes to fetch for a read at `offset`, and whether it continues an earlier read.
     pub(crate) fn window(&self, offset: u64) -> (u64, bool) {
-        match self.cursors.iter().find(|cursor| cursor.next == offset) {
-            Some(cursor) => (cursor.window, true),
+        match self.continued_by(offset) {
+            Some(at) => (self.cursors[at].window, true),
             None => (NARROWEST_WINDOW, false),
         }
     }
 
     /// Notes that a read at `offset` gave everything before `next`.
     pub(crate) fn note(&mut self, offset: u64, next: u64) {
-        let known = self.cursors.iter().position(|cursor| cursor.next == offset);
-        let window = match known {
+        let window = match self.continued_by(offset) {
             Some(at) => (self.cursors.remove(at).window * 2).min(WIDEST_WINDOW),
             None => NARROWEST_WINDOW,
         };
         if self.cursors.len() == CURSORS {
             self.cursors.remove(0);
         }
-        self.cursors.push(Cursor { next, window });
+        self.cursors.push(Cursor { offset, next, window });
+    }
+
+    /// The cursor that a read at `offset` continues. A share group often uses only the first part of a read, and continues inside it.
+    fn continued_by(&self, offset: u64) -> Option<usize> {
+        let inside = || self.cursors.iter().position(|cursor| cursor.offset < offset && offset < cursor.next);
+        self.cursors.iter().position(|cursor| cursor.next == offset).or_else(inside)
     }
 }
 
@@ -55,6 +62,15 @@ mod tests {
             readers.note(offset, offset + 10);
             assert_eq!(readers.window(offset + 10), (window, true));
         }
+    }
+
+    #[test]
+    fn a_reader_that_continues_inside_its_last_read_is_sequential() {
+        let mut readers = ReadAhead::default();
+        readers.note(0, 10);
+        readers.note(7, 17);
+        assert_eq!(readers.window(14), (2 << 20, true));
+        assert_eq!(readers.window(7), (NARROWEST_WINDOW, false));
     }
 
     #[test]

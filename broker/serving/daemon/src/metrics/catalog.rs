@@ -241,6 +241,23 @@ catalog! {
              `groups` or, if `metrics.exporter.names` is set, `partitions`.";
     }
 
+    "Share groups", "Each broker reports the records of the partitions that it leads, so sum these metrics over all brokers." {
+        SHARE_SESSIONS: Gauge "aquifer_share_sessions" "Open share sessions. The limit is `group.share.max.share.sessions`.";
+        SHARE_PARTITIONS: Gauge "aquifer_share_partitions" "Pairs of a share group and a partition whose state is in memory.";
+        SHARE_LOCKED: Gauge "aquifer_share_locked_records" "Records that members have acquired and not acknowledged yet.";
+        SHARE_DELIVERED: Counter "aquifer_share_delivered_records_total" "Records that were delivered for the first time.";
+        SHARE_REDELIVERED: Counter "aquifer_share_redelivered_records_total" "Second and later deliveries of records.";
+        SHARE_ACKNOWLEDGED: Counter "aquifer_share_acknowledged_records_total" [kind]
+            "Acknowledged records. The label is `accept`, `release`, `reject`, `renew` or `gap`.";
+        SHARE_EXPIRED: Counter "aquifer_share_expired_locks_total" "Records whose lock expired before they were acknowledged.";
+        SHARE_DEAD_LETTERS: Counter "aquifer_share_dead_letters_total" "Records that were written to a dead-letter topic.";
+        SHARE_DEAD_LETTERS_DROPPED: Counter "aquifer_share_dead_letters_dropped_total"
+            "Records that were archived without a dead letter, because the dead-letter topic is misconfigured. The log gives the \
+             reason.";
+        SHARE_COORDINATOR_RETRIES: Counter "aquifer_share_coordinator_retries_total"
+            "Requests to the share coordinator that timed out and were repeated.";
+    }
+
     "Names of kafka_exporter", "Brokers export these metrics if `metrics.exporter.names` includes `kafka_exporter`. The names \
                                 and labels are those of danielqsj/kafka_exporter." {
         KAFKA_BROKERS: Gauge "kafka_brokers" "Live brokers in the cluster.";

@@ -7,6 +7,7 @@ mod groups;
 mod kafka;
 #[cfg(test)]
 mod reference;
+mod shares;
 mod spool;
 mod store;
 mod topics;
@@ -23,6 +24,7 @@ use aquifer_quorum::{Quorum, Role};
 use aquifer_rebalancing::BalancerHandle;
 use aquifer_server::Server;
 use aquifer_settings::MetricsOptions;
+use aquifer_share_apis::ShareSessions;
 use aquifer_stream::Streams;
 use aquifer_tls::Tls;
 use aquifer_transactions::Transactions;
@@ -69,6 +71,7 @@ impl Certificate {
 pub(crate) struct BrokerLayers {
     pub(crate) metadata: MetadataClient,
     pub(crate) server: Server,
+    pub(crate) share_sessions: ShareSessions,
     pub(crate) streams: Streams,
     pub(crate) partitions: Partitions,
     pub(crate) transactions: Transactions,
@@ -98,6 +101,7 @@ impl Page {
             broker.write_streams(out)?;
             broker.write_metadata_size(out)?;
             broker.write_compaction(out)?;
+            shares::write(out, &broker.share_sessions)?;
             spool::write(out, &broker.streams)?;
             store::write(out, &broker.store)?;
             balance::write_recorded(out, &broker.metadata.image())?;

@@ -1,8 +1,11 @@
 //! The reading half of a connection: reads frames, checks the login, and runs the handlers.
 
+use std::convert::Infallible;
+use std::future::poll_fn;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use aquifer_runtime::CancellationToken;
@@ -18,6 +21,7 @@ use crate::dispatch::{self, Answer, ClientId, FatalRequestError};
 use crate::frame::{Frame, FrameReader};
 use crate::handlers::sasl;
 use crate::login::Login;
+use crate::peer::Peer;
 use crate::server::Context;
 
 /// How long a change in progress may take once the node stops, so that the audit log gets its outcome.
@@ -47,6 +51,16 @@ impl<F: Future<Output = ()> + Unpin> Stopped for F {}
 /// Whether the connection reads another request.
 type Next = Result<ControlFlow<()>, ConnectionError>;
 
+/// Reports a disconnection to the request in progress, if a handler keeps state for the connection. It is polled before the
+/// request, so that a request that wakes up does not hand out records to a client that has left.
+async fn watch_for_close<R: AsyncRead + Unpin>(peer: &Peer, frames: &mut FrameReader<R>) -> Infallible {
+    // Only the request can set the state, so no waker is needed.
+    poll_fn(|_| peer.handler_state().get().map_or(Poll::Pending, |_| Poll::Ready(()))).await;
+    frames.closed().await;
+    peer.hung_up().cancel();
+    std::future::pending().await
+}
+
 impl Requests<'_> {
     pub(super) async fn read<R: AsyncRead + Unpin>(
         mut self,
@@ -57,6 +71,7 @@ impl Requests<'_> {
         let mut frames =
             FrameReader::new(reader, &context.config.limits, context.requests.clone(), context.slabs.clone());
         let (peer, queue) = (self.login.peer().clone(), self.queue.clone());
+        let watched = peer.clone();
         let stopped = async move {
             stopping.cancelled().await;
             // A producer with acks=0 never resends what this broker has not read. When it sees the end of the stream, it disconnects
@@ -85,7 +100,11 @@ impl Requests<'_> {
             }
             let next = match self.login.expects_raw_token() {
                 true => self.raw_token(frame).await?,
-                false => self.request(frame, &mut stopped).await?,
+                false => tokio::select! {
+                    biased;
+                    never = watch_for_close(&watched, &mut frames) => match never {},
+                    next = self.request(frame, &mut stopped) => next?,
+                },
             };
             if next.is_break() {
                 return Ok(());

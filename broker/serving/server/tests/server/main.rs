@@ -33,6 +33,7 @@ mod rights;
 mod sequences;
 mod sessions;
 mod share_coordinators;
+mod share_fetch;
 mod share_groups;
 mod streams_groups;
 mod transactions;

@@ -21,7 +21,9 @@ use aquifer_peer::{Listener, Peers, SimulatedNetwork};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Pool, Random, TaskGroup};
 use aquifer_server::{ApiTable, Forwarder, Server, ServerConfig, Services};
+use aquifer_share_apis::{SHARE_APIS, ShareSessions};
 use aquifer_share_state::ShareStates;
+use aquifer_shares::{Shares, SharesConfig};
 use aquifer_stream::{Streams, StreamsConfig, StreamsParts};
 use aquifer_transactions::{TransactionConfig, Transactions};
 use aquifer_types::{DiskId, NodeId};
@@ -41,6 +43,7 @@ pub(crate) struct Node {
     pub(crate) share_states: ShareStates,
     pub(crate) metadata: MetadataClient,
     pub(crate) partitions: Partitions,
+    pub(crate) share_sessions: ShareSessions,
     pub(crate) tasks: TaskGroup,
     /// The disk of its WAL.
     pub(crate) disk: SimulatedDisk,
@@ -58,7 +61,7 @@ pub(crate) struct Setup {
     /// The metadata of the cluster that it joins.
     pub(crate) cluster: Option<MetadataClient>,
     pub(crate) forwarder: Option<Arc<dyn Forwarder>>,
-    /// Connects the share coordinators of the nodes 1 to 3.
+    /// Connects the share coordinators and share partitions of the nodes 1 to 3.
     pub(crate) network: Option<SimulatedNetwork>,
 }
 
@@ -146,6 +149,9 @@ impl Node {
         let share_states = ShareStates::start(config.groups.share_state.clone(), parts.clone(), port, &tasks);
         let group_config = GroupConfig { options: Arc::clone(&config.groups), ..GroupConfig::default() };
         let groups = Groups::start(group_config, parts.clone(), share_states.clone(), None, &tasks);
+        let shares = SharesConfig { options: config.groups.clone(), ..SharesConfig::default() };
+        let share_sessions =
+            ShareSessions::new(Shares::start(shares, parts.clone(), share_states.clone(), port, &tasks));
         let transactions =
             Transactions::start(TransactionConfig::default(), parts, groups.clone(), None, &tasks);
         let (metadata_client, readers) = (metadata.clone(), Pool::none());
@@ -165,9 +171,9 @@ impl Node {
             forwarder,
             audit,
         };
-        let apis = ApiTable::core().with(GROUP_APIS, groups.clone());
+        let apis = ApiTable::core().with(GROUP_APIS, groups.clone()).with(SHARE_APIS, share_sessions.clone());
         let server = Server::start(config, apis, Vec::new(), services, &tasks);
-        Self { server, groups, share_states, metadata, partitions, tasks, disk }
+        Self { server, groups, metadata, partitions, share_states, share_sessions, tasks, disk }
     }
 
     /// A client with a connection of its own.
@@ -205,8 +211,8 @@ async fn metadata(features: Vec<(String, i16)>, random: &Random, tasks: &TaskGro
 
 fn internal_port(network: &SimulatedNetwork, node: NodeId, tasks: &TaskGroup) -> (Peers, Listener) {
     let address = |node: NodeId| format!("node-{node}:9093");
-    let peers =
-        Peers::new(node, 1, &aquifer_share_state::CHANNELS, network.transport(node, &address(node)), tasks);
+    let channels = [&aquifer_share_state::CHANNELS[..], &aquifer_shares::CHANNELS[..]].concat();
+    let peers = Peers::new(node, 1, &channels, network.transport(node, &address(node)), tasks);
     (1..=3).map(NodeId).for_each(|other| peers.set_address(other, &address(other)));
     let listener = Listener::start(&peers);
     (peers, listener)
