@@ -221,8 +221,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The lag of consumer group {{ $labels.group }} on topic {{ $labels.topic }} is {{ $value }} records and growing."
-          action: "Check the members with `aquifer group describe {{ $labels.group }}`, and see docs/troubleshooting.md."
+          summary: "The lag of group {{ $labels.group }} on topic {{ $labels.topic }} is {{ $value }} records and growing."
+          action: "Check the members with `aquifer group describe {{ $labels.group }} --members`, and see docs/troubleshooting.md."
 
       - alert: AquiferFilesRunOut
         expr: process_open_fds{job="aquifer"} / process_max_fds{job="aquifer"} > 0.8

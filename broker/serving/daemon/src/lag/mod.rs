@@ -1,4 +1,4 @@
-//! How far consumer groups are behind, for the metrics page.
+//! The lag and the states of groups, for the metrics page.
 //!
 //! ```text
 //!   coordinator of the group: what it has committed ──┐
@@ -6,16 +6,19 @@
 //! ```
 //!
 //! Each node tells of the groups that it coordinates. It asks other leaders over the internal port, and itself in the process.
+//! The lag of a share group comes from the share coordinator, which knows how many records after the start offset are finished.
 
 mod ends;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
-use aquifer_groups::{Groups, Progress};
+use aquifer_groups::{
+    CommittedOffset, GroupKind, GroupPhase, Groups, ListedGroup, Progress, ShareOffset, ShareProgress,
+};
 use aquifer_heartbeat::Port;
 use aquifer_image::Image;
 use aquifer_partition::Partitions;
@@ -30,7 +33,7 @@ pub(crate) use self::ends::ENDS;
 /// How often it is looked: most scrape every 15 s or less often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Committed offsets that are looked at: groups beyond are left out.
+/// The limit on committed offsets, and separately on share partitions. Further groups are left out.
 const MOST_OFFSETS: usize = 100_000;
 
 /// The groups that a node coordinates.
@@ -40,6 +43,8 @@ pub(crate) struct Lags {
     pub(crate) groups: Vec<GroupLag>,
     /// Groups that are missing because there are too many offsets.
     pub(crate) left_out: usize,
+    /// The number of groups by kind and state, including the groups that are left out.
+    pub(crate) counts: BTreeMap<(GroupKind, &'static str), usize>,
 }
 
 #[derive(Debug)]
@@ -54,9 +59,9 @@ pub(crate) struct GroupLag {
 pub(crate) struct PartitionLag {
     pub(crate) topic: Arc<str>,
     pub(crate) index: i32,
-    /// The next offset to consume.
-    pub(crate) committed: i64,
-    /// Records that are left; `None` if the partition's leader did not answer.
+    /// The committed offset, or the start offset of a share group. `None` if the share coordinator did not respond.
+    pub(crate) committed: Option<i64>,
+    /// Records that are left; `None` if the partition's leader or the share coordinator did not respond.
     pub(crate) lag: Option<i64>,
     /// Partitions of its topic, with or without a committed offset.
     pub(crate) topic_partitions: i32,
@@ -102,10 +107,15 @@ impl LagMonitor {
     }
 
     async fn compute(&self) -> Option<Lags> {
-        let progress = self.groups.progress(MOST_OFFSETS).await.ok()?;
-        let image = self.metadata.image();
-        let ends = self.ends(&image, &progress).await;
-        Some(Lags::of(progress, &image, &ends))
+        let committed = async {
+            let progress = self.groups.progress(MOST_OFFSETS).await.ok()?;
+            let ends = self.ends(&self.metadata.image(), &progress).await;
+            Some((progress, ends))
+        };
+        let (committed, shares, listed) =
+            tokio::join!(committed, Box::pin(self.groups.share_progress(MOST_OFFSETS)), self.groups.list());
+        let (progress, ends) = committed?;
+        Some(Lags::of(progress, shares.ok()?, &listed.ok()?, &self.metadata.image(), &ends))
     }
 
     /// Where the partitions end that the groups have read.
@@ -132,25 +142,94 @@ impl LagMonitor {
 }
 
 impl Lags {
-    fn of(progress: Progress, image: &Image, ends: &Ends) -> Self {
+    fn of(
+        progress: Progress,
+        shares: ShareProgress,
+        listed: &[ListedGroup],
+        image: &Image,
+        ends: &Ends,
+    ) -> Self {
+        let left_out = progress.left_out + shares.left_out;
+        let shares: HashMap<_, _> = shares.groups.into_iter().map(|it| (it.group_id, it.offsets)).collect();
+        // `progress` also has the share groups, without offsets.
         let groups = progress.groups.into_iter().map(|group| {
-            let partitions = group.offsets.into_iter().filter_map(|offset| {
-                let topic = image.topic_by_name(&offset.partition.topic)?;
-                // Another topic may have got the name.
-                offset.topic_id.is_none_or(|id| id == topic.id).then(|| {
-                    let index = offset.partition.partition;
-                    let end = ends.get(&(topic.id, index));
-                    PartitionLag {
-                        topic: topic.name.clone(),
-                        index,
-                        committed: offset.offset,
-                        lag: end.map(|end| (end - offset.offset).max(0)),
-                        topic_partitions: topic.partition_count,
-                    }
-                })
-            });
-            GroupLag { group: group.group_id, members: group.members, partitions: partitions.collect() }
+            let partitions = if group.kind == GroupKind::Share {
+                let offsets = shares.get(&group.group_id).into_iter().flatten();
+                offsets.filter_map(|offset| PartitionLag::of_share(offset, image)).collect()
+            } else {
+                group
+                    .offsets
+                    .iter()
+                    .filter_map(|offset| PartitionLag::of_commit(offset, image, ends))
+                    .collect()
+            };
+            GroupLag { group: group.group_id, members: group.members, partitions }
         });
-        Self { groups: groups.collect(), left_out: progress.left_out }
+        Self { groups: groups.collect(), left_out, counts: count_by_state(listed) }
+    }
+}
+
+impl PartitionLag {
+    fn of_commit(offset: &CommittedOffset, image: &Image, ends: &Ends) -> Option<Self> {
+        let topic = image.topic_by_name(&offset.partition.topic)?;
+        let index = offset.partition.partition;
+        // Another topic may have got the name.
+        offset.topic_id.is_none_or(|id| id == topic.id).then(|| Self {
+            topic: topic.name.clone(),
+            index,
+            committed: Some(offset.offset),
+            lag: ends.get(&(topic.id, index)).map(|end| (end - offset.offset).max(0)),
+            topic_partitions: topic.partition_count,
+        })
+    }
+
+    /// `None` for a partition without a start offset, which is treated like a partition without a committed offset.
+    fn of_share(offset: &ShareOffset, image: &Image) -> Option<Self> {
+        let topic = image.topic(offset.partition.topic_id)?;
+        let (committed, lag) = match offset.progress {
+            Ok(progress) => (Some(progress.start_offset?), progress.lag),
+            Err(_) => (None, None),
+        };
+        let (index, topic_partitions) = (offset.partition.index, topic.partition_count);
+        Some(Self { topic: topic.name.clone(), index, committed, lag, topic_partitions })
+    }
+}
+
+/// Includes the states without groups, so that their series are 0 instead of absent.
+fn count_by_state(listed: &[ListedGroup]) -> BTreeMap<(GroupKind, &'static str), usize> {
+    use GroupPhase::{
+        Assigning, CompletingRebalance, Empty, NotReady, PreparingRebalance, Reconciling, Stable,
+    };
+    let kinds: [(GroupKind, &[GroupPhase]); 4] = [
+        (GroupKind::Classic, &[Empty, PreparingRebalance, CompletingRebalance, Stable]),
+        (GroupKind::Consumer, &[Empty, Assigning, Reconciling, Stable]),
+        (GroupKind::Share, &[Empty, Stable]),
+        (GroupKind::Streams, &[Empty, NotReady, Assigning, Reconciling, Stable]),
+    ];
+    let mut counts = BTreeMap::new();
+    for (kind, states) in kinds {
+        counts.extend(states.iter().map(|state| ((kind, state.name()), 0)));
+    }
+    for group in listed {
+        *counts.entry((group.kind, group.state.name())).or_default() += 1;
+    }
+    counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_are_counted_by_kind_and_state() {
+        let group = |kind| ListedGroup {
+            group_id: String::new(),
+            kind,
+            protocol_type: String::new(),
+            state: GroupPhase::Stable,
+        };
+        let counts = count_by_state(&[GroupKind::Share, GroupKind::Streams, GroupKind::Share].map(group));
+        assert_eq!((counts[&(GroupKind::Share, "Stable")], counts[&(GroupKind::Share, "Empty")]), (2, 0));
+        assert_eq!((counts.len(), counts.values().sum::<usize>()), (15, 3));
     }
 }

@@ -230,12 +230,16 @@ catalog! {
             "Bytes of the topic that are in this broker's WAL and not in the object store yet.";
         TOPIC_STORE_BYTES: Gauge "aquifer_topic_store_bytes" [topic]
             "Bytes in the object store of the topic's partitions that this broker leads.";
+        GROUPS: Gauge "aquifer_groups" [kind, state]
+            "Groups by kind (`classic`, `consumer`, `share` or `streams`) and state. Updated every 10 s.";
         GROUP_LAG: Gauge "aquifer_group_lag_records" [group, topic]
-            "Consumer lag: records between the group's committed offsets and the high watermarks. Updated every 10 s. Absent \
-             while the leader of one of the partitions does not respond.";
+            "Consumer lag: records between the group's committed offsets and the high watermarks. For a share group, the \
+             unfinished records from its start offsets on. Updated every 10 s. Absent while the leader of one of the partitions \
+             or the share coordinator does not respond.";
         GROUP_UNCOMMITTED: Gauge "aquifer_group_uncommitted_partitions" [group, topic]
-            "Partitions that the lag excludes because the group has no committed offset for them. Absent if there are none.";
-        GROUP_MEMBERS: Gauge "aquifer_group_members" [group] "Members of the consumer group.";
+            "Partitions that the lag excludes because the group has no committed offset or start offset for them. Absent if \
+             there are none.";
+        GROUP_MEMBERS: Gauge "aquifer_group_members" [group] "Members of the group.";
         LEFT_OUT: Gauge "aquifer_metrics_left_out" [of]
             "Topics, partitions or groups whose series are omitted because of `metrics.max.series`. The label is `topics`, \
              `groups` or, if `metrics.exporter.names` is set, `partitions`.";
@@ -277,7 +281,7 @@ catalog! {
         KAFKA_UNDER_REPLICATED: Gauge "kafka_topic_partition_under_replicated_partition" [partition, topic]
             "1 if the partition has fewer in-sync replicas than replicas, otherwise 0.";
         KAFKA_GROUP_OFFSET: Gauge "kafka_consumergroup_current_offset" [consumergroup, partition, topic]
-            "Committed offset of the group for the partition.";
+            "Committed offset of the group for the partition, or the start offset of a share group.";
         KAFKA_GROUP_OFFSET_SUM: Gauge "kafka_consumergroup_current_offset_sum" [consumergroup, topic]
             "Sum of the group's committed offsets over the partitions of the topic.";
         KAFKA_GROUP_LAG: Gauge "kafka_consumergroup_lag" [consumergroup, partition, topic]

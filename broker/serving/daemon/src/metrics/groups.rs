@@ -1,4 +1,4 @@
-//! Consumer group lag, by topic.
+//! The number of groups, and their lag by topic.
 
 use std::collections::BTreeMap;
 use std::fmt::Result;
@@ -27,6 +27,10 @@ fn uncommitted(group: &GroupLag) -> impl Iterator<Item = (&str, i32)> {
 }
 
 pub(super) fn write(out: &mut Encoder<'_>, lags: &Lags, limit: usize) -> Result {
+    let mut family = out.family(catalog::GROUPS)?;
+    for (&(kind, state), &count) in &lags.counts {
+        family.series(&[kind.name(), state], count)?;
+    }
     let mut family = out.family(catalog::GROUP_LAG)?;
     let rows = lags
         .groups
@@ -68,13 +72,15 @@ mod tests {
         let committed = |topic: &str, topic_partitions| PartitionLag {
             topic: topic.into(),
             index: 0,
-            committed: 1,
+            committed: Some(1),
             lag: Some(0),
             topic_partitions,
         };
         let partitions = vec![committed("partly", 3), committed("whole", 1)];
-        let lags =
-            Lags { groups: vec![GroupLag { group: "g".to_owned(), members: 0, partitions }], left_out: 0 };
+        let lags = Lags {
+            groups: vec![GroupLag { group: "g".to_owned(), members: 0, partitions }],
+            ..Lags::default()
+        };
         let text = render(move |out| write(out, &lags, 10));
         let series: Vec<_> =
             text.lines().filter(|line| line.starts_with("aquifer_group_uncommitted")).collect();

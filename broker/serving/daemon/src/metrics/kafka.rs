@@ -58,7 +58,7 @@ fn partitions(out: &mut Encoder<'_>, topics: &Topics, limit: usize) -> Result {
 fn groups(out: &mut Encoder<'_>, lags: &Lags, limit: usize) -> Result {
     type Read = fn(&PartitionLag) -> Option<i64>;
     const METRICS: [(Metric, Metric, Read); 2] = [
-        (catalog::KAFKA_GROUP_OFFSET, catalog::KAFKA_GROUP_OFFSET_SUM, |partition| Some(partition.committed)),
+        (catalog::KAFKA_GROUP_OFFSET, catalog::KAFKA_GROUP_OFFSET_SUM, |partition| partition.committed),
         (catalog::KAFKA_GROUP_LAG, catalog::KAFKA_GROUP_LAG_SUM, |partition| partition.lag),
     ];
     let by_partition = by_partition(lags, limit);
@@ -166,8 +166,13 @@ mod tests {
     use crate::metrics::encoder::render;
 
     fn group(name: &str, lags: &[Option<i64>]) -> GroupLag {
-        let partition =
-            |(index, &lag)| PartitionLag { topic: "t".into(), index, committed: 1, lag, topic_partitions: 1 };
+        let partition = |(index, &lag)| PartitionLag {
+            topic: "t".into(),
+            index,
+            committed: Some(1),
+            lag,
+            topic_partitions: 1,
+        };
         let partitions = (0..).zip(lags).map(partition).collect();
         GroupLag { group: name.to_owned(), members: 1, partitions }
     }
@@ -179,14 +184,15 @@ mod tests {
     #[test]
     fn a_sum_that_lacks_a_partition_is_omitted() {
         let groups = vec![group("a", &[Some(2), None]), group("b", &[Some(2), Some(3)])];
-        let text = encoded(Lags { groups, left_out: 0 }, 100);
+        let text = encoded(Lags { groups, ..Lags::default() }, 100);
         assert!(!text.contains("lag_sum{consumergroup=\"a\""), "{text}");
         assert!(text.contains("lag_sum{consumergroup=\"b\",topic=\"t\"} 5"), "{text}");
     }
 
     #[test]
     fn a_group_of_too_many_partitions_keeps_its_sum_and_is_counted() {
-        let lags = Lags { groups: vec![group("a", &[Some(1); 3]), group("b", &[Some(1)])], left_out: 0 };
+        let lags =
+            Lags { groups: vec![group("a", &[Some(1); 3]), group("b", &[Some(1)])], ..Lags::default() };
         assert_eq!(left_out(&lags, 2), 3);
         let text = encoded(lags, 2);
         assert!(text.contains("lag_sum{consumergroup=\"a\",topic=\"t\"} 3"), "{text}");
