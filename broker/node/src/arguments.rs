@@ -35,7 +35,7 @@ pub(crate) enum Command {
     Produce(produce::Produce),
     /// Consume records from a topic and print them.
     Consume(consume::Consume),
-    /// List, describe and delete consumer groups, and reset their offsets.
+    /// List, describe and delete consumer, share and streams groups, and reset or delete their offsets.
     Group(group::GroupArguments),
     /// Describe and alter the dynamic configuration of topics, brokers and groups.
     Config(config::ConfigArguments),

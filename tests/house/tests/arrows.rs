@@ -143,7 +143,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("share-apis", &["access", "guard", "image", "messages", "partition", "server", "shares", "types"]),
-    ("kafka-client", &["sasl", "guard", "options", "properties", "record", "runtime", "tls", "types"]),
+    (
+        "kafka-client",
+        &["sasl", "guard", "messages", "options", "properties", "record", "runtime", "tls", "types"],
+    ),
     ("console", &["controller", "kafka-client", "options", "runtime", "types"]),
     ("cli", &["sasl", "kafka-client", "options", "record", "runtime", "tls", "types"]),
     (

@@ -97,6 +97,11 @@ pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
     let mut starts = consume.starts(&client, &places, &ends).await?;
     let group = consume.group.as_deref();
     if let Some(group) = group {
+        if client.is_share_group(group).await? {
+            return Err(
+                format!("'{group}' is a share group; --group requires a group that commits offsets").into()
+            );
+        }
         let mut committed = client.committed(group).await?;
         committed.retain(|place, _| starts.contains_key(place));
         starts.extend(committed.into_iter().map(|(place, at)| (place, at.offset)));

@@ -3,8 +3,13 @@
 use std::ops::RangeInclusive;
 
 use aquifer_guard::{Shape, shapes::responses};
-use kafka_protocol::messages as m;
 use kafka_protocol::protocol::Request;
+
+/// The requests of both message crates.
+mod m {
+    pub(super) use aquifer_messages::apis::{DescribeShareGroupOffsetsRequest, StreamsGroupDescribeRequest};
+    pub(super) use kafka_protocol::messages::*;
+}
 
 /// A request that this client can send.
 pub(crate) trait Api: Request {
@@ -57,6 +62,12 @@ apis! {
     ListGroupsRequest 0..=5, LIST_GROUPS;
     DescribeGroupsRequest 0..=5, DESCRIBE_GROUPS;
     ConsumerGroupDescribeRequest 0..=1, CONSUMER_GROUP_DESCRIBE;
+    ShareGroupDescribeRequest 1..=1, SHARE_GROUP_DESCRIBE;
+    StreamsGroupDescribeRequest 0..=1, STREAMS_GROUP_DESCRIBE;
+    DescribeShareGroupOffsetsRequest 0..=1, DESCRIBE_SHARE_GROUP_OFFSETS;
+    AlterShareGroupOffsetsRequest 0..=0, ALTER_SHARE_GROUP_OFFSETS;
+    DeleteShareGroupOffsetsRequest 0..=0, DELETE_SHARE_GROUP_OFFSETS;
+    OffsetDeleteRequest 0..=0, OFFSET_DELETE;
     OffsetFetchRequest 2..=7, OFFSET_FETCH;
     OffsetCommitRequest 2..=8, OFFSET_COMMIT;
     DeleteGroupsRequest 0..=2, DELETE_GROUPS;

@@ -184,11 +184,6 @@ impl Client {
         self.pool.call(address, request).await
     }
 
-    /// Whether the broker at `address` serves an API.
-    pub(crate) async fn serves<R: Api>(&self, address: &str) -> Result<bool, ClientError> {
-        self.pool.serves::<R>(address).await
-    }
-
     /// Sends `request` to each live broker; the answers by its id.
     pub(crate) async fn each<R: Api>(
         &self,

@@ -19,7 +19,7 @@ codes! {
         Broker = 4 "broker",
         /// Subscriptions to metrics of clients.
         ClientMetrics = 16 "client-metrics",
-        /// A consumer group.
+        /// A group of any kind.
         Group = 32 "group",
     }
 }

@@ -106,11 +106,6 @@ impl Connection {
         &self.address
     }
 
-    /// Whether the broker serves an API in a version that this client speaks.
-    pub(crate) fn serves<R: Api>(&self) -> bool {
-        self.version::<R>().is_some()
-    }
-
     /// Sends `request` in the newest version that both sides know, and waits for the response.
     pub(crate) async fn call<R: Api>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         let unsupported = || ClientError::Unsupported { address: self.address.clone(), api: R::RESPONSE.api };

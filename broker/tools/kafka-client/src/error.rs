@@ -154,6 +154,7 @@ fn meaning(code: ResponseError) -> Option<&'static str> {
         Code::CoordinatorLoadInProgress => "the group coordinator is still loading",
         Code::GroupIdNotFound => "the group does not exist",
         Code::NonEmptyGroup => "the group has active members; stop them first",
+        Code::GroupSubscribedToTopic => "members of the group subscribe to the topic; stop them first",
         Code::TopicAuthorizationFailed
         | Code::GroupAuthorizationFailed
         | Code::ClusterAuthorizationFailed => "not authorized; the operation requires an ACL that allows it",

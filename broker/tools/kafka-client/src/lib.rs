@@ -24,7 +24,6 @@ mod error;
 mod file;
 mod groups;
 mod health;
-mod lag;
 mod login;
 mod metadata;
 mod offsets;
@@ -47,9 +46,11 @@ pub use configs::{ConfigEntry, ConfigSource, Resource, ResourceKind};
 pub use consumer::{ConsumedRecord, Consumer};
 pub use error::{ClientError, code_name};
 pub use file::ClientFile;
-pub use groups::{Committed, Group, ListedGroup, Member};
+pub use groups::{
+    Assignment, Committed, Group, GroupKind, GroupLag, GroupOffsets, ListedGroup, Member, PartitionLag,
+    TotalLag,
+};
 pub use health::{Health, HealthReport};
-pub use lag::{TotalLag, whole_topics};
 pub use metadata::{Metadata, Node, Partition, Topic, TopicPartition};
 pub use offsets::At;
 pub use overview::{NodeOverview, Overview};

@@ -31,17 +31,12 @@ impl Pool {
     /// Sends `request` to the broker at `address`.
     pub(crate) async fn call<R: Api>(&self, address: &str, request: &R) -> Result<R::Response, ClientError> {
         let mut connection = self.take(address).await?;
-        let answer = connection.call(request).await?;
-        self.put_back(connection);
-        Ok(answer)
-    }
-
-    /// Whether the broker at `address` serves an API.
-    pub(crate) async fn serves<R: Api>(&self, address: &str) -> Result<bool, ClientError> {
-        let connection = self.take(address).await?;
-        let serves = connection.serves::<R>();
-        self.put_back(connection);
-        Ok(serves)
+        let answer = connection.call(request).await;
+        // An unsupported request was not sent, so the connection is still usable.
+        if matches!(answer, Ok(_) | Err(ClientError::Unsupported { .. })) {
+            self.put_back(connection);
+        }
+        answer
     }
 
     async fn take(&self, address: &str) -> Result<Connection, ClientError> {

@@ -1,8 +1,8 @@
-//! All consumer groups, and how far they are behind.
+//! All groups, with their kind, state and lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_kafka_client::{At, Committed, ListedGroup, Topic, TopicPartition, TotalLag, whole_topics};
+use aquifer_kafka_client::{At, GroupKind, GroupOffsets, ListedGroup, TopicPartition, TotalLag};
 use futures::stream::{self, StreamExt as _};
 use maud::{Markup, html};
 
@@ -20,52 +20,48 @@ pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     let part = context.query.text("id").trim().to_owned();
+    let kind: Option<GroupKind> = context.query.read("kind");
     let mut groups = context.client.groups().await?;
-    groups.retain(|group| group.id.contains(&part));
+    groups.retain(|group| group.id.contains(&part) && (kind.is_none() || group.kind == kind));
     let pagination = Pagination::requested(&context.query, ROWS, groups.len());
     let shown = pagination.of(&groups);
-    let asked: Vec<_> = shown.iter().map(|group| context.client.committed(&group.id)).collect();
-    let committed: Vec<_> = stream::iter(asked).buffered(MOST_ASKED).collect().await;
-    let committed: Vec<Option<Offsets>> =
-        committed.into_iter().map(|answer| answer.ok().map(offsets)).collect();
+    let asked: Vec<_> = shown
+        .iter()
+        .map(|group| context.client.group_offsets(&group.id, group.kind == Some(GroupKind::Share)))
+        .collect();
+    let offsets: Vec<_> = stream::iter(asked).buffered(MOST_ASKED).collect().await;
+    let offsets: Vec<GroupOffsets> = offsets.into_iter().map(Result::unwrap_or_default).collect();
     let topics = context.client.metadata(None).await?.topics;
-    let ends = ends(context, &topics, committed.iter().flatten().flat_map(BTreeMap::keys)).await;
-    let total =
-        |committed: &Offsets| TotalLag::of(&whole_topics(&topics, committed.keys()), committed, &ends);
+    // The broker reports the lag of share groups.
+    let places: BTreeSet<_> =
+        offsets.iter().filter(|group| !group.is_share()).flat_map(GroupOffsets::partitions).collect();
+    let places: Vec<_> = places.into_iter().collect();
+    let ends = context.client.known_offsets(&topics, &places, At::End).await;
     let rows = html! {
-        @for (group, committed) in shown.iter().zip(&committed) {
-            (row(group, committed.as_ref().map(total).unwrap_or_default()))
-        }
+        @for (group, offsets) in shown.iter().zip(&offsets) { (row(group, offsets.total_lag(&topics, &ends))) }
     };
-    let heads = [("Group", false), ("Protocol type", false), ("State", false), ("Lag", true)];
+    let heads =
+        [("Group", false), ("Kind", false), ("Protocol type", false), ("State", false), ("Lag", true)];
     let body = html! {
-        h1 { "Consumer groups" }
+        h1 { "Groups" }
         form.line method="get" action=(link("groups", &[])) role="search" {
             div.field { label for="id" { "Name contains" } input #id name="id" type="search" value=(part); }
+            div.field {
+                label for="kind" { "Kind" }
+                select #kind name="kind" {
+                    option value="" { "all" }
+                    @for each in GroupKind::ALL { option selected[kind == Some(each)] { (each.name()) } }
+                }
+            }
             button { "Search" }
         }
         div.sheet #groups data-live {
             @if groups.is_empty() { p { "No groups found. Only groups that you have permission to describe are listed." } }
-            @else { (table("Consumer groups", &heads, &rows)) }
-            (pagination.links("groups", &[("id", &part)]))
+            @else { (table("Groups", &heads, &rows)) }
+            (pagination.links("groups", &[("id", &part), ("kind", kind.map_or("", GroupKind::name))]))
         }
     };
-    Ok(Page { title: "Consumer groups".to_owned(), section: Section::Groups, body })
-}
-
-pub(super) fn offsets(committed: BTreeMap<TopicPartition, Committed>) -> Offsets {
-    committed.into_iter().map(|(place, committed)| (place, committed.offset)).collect()
-}
-
-/// Where these partitions end, as far as that is known at once.
-pub(super) async fn ends<'a>(
-    context: &PageContext<'_>,
-    topics: &[Topic],
-    places: impl Iterator<Item = &'a TopicPartition>,
-) -> Offsets {
-    let places: BTreeSet<_> = places.cloned().collect();
-    let places: Vec<_> = places.into_iter().collect();
-    context.client.known_offsets(topics, &places, At::End).await
+    Ok(Page { title: "Groups".to_owned(), section: Section::Groups, body })
 }
 
 /// Records that a group has not read yet, and the partitions that this number leaves out.
@@ -76,15 +72,11 @@ pub(super) fn total_lag(total: TotalLag) -> Markup {
     }
 }
 
-/// A topic that was made anew can end before what was committed of the old one.
-pub(super) fn lag(committed: i64, end: i64) -> i64 {
-    (end - committed).max(0)
-}
-
 fn row(group: &ListedGroup, total: TotalLag) -> Markup {
     html! {
         tr {
             th scope="row" { a.data href=(link("group", &[("id", &group.id)])) { (name(&group.id)) } }
+            td { (group.kind.map_or("–", GroupKind::name)) }
             td { (group.protocol_type) }
             td { (group.state.as_deref().unwrap_or("–")) }
             td.number { (total_lag(total)) }

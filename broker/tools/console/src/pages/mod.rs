@@ -2,9 +2,12 @@
 
 mod balance;
 mod group;
+mod group_members;
+mod group_offsets;
 mod groups;
 mod legacy_clients;
 mod nodes;
+mod options;
 mod overview;
 mod performance;
 mod quorum;
@@ -167,13 +170,32 @@ async fn route(
         (&Method::GET, "groups") => groups::list(context).await?,
         (&Method::GET, "group") => group::show(context).await?,
         (&Method::POST, "group") => return Ok(group::delete(context, form).await),
-        (&Method::GET, "group/offsets") if context.user.is_some() => group::preview(context).await?,
-        (&Method::POST, "group/offsets") => return group::commit(context, form).await,
+        (&Method::GET, "group/offsets") if context.user.is_some() => group_offsets::preview(context).await?,
+        (&Method::POST, "group/offsets") => return group_offsets::reset(context, form).await,
+        (&Method::POST, "group/offsets/delete") => return group_offsets::delete(context, form).await,
+        (&Method::GET, "group/members") => group_members::show(context).await?,
+        (&Method::GET, "group/options") => group::options(context).await?,
+        (&Method::POST, "group/options") => return Ok(group::set_option(context, form).await),
         (&Method::GET, "performance") => performance::show(context).await?,
         (
             _,
-            "" | "nodes" | "node" | "balance" | "topics" | "topics/new" | "topic" | "topic/options"
-            | "topic/records" | "groups" | "group" | "group/offsets" | "performance" | "legacy-clients",
+            ""
+            | "nodes"
+            | "node"
+            | "balance"
+            | "topics"
+            | "topics/new"
+            | "topic"
+            | "topic/options"
+            | "topic/records"
+            | "groups"
+            | "group"
+            | "group/offsets"
+            | "group/offsets/delete"
+            | "group/members"
+            | "group/options"
+            | "performance"
+            | "legacy-clients",
         ) => return Err(PageError::Method),
         _ => return Err(PageError::Unknown),
     };

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_kafka_client::{At, ConfigEntry, Partition, Resource, ResourceKind, Topic, TopicPartition};
+use aquifer_kafka_client::{At, Partition, Resource, ResourceKind, Topic, TopicPartition};
 use maud::{Markup, html};
 
+use super::options::OptionsPage;
 use super::{Outcome, PageContext, PageError, changed};
 use crate::fields::{Fields, link};
 use crate::format::{bytes, count};
@@ -152,67 +153,20 @@ pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Outcome 
     }
 }
 
-fn resource(name: &str) -> Resource {
-    Resource { kind: ResourceKind::Topic, name: name.to_owned() }
+fn options_page(name: &str) -> OptionsPage {
+    let resource = Resource { kind: ResourceKind::Topic, name: name.to_owned() };
+    OptionsPage { page: "topic/options", field: "name", resource }
 }
 
 pub(super) async fn options(context: &PageContext<'_>) -> Result<Page, PageError> {
     let name = context.query.given("name").ok_or(PageError::Unknown)?;
-    let resource = resource(name);
-    let entries = context.client.configs(&resource).await?;
-    let chosen = context.query.text("option");
-    let rows = html! {
-        @for entry in &entries {
-            tr.set[resource.sets(entry)] {
-                th scope="row" { (entry.name) }
-                td.data { (entry.value.as_deref().unwrap_or("–")) }
-                td { (source(entry)) }
-                @if context.user.is_some() {
-                    td {
-                        @if !entry.read_only {
-                            a href={ (link("topic/options", &[("name", name), ("option", &entry.name)])) "#change" }
-                                aria-label={ "Edit " (entry.name) } { "Edit" }
-                        }
-                    }
-                }
-            }
-        }
-    };
-    let heads = [("Name", false), ("Value", false), ("Source", false), ("Action", false)];
-    let heads = if context.user.is_some() { &heads[..] } else { &heads[..3] };
-    let body = html! {
-        (head(name, "topic/options"))
-        @if let (Some(_), Some(entry)) = (context.user, entries.iter().find(|entry| entry.name == chosen)) {
-            form.line.sheet #change method="post" action=(link("topic/options", &[])) {
-                (token(context.user))
-                input type="hidden" name="name" value=(name);
-                input type="hidden" name="option" value=(entry.name);
-                div.field {
-                    label for="value" { (entry.name) }
-                    input #value name="value" value=(entry.value.as_deref().unwrap_or_default()) spellcheck="false" autocapitalize="none" autofocus;
-                }
-                button.first name="change" value="set" { "Save" }
-                @if resource.sets(entry) { button name="change" value="default" { "Reset to default" } }
-            }
-        }
-        div.sheet { (table("Configuration", heads, &rows)) }
-    };
+    let options = options_page(name).body(context).await?;
+    let body = html! { (head(name, "topic/options")) (options) };
     Ok(Page { title: format!("{name}: configuration"), section: Section::Topics, body })
 }
 
-fn source(entry: &ConfigEntry) -> String {
-    entry.source.map_or_else(|| "–".to_owned(), |source| source.to_string())
-}
-
 pub(super) async fn set_option(context: &PageContext<'_>, form: &Fields) -> Outcome {
-    let (name, option) = (form.text("name"), form.text("option"));
-    let value = (form.text("change") != "default").then(|| form.text("value").trim().to_owned());
-    let done = match &value {
-        Some(value) => format!("Set {option} to {value}."),
-        None => format!("Reset {option} to its default."),
-    };
-    let result = context.client.alter_configs(&resource(name), &[(option.to_owned(), value)], false).await;
-    changed(result, done, link("topic/options", &[("name", name)]))
+    options_page(form.text("name")).set(context, form).await
 }
 
 #[cfg(test)]

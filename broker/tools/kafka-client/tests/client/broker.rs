@@ -58,6 +58,18 @@ pub(crate) async fn with_broker<T>(
     options: &[(&str, &str)],
     work: impl AsyncFnOnce(Client) -> T,
 ) -> T {
+    let served = [ApiKey::Metadata as i16, ApiKey::ListOffsets as i16];
+    let answer = |key: i16, version, port| answer(ApiKey::try_from(key).expect("a known API"), version, port);
+    with_broker_serving(&served, answer, options, work).await
+}
+
+/// The same for a broker that serves the APIs with these keys.
+pub(crate) async fn with_broker_serving<T>(
+    served: &[i16],
+    answer: impl Fn(i16, i16, u16) -> Answer,
+    options: &[(&str, &str)],
+    work: impl AsyncFnOnce(Client) -> T,
+) -> T {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("it is bound");
     let sockets = stream::unfold(listener, async |listener| {
@@ -67,7 +79,7 @@ pub(crate) async fn with_broker<T>(
     let answer = &answer;
     let serving = sockets.for_each_concurrent(None, |socket| async move {
         // A client that breaks off ends its connection only.
-        let _ = serve(socket, |key, version| answer(key, version, address.port())).await;
+        let _ = serve(socket, served, |key, version| answer(key, version, address.port())).await;
     });
     tokio::select! {
         done = work(client(&address.to_string(), options)) => done,
@@ -75,17 +87,21 @@ pub(crate) async fn with_broker<T>(
     }
 }
 
-async fn serve(mut socket: TcpStream, answer: impl Fn(ApiKey, i16) -> Answer) -> std::io::Result<()> {
+async fn serve(
+    mut socket: TcpStream,
+    served: &[i16],
+    answer: impl Fn(i16, i16) -> Answer,
+) -> std::io::Result<()> {
     loop {
         let length = socket.read_u32().await?;
         let mut frame = vec![0; length as usize];
         socket.read_exact(&mut frame).await?;
         let mut frame = Bytes::from(frame);
         let (key, version, correlation) = (frame.get_i16(), frame.get_i16(), frame.get_i32());
-        let key = ApiKey::try_from(key).expect("a known API");
-        let answer = match key {
-            ApiKey::ApiVersions => answered(&versions(), version),
-            key => answer(key, version),
+        let known = ApiKey::try_from(key);
+        let answer = match known {
+            Ok(ApiKey::ApiVersions) => answered(&versions(served), version),
+            _ => answer(key, version),
         };
         let body = match answer {
             Answer::Body(body) => body,
@@ -94,20 +110,20 @@ async fn serve(mut socket: TcpStream, answer: impl Fn(ApiKey, i16) -> Answer) ->
         };
         let mut reply = BytesMut::new();
         let header = ResponseHeader::default().with_correlation_id(correlation);
-        header.encode(&mut reply, key.response_header_version(version)).expect("it encodes");
+        // APIs that are newer than `kafka-protocol` have only flexible versions.
+        let header_version = known.map_or(1, |key| key.response_header_version(version));
+        header.encode(&mut reply, header_version).expect("it encodes");
         reply.put_slice(&body);
         socket.write_u32(u32::try_from(reply.len()).expect("a small answer")).await?;
         socket.write_all(&reply).await?;
     }
 }
 
-fn versions() -> ApiVersionsResponse {
-    let served = [ApiKey::Metadata, ApiKey::ListOffsets].map(|key| {
-        let versions = key.valid_versions();
-        ApiVersion::default()
-            .with_api_key(key as i16)
-            .with_min_version(versions.min)
-            .with_max_version(versions.max)
+fn versions(served: &[i16]) -> ApiVersionsResponse {
+    let served = served.iter().map(|key| {
+        let versions = ApiKey::try_from(*key).map(|key| key.valid_versions());
+        let (min, max) = versions.map_or((0, 1), |versions| (versions.min, versions.max));
+        ApiVersion::default().with_api_key(*key).with_min_version(min).with_max_version(max)
     });
-    ApiVersionsResponse::default().with_api_keys(served.to_vec())
+    ApiVersionsResponse::default().with_api_keys(served.collect())
 }

@@ -1,6 +1,7 @@
 //! The client against brokers that fail, lie or are none.
 
 mod broker;
+mod groups;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,0 +1,61 @@
+//! Groups on brokers that lack some of the group protocols.
+
+use aquifer_kafka_client::GroupKind;
+use aquifer_messages::apis::{StreamsGroupDescribeResponse, streams_group_describe_response};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{
+    ApiKey, ConsumerGroupDescribeResponse, DescribeGroupsResponse, FindCoordinatorResponse,
+    consumer_group_describe_response, describe_groups_response,
+};
+
+use crate::broker::{Answer, answered, with_broker_serving};
+
+/// A broker without classic or consumer groups, whose StreamsGroupDescribe returns `streams_code`.
+fn answer(key: i16, version: i16, port: u16, streams_code: i16) -> Answer {
+    match ApiKey::try_from(key) {
+        Ok(ApiKey::FindCoordinator) => {
+            let response = FindCoordinatorResponse::default().with_host("127.0.0.1".into());
+            answered(&response.with_port(port.into()), version)
+        }
+        Ok(ApiKey::DescribeGroups) => {
+            let dead = describe_groups_response::DescribedGroup::default().with_group_state("Dead".into());
+            answered(&DescribeGroupsResponse::default().with_groups(vec![dead]), version)
+        }
+        Ok(ApiKey::ConsumerGroupDescribe) => {
+            let disabled = consumer_group_describe_response::DescribedGroup::default()
+                .with_error_code(ResponseError::UnsupportedVersion.code());
+            answered(&ConsumerGroupDescribeResponse::default().with_groups(vec![disabled]), version)
+        }
+        _ => {
+            let group = streams_group_describe_response::DescribedGroup {
+                error_code: streams_code,
+                ..Default::default()
+            };
+            answered(&StreamsGroupDescribeResponse { throttle_time_ms: 0, groups: vec![group] }, version)
+        }
+    }
+}
+
+/// The kind of a group, on a broker that serves these APIs.
+async fn kind(served: &[i16], streams_code: i16) -> Result<GroupKind, Option<ResponseError>> {
+    let answer = |key, version, port| answer(key, version, port, streams_code);
+    with_broker_serving(served, answer, &[], async |client| {
+        assert!(!client.is_share_group("g").await.expect("a missing API is no error"));
+        client.group("g").await.map(|group| group.kind).map_err(|error| error.code())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn describing_skips_the_kinds_that_a_broker_lacks_or_has_disabled() {
+    const STREAMS_GROUP_DESCRIBE: i16 = 89;
+    let [find, classic, consumer] =
+        [ApiKey::FindCoordinator, ApiKey::DescribeGroups, ApiKey::ConsumerGroupDescribe]
+            .map(|key| key as i16);
+    let served = [find, classic, consumer, STREAMS_GROUP_DESCRIBE];
+    assert_eq!(kind(&served[..2], 0).await, Err(Some(ResponseError::GroupIdNotFound)));
+    assert_eq!(kind(&served[..3], 0).await, Err(Some(ResponseError::GroupIdNotFound)));
+    assert_eq!(kind(&served, 0).await, Ok(GroupKind::Streams));
+    let denied = ResponseError::TopicAuthorizationFailed;
+    assert_eq!(kind(&served, denied.code()).await, Err(Some(denied)));
+}
