@@ -86,6 +86,16 @@ async function change(page) {
   await page.keyboard.press("Enter");
   await page.waitForURL(/\/console\/topics/);
   assert.match(await notice(), /Deleted/);
+  await page.goto(`${url}/console/groups?kind=classic`);
+  await page.click("#groups tbody a");
+  await page.click("summary:has-text('Reset offsets')");
+  await page.selectOption("#to", "Latest");
+  await page.click("button:has-text('Preview')");
+  await page.click("button:has-text('Reset offsets')");
+  assert.match(await notice(), /were reset/);
+  await page.click("summary:has-text('Delete the offsets')");
+  await page.click("button:has-text('Delete offsets')");
+  await page.waitForSelector("[role=status]:has-text('Deleted the offsets for topic orders')");
 }
 
 (async () => {

@@ -68,6 +68,8 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
         "/console/topic/options name",
         "/console/groups",
         "/console/group id",
+        "/console/group/members id",
+        "/console/group/options id",
         "/console/performance",
     ] {
         assert!(seen.iter().any(|seen| seen == page), "{page} is not linked: {seen:?}");
