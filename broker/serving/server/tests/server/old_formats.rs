@@ -308,6 +308,24 @@ async fn markers_are_skipped_and_a_fetch_before_the_last_marker_waits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_final_marker_does_not_displace_a_large_batch_of_another_partition() {
+    let (node, mut client) = start(2).await;
+    let producer = transactions::init(&mut client).await;
+    assert_eq!(transactions::add(&mut client, producer, 0).await, 0);
+    assert_eq!(transactions::send(&mut client, 7, producer, 0, "committed").await, 0);
+    transactions::end(&mut client, 1, producer, true).await.expect("it commits");
+    while list_offsets(&mut client, -1, 1).await.1 != [2] {
+        sleep(Duration::from_millis(10)).await;
+    }
+    configure(&mut client, "max.message.bytes", "2000000").await;
+    let large = repeated(Compression::None, 3, 500_000);
+    assert_eq!(produce(&mut client, 2, &[&[], &large]).await[1].1, 0);
+    let fetched = fetch(&mut client, 3, &[1, 0], MIB).await;
+    assert_eq!((offsets(&fetched[0].1), offsets(&fetched[1].1)), (vec![], vec![0, 1]));
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_consumer_that_ignores_the_throttle_time_is_held_to_its_quota() {
     let (node, mut client) = start(1).await;
     client.produce("t", repeated(Compression::Gzip, 40, 974)).await;

@@ -144,10 +144,12 @@ impl<'a> Fetch<'a> {
         }
     }
 
-    /// Advances the partitions whose batches would yield no message, and discards these batches. Returns whether one of these partitions
-    /// has further batches.
+    /// Advances the partitions whose batches would yield no message, and discards these batches. Returns whether the pass must be
+    /// repeated, because the discarded batches may have taken the place of other batches.
+    ///
+    /// The client's offset stays before a marker, so the marker would displace the same batches in every request.
     fn skip_markers(&mut self, pass: &mut ReadPass) -> bool {
-        let mut has_more = false;
+        let mut has_advanced = false;
         for (read, outcome) in self.reads.iter_mut().zip(&mut pass.outcomes) {
             let Ok(result) = outcome else { continue };
             let header = |batch: &bytes::Bytes| BatchHeader::parse(batch).ok();
@@ -155,13 +157,13 @@ impl<'a> Fetch<'a> {
             let is_marker = |batch| header(batch).is_some_and(|header| header.is_control());
             // The batch that stands for a gap at the end of the log counts no records.
             if result.record_count == 0 || result.records.iter().all(is_marker) {
-                has_more |= result.more && last.end_offset() > read.offset;
+                has_advanced |= last.end_offset() > read.offset;
                 read.offset = read.offset.max(last.end_offset());
                 pass.bytes -= result.bytes;
                 discard_records(result);
             }
         }
-        has_more
+        has_advanced && pass.outcomes.iter().flatten().any(|result| result.more && result.bytes == 0)
     }
 
     /// Replaces the batches of `pass` with messages. Returns `None` if the pass must be repeated.
