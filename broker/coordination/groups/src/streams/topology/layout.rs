@@ -1,6 +1,9 @@
 //! Derives the tasks of a topology, and the partition counts of its internal topics, from the topics that exist.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{CopartitionGroup, MAX_TASKS, Subtopology, TopicInfo, Topology, TopologySpec, inputs};
 use crate::streams::{StatusCode, StreamsStatus};
@@ -100,23 +103,33 @@ pub(super) fn repartition_counts<'a>(subtopologies: &'a [Subtopology], existing:
     let declared = subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
     let fixed = declared.filter(|topic| topic.partitions > 0);
     let mut counts: Counts<'a> = fixed.map(|topic| (topic.name.as_str(), topic.partitions)).collect();
-    let mut waiting: Vec<_> = subtopologies.iter().collect();
-    loop {
-        let before = waiting.len();
-        waiting.retain(|&it| {
-            let sources = it.source_topics.iter().filter_map(|topic| existing(topic));
-            let upstream = it.repartition_source_topics.iter();
-            let upstream = upstream.filter_map(|topic| counts.get(topic.name.as_str()).copied());
-            let Some(count) = sources.chain(upstream).max() else { return true };
-            for sink in &it.repartition_sink_topics {
-                counts.entry(sink.as_str()).or_insert(count);
-            }
-            false
-        });
-        if waiting.len() == before {
-            return counts;
+    let input_count = |it: &Subtopology, counts: &Counts<'_>| {
+        let sources = it.source_topics.iter().filter_map(|topic| existing(topic));
+        let upstream = it.repartition_source_topics.iter();
+        sources.chain(upstream.filter_map(|topic| counts.get(topic.name.as_str()).copied())).max()
+    };
+    // A subtopology is ready once the count of any input is known. The others are indexed by the topics that they wait for.
+    let (mut ready, mut readers) = (BTreeSet::new(), BTreeMap::<&str, Vec<usize>>::new());
+    let mut is_waiting = vec![false; subtopologies.len()];
+    for (at, it) in subtopologies.iter().enumerate() {
+        if input_count(it, &counts).is_some() {
+            ready.insert(at);
+            continue;
+        }
+        is_waiting[at] = true;
+        for topic in &it.repartition_source_topics {
+            readers.entry(topic.name.as_str()).or_default().push(at);
         }
     }
+    while let Some(at) = ready.pop_first() {
+        let Some(count) = input_count(&subtopologies[at], &counts) else { continue };
+        for sink in &subtopologies[at].repartition_sink_topics {
+            counts.entry(sink.as_str()).or_insert(count);
+            let woken = readers.remove(sink.as_str()).into_iter().flatten();
+            ready.extend(woken.filter(|reader| std::mem::take(&mut is_waiting[*reader])));
+        }
+    }
+    counts
 }
 
 fn count_of(topic: &str, existing: Existing<'_>, counts: &Counts<'_>) -> i32 {

@@ -90,6 +90,22 @@ fn counts_flow_downstream_in_any_order_of_subtopologies() {
 }
 
 #[test]
+fn the_work_for_a_reversed_chain_grows_linearly() {
+    let link =
+        |at: usize| subtopology(&at.to_string(), &[&format!("re{at}")], &[&format!("re{}", at - 1)], &[]);
+    let mut chain: Vec<_> = (1..999).map(link).collect();
+    chain.iter_mut().for_each(|it| it.source_topics.push("absent".into()));
+    chain.push(subtopology("999", &["a"], &["re998"], &[]));
+    let lookups = std::cell::Cell::new(0);
+    let counts = layout::repartition_counts(&chain, &|topic| {
+        lookups.set(lookups.get() + 1);
+        (topic == "a").then_some(4)
+    });
+    assert_eq!((counts.len(), counts["re0"]), (999, 4));
+    assert!(lookups.get() <= 2 * chain.len(), "{} lookups", lookups.get());
+}
+
+#[test]
 fn joined_topics_get_the_same_count() {
     let sources = [("a", 2), ("b", 5), ("c", 3)];
     let with = |join| {
