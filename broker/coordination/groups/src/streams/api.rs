@@ -115,7 +115,7 @@ fn check_names(request: &StreamsHeartbeatRequest) -> Result<(), DetailedError> {
     let host = request.user_endpoint.as_ref().map(|endpoint| &endpoint.host);
     let others = [Some(&request.client_id), request.process_id.as_ref(), host];
     let mut names = required.into_iter().map(|(_, value)| value).chain(others).flatten();
-    if names.all(fits) { Ok(()) } else { Err(GroupError::InvalidRequest.into()) }
+    require(names.all(fits), "An id or the host name is longer than 16 KiB.")
 }
 
 fn check_join(request: &StreamsHeartbeatRequest) -> Result<(), DetailedError> {
