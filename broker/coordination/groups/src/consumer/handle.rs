@@ -1,8 +1,9 @@
 //! The methods of [`Groups`] for consumer groups: request validation, and the resolution of regular expressions.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use aquifer_image::features::GROUP_VERSION;
+use tokio::{task::yield_now, time::Instant};
 
 use super::{
     ConsumerDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse, Resolution, assignor::Assignor,
@@ -17,8 +18,8 @@ use crate::{
 
 /// The maximum size of the topic names of a subscription or a regular expression. They are stored in one record.
 const MAX_NAMES_BYTES: usize = 512 * 1024;
-/// The number of topic names that a resolution matches before it lets other tasks run.
-const NAMES_PER_TURN: usize = 1_024;
+/// How long a resolution matches topic names before it lets other tasks run. The time for one name depends on the expression.
+const TURN: Duration = Duration::from_millis(1);
 
 impl Groups {
     /// ConsumerGroupHeartbeat. Returns once the member's assignment is durable.
@@ -87,11 +88,15 @@ impl Groups {
     ) -> Result<Resolution, DetailedError> {
         let (compiled, image) = (pattern::compile(&regex)?, self.image());
         let names: Vec<&str> = image.topics().map(|topic| &*topic.name).collect();
-        let mut topics = BTreeSet::new();
-        for names in names.chunks(NAMES_PER_TURN) {
-            let matching = names.iter().filter(|name| compiled.is_match(name) && may_describe(name));
-            topics.extend(matching.map(|name| (*name).to_owned()));
-            tokio::task::yield_now().await;
+        let (mut topics, mut turn_began) = (BTreeSet::new(), Instant::now());
+        for name in names {
+            if compiled.is_match(name.as_bytes()) && may_describe(name) {
+                topics.insert(name.to_owned());
+            }
+            if turn_began.elapsed() >= TURN {
+                yield_now().await;
+                turn_began = Instant::now();
+            }
         }
         if !names_fit(&topics) {
             let message =
