@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{
     ConsumerGroup, Downgrade, PROTOCOL_TYPE,
-    embedded::{decode_subscription, encode_assignment},
+    embedded::{encode_assignment, member_subscription},
     model::{ClassicMetadata, ConsumerModel, Metadata, Subscription},
 };
 use crate::{
@@ -59,8 +59,7 @@ impl ConsumerGroup {
             self.core.identify(member_id, instance_id)?;
         }
         let protocol_name = request.protocols[0].name.clone();
-        let embedded = decode_subscription(&request.protocols[0].metadata, step.image);
-        let embedded = embedded.ok_or(GroupError::InconsistentGroupProtocol)?;
+        let embedded = member_subscription(&request.protocols, None, step.image)?;
 
         let replaced = instance_id.filter(|_| is_new).and_then(|id| self.core.static_member(id));
         let replaced = replaced.map(|old| (Arc::clone(&old.id), old.metadata.classic.is_none()));

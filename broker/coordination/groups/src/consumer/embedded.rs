@@ -7,9 +7,15 @@ use aquifer_image::Image;
 use bytes::{Buf, Bytes};
 
 use super::PartitionId;
+use crate::{GroupError, Protocol};
 
 /// The newest version of both formats. Newer versions only append fields.
 const NEWEST_VERSION: i16 = 3;
+/// The maximum size of a classic member's protocols and topic names. With its ids, the member's record then fits into a batch of the
+/// default `max.message.bytes`.
+const MAX_MEMBER_BYTES: usize = 900 * 1024;
+/// The most bytes that a record spends on the lengths of one protocol or topic name.
+const LENGTH_BYTES: usize = 8;
 
 pub(super) struct EmbeddedSubscription {
     pub(super) topics: BTreeSet<String>,
@@ -23,8 +29,25 @@ pub(super) struct EmbeddedAssignment {
     pub(super) has_user_data: bool,
 }
 
+/// Decodes the subscription in the protocol `selected`, or else in the member's first protocol.
+///
+/// The size is checked first: decoding occupies the coordinator, and a record that the log rejects makes it rebuild the group.
+pub(super) fn member_subscription(
+    protocols: &[Protocol],
+    selected: Option<&str>,
+    image: &Image,
+) -> Result<EmbeddedSubscription, GroupError> {
+    let sizes = protocols.iter().map(|it| it.name.len() + it.metadata.len() + LENGTH_BYTES);
+    let left = MAX_MEMBER_BYTES.checked_sub(sizes.sum()).ok_or(GroupError::RecordTooLarge)?;
+    let protocol = protocols.iter().find(|it| Some(it.name.as_str()) == selected).or(protocols.first());
+    let subscription = protocol.and_then(|it| decode_subscription(&it.metadata, image));
+    let subscription = subscription.ok_or(GroupError::InconsistentGroupProtocol)?;
+    let names_bytes: usize = subscription.topics.iter().map(|name| name.len() + LENGTH_BYTES).sum();
+    if names_bytes <= left { Ok(subscription) } else { Err(GroupError::RecordTooLarge) }
+}
+
 /// `None` if the bytes are malformed. Owned partitions of unknown topics are left out.
-pub(super) fn decode_subscription(mut input: &[u8], image: &Image) -> Option<EmbeddedSubscription> {
+fn decode_subscription(mut input: &[u8], image: &Image) -> Option<EmbeddedSubscription> {
     let input = &mut input;
     let version = input.try_get_i16().ok().filter(|version| *version >= 0)?;
     let topics = (0..count(input)?).map(|_| string(input)?).collect::<Option<_>>()?;

@@ -6,7 +6,7 @@ use aquifer_coordinator::LogRecord;
 
 use super::{
     ConsumerGroup, Downgrade, PROTOCOL_TYPE, PartitionId,
-    embedded::{decode_assignment, decode_subscription, encode_assignment},
+    embedded::{decode_assignment, encode_assignment, member_subscription},
     model::{ClassicMetadata, Metadata, Subscription},
 };
 use crate::{
@@ -43,12 +43,13 @@ impl ConsumerGroup {
         let mut reported = Vec::new();
         for member in classic.members.iter() {
             let protocols = &member.subscription.protocols;
-            let selected = protocols.iter().find(|it| Some(&it.name) == classic.protocol_name.as_ref());
-            let subscription =
-                selected.or(protocols.first()).and_then(|it| decode_subscription(&it.metadata, step.image));
-            let (subscription, assignment) = subscription
-                .zip(decode_assignment(&member.assignment, step.image))
-                .ok_or_else(|| refuse("a member's subscription or assignment is malformed"))?;
+            let (subscription, assignment) =
+                member_subscription(protocols, classic.protocol_name.as_deref(), step.image)
+                    .ok()
+                    .zip(decode_assignment(&member.assignment, step.image))
+                    .ok_or_else(|| {
+                        refuse("a member's subscription or assignment is malformed or too large")
+                    })?;
             if assignment.has_user_data {
                 return Err(refuse(
                     "its assignor adds user data to assignments; switch to a standard assignor first",

@@ -169,3 +169,18 @@ fn an_empty_group_changes_its_kind_and_keeps_its_offsets() {
     };
     assert_eq!((progress.groups[0].kind, progress.groups[0].offsets.len()), (GroupKind::Classic, 1));
 }
+
+#[test]
+fn an_oversized_classic_member_is_rejected_without_a_write() {
+    let scene = &mut scene();
+    Client::joined("new", scene);
+    let written = scene.log.len();
+    let mut out = Writer::default();
+    out.int16(0);
+    out.count(0);
+    out.byte_array(&vec![0; 1 << 20]);
+    let protocols = vec![Protocol { name: "range".into(), metadata: out.finish() }];
+    let reply = scene.join(JoinRequest { protocols, ..static_join("old") });
+    let refused = scene.joined(reply).expect("answered").expect_err("too large");
+    assert_eq!((refused.error, scene.log.len()), (GroupError::RecordTooLarge, written));
+}
