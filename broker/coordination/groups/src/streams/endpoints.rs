@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
 };
 
@@ -12,7 +13,7 @@ use super::{
     records::{MemberMetadata, StreamsModel},
     topology::Layout,
 };
-use crate::epochs::EpochGroup;
+use crate::epochs::{EpochGroup, StoredRecords};
 
 /// The endpoint information of a group, and its version.
 #[derive(Debug, Default)]
@@ -23,10 +24,16 @@ pub(super) struct Endpoints {
 }
 
 impl Endpoints {
-    /// The epoch is not stored. A new coordinator takes it from the clock, so that it differs from the epochs that members hold.
-    pub(super) fn after_load(group: &EpochGroup<StreamsModel>, now: Now) -> Self {
-        let epoch = if has_endpoints(group) { (now.wall_ms & 0x3fff_ffff) as i32 + 1 } else { 0 };
-        Self { epoch, cached: None }
+    /// The epoch is not stored, and must differ from the epochs that members hold. A new coordinator derives it from a hash. The clock
+    /// alone would not do, because the previous coordinator has counted up from its own start.
+    pub(super) fn after_load(group: &EpochGroup<StreamsModel>, stored: &StoredRecords, now: Now) -> Self {
+        if !has_endpoints(group) {
+            return Self::default();
+        }
+        let mut hasher = DefaultHasher::new();
+        now.wall_ms.hash(&mut hasher);
+        stored.records().for_each(|record| record.value.hash(&mut hasher));
+        Self { epoch: (hasher.finish() & 0x3fff_ffff) as i32 + 1, cached: None }
     }
 
     pub(super) fn epoch(&self) -> i32 {

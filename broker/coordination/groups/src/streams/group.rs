@@ -80,7 +80,7 @@ impl StreamsGroup {
         let (mut core, topology) = records::load(stored);
         let session_ms = step.config.options.streams_group(step.image, step.group_id).session_timeout_ms;
         core.start_deadlines(step.now, |member| (session_ms.into(), member.rebalance_timeout_ms.into()));
-        Self { endpoints: Endpoints::after_load(&core, step.now), core, topology, ..Self::default() }
+        Self { endpoints: Endpoints::after_load(&core, stored, step.now), core, topology, ..Self::default() }
     }
 
     /// An attempt to create internal topics has ended.

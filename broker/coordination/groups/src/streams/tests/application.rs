@@ -19,7 +19,7 @@ pub(super) struct Client {
     pub(super) tasks: Tasks,
     /// The tasks in the previous heartbeat. They are sent again only after a change or a failure.
     reported: Option<Tasks>,
-    endpoint_epoch: Option<i32>,
+    pub(super) endpoint_epoch: Option<i32>,
     pub(super) endpoints: Vec<EndpointPartitions>,
 }
 

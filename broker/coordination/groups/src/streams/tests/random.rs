@@ -73,3 +73,15 @@ fn the_group_recovers_from_every_prefix_of_its_log() {
         assert_eq!(application.count("d1", TaskRole::Active), 6, "after {length} records");
     }
 }
+
+#[test]
+fn members_receive_new_endpoints_after_two_moves_in_quick_succession() {
+    let mut application = Application::new(|_| {});
+    application.settle(&["a1"]);
+    application.scene.restart();
+    application.beat("a1");
+    application.beat("b1");
+    application.scene.restart();
+    assert_eq!(application.beat("b1").endpoints.map(|endpoints| endpoints.len()), Some(2));
+    assert_ne!(application.clients["a1"].endpoint_epoch, application.clients["b1"].endpoint_epoch);
+}
