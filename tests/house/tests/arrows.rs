@@ -309,6 +309,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "partition",
             "coordinator",
             "lifecycle",
+            "group-configs",
             "groups",
             "shares",
         ],

@@ -10,13 +10,13 @@ use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSett
 use aquifer_objects::Store;
 use aquifer_partition::PartitionsConfig;
 use aquifer_runtime::Random;
-use aquifer_shares::SharesConfig;
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::{Durability, StreamsConfig};
 use aquifer_transactions::TransactionConfig;
 use aquifer_types::DiskId;
 use aquifer_wal::{MirrorStoreConfig, OpenError, WalConfig};
 
+use crate::groups;
 use crate::idle_compaction::FORGET_ABORTED_AFTER;
 use crate::machine::Machine;
 use crate::planted::Planted;
@@ -116,9 +116,10 @@ impl SimulatedHost<'_> {
             groups: GroupConfig {
                 initial_rebalance_delay_ms: 300,
                 min_session_timeout_ms: 500,
+                options: groups::options(),
                 ..GroupConfig::default()
             },
-            shares: SharesConfig::default(),
+            shares: groups::shares_config(),
             transactions: TransactionConfig {
                 abort_interval_ms: 500,
                 first_epoch: machine.first_epoch,

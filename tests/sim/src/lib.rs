@@ -13,6 +13,7 @@
 //!                           ├── outage: the store is away for most of a run, and all must go on
 //!                           ├── operator: drains, joins, replaces, takes out for good; upgrade: a new release, node by node
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
+//!                           ├── groups: in some runs, the members of a consumer, streams or share group
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
 //! ```
 //!
@@ -21,6 +22,7 @@
 mod balancing;
 mod checkers;
 mod clients;
+mod groups;
 mod host;
 mod idle_compaction;
 mod inventory;
@@ -48,6 +50,7 @@ mod world;
 
 pub use aquifer_lifecycle::WalMode;
 pub use balancing::Pattern;
+pub use groups::{GroupPlan, GroupType};
 pub use planted::Planted;
 pub use scenario::{Away, Fault, Scenario};
 pub use simulation::{Outcome, run};

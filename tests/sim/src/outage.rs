@@ -17,6 +17,7 @@ use tokio::time::sleep;
 use crate::checkers::{Fate, Observation};
 use crate::clients::{TOPIC, TRANSFERS, read_range};
 use crate::event;
+use crate::groups;
 use crate::machine::Order;
 use crate::nemesis::{self, a_while};
 use crate::operator::{self, until, until_ok};
@@ -165,6 +166,7 @@ async fn goes_on(world: &Arc<World>) -> Result<(), String> {
         clients_got_on(world)
     })
     .await?;
+    Box::pin(groups::check_progress(world)).await?;
     event!(world.trace, "all clients got on within {:?}", world.trace.elapsed() - since);
     let read = async |partition| {
         let offsets = world.outage().readable(partition).expect("something was acknowledged just now");

@@ -5,6 +5,8 @@
 
 use std::str::FromStr;
 
+use crate::groups::GroupType;
+
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
@@ -70,11 +72,27 @@ pub enum Planted {
     IncompleteManifest,
     /// A range is unsealed with the wrong object, so the reference counts of two objects are wrong.
     WrongRangeUnsealed,
+    /// A revocation is confirmed while the member still uses the partition, so the coordinator grants the partition too early.
+    EarlyGrant,
+    /// The same for an active task of a streams group.
+    EarlyTaskGrant,
+    /// An outdated commit is checked with the member's current epoch.
+    RefreshedEpoch,
+    /// A member joins again when its coordinator has moved.
+    RejoinAfterMove,
+    /// A share consumer's acknowledgement is answered before it is durable.
+    EarlyAcknowledgement,
+    /// A leader that loads the window of a share partition skips a record.
+    SkippingLoad,
+    /// Acquisition locks expire too early.
+    ShortLocks,
+    /// Records that are given up by an acknowledgement are archived without a dead letter.
+    NoDeadLetters,
 }
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 31] = [
+    pub const ALL: [Planted; 39] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -106,6 +124,14 @@ impl Planted {
         Planted::ManifestsDeleted,
         Planted::IncompleteManifest,
         Planted::WrongRangeUnsealed,
+        Planted::EarlyGrant,
+        Planted::EarlyTaskGrant,
+        Planted::RefreshedEpoch,
+        Planted::RejoinAfterMove,
+        Planted::EarlyAcknowledgement,
+        Planted::SkippingLoad,
+        Planted::ShortLocks,
+        Planted::NoDeadLetters,
     ];
 
     /// Whether it does its harm while the store is away.
@@ -119,6 +145,18 @@ impl Planted {
                 | Self::HastyMark
                 | Self::UndetectedSubstitute
         )
+    }
+
+    /// The kind of group that the bug affects. Runs with any other planted bug have no group with epochs.
+    pub(crate) fn needs_group(self) -> Option<GroupType> {
+        match self {
+            Self::EarlyGrant | Self::RefreshedEpoch | Self::RejoinAfterMove => Some(GroupType::Consumer),
+            Self::EarlyTaskGrant => Some(GroupType::Streams),
+            Self::EarlyAcknowledgement | Self::SkippingLoad | Self::ShortLocks | Self::NoDeadLetters => {
+                Some(GroupType::Share)
+            }
+            _ => None,
+        }
     }
 
     /// Its name on the command line.
@@ -155,6 +193,14 @@ impl Planted {
             Self::ManifestsDeleted => "manifests-deleted",
             Self::IncompleteManifest => "incomplete-manifest",
             Self::WrongRangeUnsealed => "wrong-range-unsealed",
+            Self::EarlyGrant => "early-grant",
+            Self::EarlyTaskGrant => "early-task-grant",
+            Self::RefreshedEpoch => "refreshed-epoch",
+            Self::RejoinAfterMove => "rejoin-after-move",
+            Self::EarlyAcknowledgement => "early-acknowledgement",
+            Self::SkippingLoad => "skipping-load",
+            Self::ShortLocks => "short-locks",
+            Self::NoDeadLetters => "no-dead-letters",
         }
     }
 }

@@ -12,6 +12,8 @@ use aquifer_partition::Partitions;
 use aquifer_peer::{Listener, Peers};
 use aquifer_quorum::{PeerNetwork, Quorum, QuorumConfig, Role, Storage};
 use aquifer_runtime::{CancellationToken, Random, TaskGroup};
+use aquifer_share_state::ShareStates;
+use aquifer_shares::Shares;
 use aquifer_stream::Streams;
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, NodeId};
@@ -42,6 +44,8 @@ pub(crate) struct Process {
     pub(crate) first_release: bool,
     pub(crate) partitions: Partitions,
     pub(crate) groups: Groups,
+    pub(crate) shares: Shares,
+    pub(crate) share_states: ShareStates,
     pub(crate) transactions: Transactions,
     pub(crate) metadata: MetadataClient,
     pub(crate) quorum: Option<Quorum>,
@@ -100,6 +104,8 @@ pub(crate) async fn start(
         first_release,
         partitions: broker.partitions.clone(),
         groups: broker.groups.clone(),
+        shares: broker.shares.clone(),
+        share_states: broker.share_states.clone(),
         transactions: broker.transactions.clone(),
         metadata: broker.metadata.clone(),
         quorum: quorum.clone(),

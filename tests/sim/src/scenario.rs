@@ -8,6 +8,7 @@ use aquifer_runtime::Random;
 use aquifer_types::NodeId;
 
 use crate::balancing::Pattern;
+use crate::groups::GroupPlan;
 use crate::planted::Planted;
 
 /// A spool that no run fills.
@@ -170,6 +171,8 @@ pub struct Scenario {
     pub members: u64,
     /// Whether they have a `group.instance.id`.
     pub static_members: bool,
+    /// A consumer, streams or share group, beside that classic group.
+    pub group: Option<GroupPlan>,
     /// Transactional producers.
     pub transactional: u64,
     /// The epoch that their transactional ids start with.
@@ -258,6 +261,7 @@ impl Scenario {
             pause_ms: if among(0, 7) == 0 { 20 } else { 120 },
             members: among(0, 3),
             static_members: among(0, 3) == 0,
+            group: GroupPlan::draw(seed, planted),
             // The first release knows no transactions.
             transactional: if upgrade { 0 } else { transactional },
             first_epoch: crate::late_epochs::first_epoch(seed),

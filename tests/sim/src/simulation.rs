@@ -20,6 +20,7 @@ use crate::clients::{
     read_offsets, read_prices, topic_id, transaction_topics,
 };
 use crate::event;
+use crate::groups;
 use crate::idle_compaction;
 use crate::liveness;
 use crate::machine::Order;
@@ -94,6 +95,7 @@ async fn phases(world: &Arc<World>) {
     let (enough, told) = watch::channel(false);
     world.spawn("looks", looks(world.clone(), LOOK_EVERY));
     let clients = start_clients(world, &told);
+    groups::start(world);
     liveness::start(world);
     world.spawn("nemesis", nemesis::run(world.clone(), told));
     if world.scenario.steered {
@@ -124,6 +126,7 @@ async fn phases(world: &Arc<World>) {
     if world.scenario.outage.is_some() && world.random.below(2) == 0 {
         caught_up(world).await;
     }
+    Box::pin(groups::in_calm(world)).await;
     Box::pin(idle_compaction::run(world)).await;
     if world.scenario.last_blackout {
         for machine in world.machines.values() {
@@ -134,6 +137,7 @@ async fn phases(world: &Arc<World>) {
     if !read_partitions(world).await {
         return;
     }
+    Box::pin(groups::audit(world)).await;
     if world.scenario.members > 0 && !read_offsets(world, READING_LIMIT).await {
         return served_not(world, "committed offsets cannot be read");
     }
@@ -196,9 +200,10 @@ async fn create_topics(world: &Arc<World>) -> bool {
     };
     let mut topics = vec![orders, liveness::probe_topic(world)];
     topics.extend(Archive::ALL.map(|archive| archive.topic(world)));
-    if world.scenario.members > 0 {
+    if world.scenario.members > 0 || world.scenario.group.is_some() {
         topics.push(offsets_topic(world));
     }
+    topics.extend(groups::topics(world));
     if world.scenario.upserters > 0 {
         topics.push(prices_topic(world));
     }

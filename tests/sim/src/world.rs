@@ -15,6 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use crate::checkers::{Checkers, Observation};
+use crate::groups::{GroupType, Roster};
 use crate::inventory::StoreReader;
 use crate::machine::Machine;
 use crate::outage::Outage;
@@ -53,6 +54,7 @@ pub(crate) struct World {
     /// Cancelled when nothing goes wrong any more.
     pub(crate) mended: CancellationToken,
     outage: Mutex<Outage>,
+    roster: Mutex<Roster>,
     checkers: Mutex<Checkers>,
     store_reader: Mutex<StoreReader>,
     tiers: Mutex<Tiers>,
@@ -84,8 +86,10 @@ impl World {
         let first_controllers = machines.values().filter(|machine| machine.controller && !machine.is_off());
         let servers: Vec<String> = first_controllers.map(|machine| machine.address()).collect();
         let tasks = TaskGroup::new();
+        let has_share_group = scenario.group.is_some_and(|plan| plan.kind == GroupType::Share);
         let world = Arc::new(Self {
-            checkers: Mutex::new(Checkers::new()),
+            checkers: Mutex::new(Checkers::new(has_share_group)),
+            roster: Mutex::default(),
             store_reader: Mutex::default(),
             tiers: Mutex::default(),
             scenario,
@@ -210,6 +214,11 @@ impl World {
     /// The long outage of the store, in runs that have one.
     pub(crate) fn outage(&self) -> MutexGuard<'_, Outage> {
         self.outage.lock()
+    }
+
+    /// The members of the group with epochs, in runs that have one.
+    pub(crate) fn roster(&self) -> MutexGuard<'_, Roster> {
+        self.roster.lock()
     }
 
     pub(crate) fn checkers(&self) -> MutexGuard<'_, Checkers> {

@@ -79,6 +79,8 @@ fn planted_bugs_are_found() {
         Planted::NoSpool,
         Planted::HastyMark,
         Planted::IncompleteManifest,
+        Planted::EarlyGrant,
+        Planted::SkippingLoad,
     ] {
         let (output, said) = simulate(&["--planted", planted.name(), "--seeds", "0..500", "--until-found"]);
         assert!(output.status.success(), "{} is not found: {said}", planted.name());

@@ -98,6 +98,7 @@ impl Scenario {
             spool_bytes: crate::scenario::LARGE_SPOOL_BYTES,
             outage: None,
             upgrade: false,
+            group: None,
             ..Self::new(seed, planted)
         }
     }

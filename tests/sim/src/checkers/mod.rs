@@ -6,9 +6,13 @@ mod acknowledged;
 mod atomicity;
 mod commits;
 mod density;
+mod fencing;
+#[cfg(test)]
+mod group_tests;
 mod growth;
 mod images;
 mod leaders;
+mod leases;
 mod marks;
 mod newest;
 mod objects;
@@ -17,11 +21,16 @@ mod order;
 mod ownership;
 mod parked;
 mod references;
+mod share_finality;
+mod share_locks;
+mod share_outcomes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 use aquifer_image::Image;
+use aquifer_shares::Acknowledgement;
 use aquifer_types::NodeId;
 
 use crate::clients::RecordId;
@@ -88,6 +97,33 @@ pub(crate) enum Observation<'a> {
         epoch: i32,
         offsets: &'a [(i32, i64)],
     },
+    /// A member of the group with epochs uses these partitions or active tasks from `at` on. Its lease lasts until `until`.
+    Claimed { client: u64, member_id: &'a str, at: Duration, until: Duration, partitions: &'a BTreeSet<i32> },
+    /// The commit of such a member was accepted.
+    MemberCommitted {
+        member_id: &'a str,
+        began: Duration,
+        ended: Duration,
+        /// The leader epoch of the coordinator.
+        epoch: i32,
+        offset: i64,
+        /// The partitions, and when the member received each of them.
+        partitions: &'a BTreeMap<i32, Duration>,
+    },
+    /// Such a member has fetched the committed offsets from the coordinator with this leader epoch.
+    MemberFetched { began: Duration, epoch: i32, offsets: &'a [(i32, i64)] },
+    /// A leader has locked records for a member of the share group.
+    ShareAcquired { lessee: Lessee<'a>, records: &'a [Delivery] },
+    /// A leader has applied an acknowledgement, which may not be durable yet.
+    ShareAcknowledged { lessee: Lessee<'a>, outcomes: &'a [Acknowledgement] },
+    /// The leader has answered that acknowledgement. The member certainly held the locks of the offsets from `held_from` on.
+    ShareAnswered { lessee: Lessee<'a>, outcomes: &'a [Acknowledgement], held_from: i64 },
+    /// A leader has released all records of a member.
+    ShareDisconnected { lessee: Lessee<'a> },
+    /// The dead-letter topic has a letter for this record, with a copy of its value or without one.
+    DeadLetter { partition: i32, offset: i64, copy: Option<RecordId> },
+    /// The share group has no lag, and all partitions and dead letters were read.
+    ShareAudited,
     /// A transactional producer is done with the records `first..=last`.
     Ended { producer: u64, first: u64, last: u64, fate: Fate },
     /// A reader of committed records was given these.
@@ -102,8 +138,32 @@ pub(crate) enum Observation<'a> {
     End { partition: i32, high_watermark: i64 },
 }
 
+/// A member of the share group at the leader of a partition, and the time of the event.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Lessee<'a> {
+    pub(crate) member_id: &'a str,
+    pub(crate) partition: i32,
+    pub(crate) leader_epoch: i32,
+    pub(crate) at: Duration,
+}
+
+impl fmt::Display for Lessee<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at partition {} in leader epoch {}", self.member_id, self.partition, self.leader_epoch)
+    }
+}
+
+/// A record that a member of the share group has acquired.
+#[derive(Debug)]
+pub(crate) struct Delivery {
+    pub(crate) offset: i64,
+    pub(crate) record: RecordId,
+    /// The delivery count.
+    pub(crate) count: i16,
+}
+
 /// One invariant.
-pub(crate) trait Checker: Send + std::fmt::Debug {
+pub(crate) trait Checker: Send + fmt::Debug {
     /// What it is called in the trace.
     fn name(&self) -> &'static str;
 
@@ -116,7 +176,7 @@ pub(crate) trait Checker: Send + std::fmt::Debug {
 pub(crate) struct Checkers(Vec<Box<dyn Checker>>);
 
 impl Checkers {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(has_share_group: bool) -> Self {
         Self(vec![
             Box::<acknowledged::NothingAcknowledgedIsLost>::default(),
             Box::<density::OffsetsAreDense>::default(),
@@ -131,6 +191,11 @@ impl Checkers {
             Box::<references::ReferencesAreExact>::default(),
             Box::<ownership::GroupOwnershipIsExclusive>::default(),
             Box::<commits::CommittedOffsetsStand>::default(),
+            Box::<leases::PartitionsHaveOneOwner>::default(),
+            Box::<fencing::FencedCommitsAreRejected>::default(),
+            Box::<share_locks::LocksAreExclusive>::default(),
+            Box::<share_finality::AcknowledgementsAreFinal>::default(),
+            Box::new(share_outcomes::EveryRecordHasAnOutcome::new(has_share_group)),
             Box::<atomicity::TransactionsAreAtomic>::default(),
             Box::<newest::TheNewestValueStays>::default(),
         ])
@@ -193,8 +258,8 @@ mod tests {
     }
 
     /// The name of the checker that objects to the last observation, and to none before.
-    fn objector(observations: &[Observation<'_>]) -> Option<&'static str> {
-        let Checkers(mut checkers) = Checkers::new();
+    pub(super) fn objector(observations: &[Observation<'_>]) -> Option<&'static str> {
+        let Checkers(mut checkers) = Checkers::new(true);
         let (last, before) = observations.split_last().expect("not empty");
         for checker in &mut checkers {
             before.iter().for_each(|one| checker.observe(one).expect("fine so far"));

@@ -2,30 +2,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_coordinator::partition_for;
 use aquifer_groups::{
     CommitRequest, FetchOffsetsRequest, GroupError, Groups, HeartbeatRequest, JoinRefused, JoinRequest,
     Joined, LeaveRequest, LeavingMember, OFFSETS_TOPIC, OffsetToCommit, Protocol, SyncRequest,
     TopicPartition,
 };
-use aquifer_image::{CreateTopic, Image};
-use aquifer_types::{NodeId, TopicId};
+use aquifer_image::CreateTopic;
+use aquifer_types::TopicId;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::{Guess, REQUEST_LIMIT, TOPIC, back_off, call, call_within, topic_id};
+use super::coordinator::OFFSETS_PARTITIONS;
+use super::{CoordinatorClient, REQUEST_LIMIT, TOPIC, back_off, coordinator, topic_id};
 use crate::checkers::Observation;
 use crate::event;
 use crate::planted::Planted;
-use crate::process::Process;
 use crate::world::World;
 
 /// The group that all members are in.
 const GROUP: &str = "billing";
-/// Partitions of `__consumer_offsets`.
-const OFFSETS_PARTITIONS: usize = 2;
 /// `session.timeout.ms`
 const SESSION: Duration = Duration::from_millis(2_500);
 /// `max.poll.interval.ms`: how long a rebalance waits for a member.
@@ -43,9 +40,7 @@ pub(crate) struct Member {
     number: u64,
     /// `group.instance.id`
     instance: Option<String>,
-    coordinator: Guess,
-    /// The highest leader epoch of a coordinator that answered: no earlier one is asked again.
-    known_epoch: i32,
+    coordinator: CoordinatorClient,
     member_id: String,
     generation: i32,
     /// What it owns, and the offset that it commits next.
@@ -68,8 +63,7 @@ impl Member {
             world: world.clone(),
             number,
             instance: world.scenario.static_members.then(|| format!("instance-{number}")),
-            coordinator: Guess(world.any_node()),
-            known_epoch: 0,
+            coordinator: CoordinatorClient::new(world, GROUP),
             member_id: String::new(),
             generation: -1,
             owned: BTreeMap::new(),
@@ -308,7 +302,7 @@ impl Member {
         event!(self.world.trace, "{self}: {what}, and is refused: {error}");
         match error {
             GroupError::NotCoordinator | GroupError::CoordinatorNotAvailable => {
-                self.coordinator.after(&self.world, None);
+                self.coordinator.forget(&self.world);
                 Then::Again
             }
             GroupError::CoordinatorLoadInProgress => Then::Again,
@@ -327,31 +321,13 @@ impl Member {
         }
     }
 
-    /// Asks the coordinator, as far as known, and looks for another one if it does not answer; the leader epoch of the offsets
-    /// topic's partition there.
+    /// Sends a request to the coordinator, and returns its leader epoch with the response.
     async fn ask<T, F: Future<Output = T>>(
         &mut self,
         limit: Duration,
         request: impl FnOnce(Groups) -> F,
     ) -> Option<(i32, T)> {
-        let known = self.known_epoch;
-        let answer = call_within(&self.world, limit, self.coordinator.0, move |process| async move {
-            let epoch = coordinator_epoch(&process).filter(|epoch| *epoch >= known)?;
-            Some((epoch, request(process.groups.clone()).await))
-        });
-        if let Ok(Some((epoch, answer))) = answer.await {
-            self.known_epoch = epoch;
-            return Some((epoch, answer));
-        }
-        let node = self.world.any_node();
-        let found =
-            call(
-                &self.world,
-                node,
-                |process: Arc<Process>| async move { coordinator(&process.metadata.image()) },
-            );
-        self.coordinator = Guess(found.await.ok().flatten().unwrap_or(node));
-        None
+        self.coordinator.ask(&self.world, limit, request).await
     }
 }
 
@@ -367,7 +343,8 @@ pub(crate) async fn read_offsets(world: &Arc<World>, limit: Duration) -> bool {
     let mut reader = Member::new(world, u64::MAX);
     while Instant::now() < deadline {
         reader.owned = (0..world.scenario.partitions).map(|partition| (partition, 0)).collect();
-        reader.known_epoch = world.newest_image().and_then(|image| epoch(&image)).unwrap_or(0);
+        let newest = world.newest_image().and_then(|image| coordinator(&image, GROUP));
+        reader.coordinator.known_epoch = newest.map_or(0, |(_, epoch)| epoch);
         if reader.fetch().await == Then::On {
             return true;
         }
@@ -389,27 +366,6 @@ pub(crate) fn offsets_topic(world: &World) -> CreateTopic {
         configs: configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         leaders: (0..OFFSETS_PARTITIONS).map(|_| world.first_node()).collect(),
     }
-}
-
-/// The partition of the offsets topic that keeps the group.
-fn index() -> i32 {
-    partition_for(GROUP, OFFSETS_PARTITIONS as u32)
-}
-
-/// What FindCoordinator answers.
-fn coordinator(image: &Image) -> Option<NodeId> {
-    let topic = image.topic_by_name(OFFSETS_TOPIC)?;
-    image.partition(topic.id, index())?.leader
-}
-
-fn epoch(image: &Image) -> Option<i32> {
-    let topic = image.topic_by_name(OFFSETS_TOPIC)?;
-    Some(image.partition(topic.id, index())?.leader_epoch.0)
-}
-
-/// Under which leader epoch a process coordinates the group, if it does.
-fn coordinator_epoch(process: &Process) -> Option<i32> {
-    Some(process.partitions.get_by_name(OFFSETS_TOPIC, index()).ok()?.leader_epoch())
 }
 
 fn fetch_request(partitions: &[i32]) -> FetchOffsetsRequest {

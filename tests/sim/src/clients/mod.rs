@@ -3,6 +3,7 @@
 mod archivist;
 mod auditor;
 mod consumer;
+mod coordinator;
 mod member;
 mod producer;
 mod transactional;
@@ -20,6 +21,7 @@ use uuid::Uuid;
 pub(crate) use archivist::{Archive, Archivist, check_expired};
 pub(crate) use auditor::{Auditor, audit};
 pub(crate) use consumer::{Consumer, read_all, read_range};
+pub(crate) use coordinator::{CoordinatorClient, coordinator, offsets_partition};
 pub(crate) use member::{Member, offsets_topic, read_offsets};
 pub(crate) use producer::Producer;
 pub(crate) use transactional::{TRANSFERS, TRANSFERS_PARTITIONS, TransactionalProducer, transaction_topics};
@@ -37,7 +39,7 @@ pub(crate) fn topic_id(world: &World) -> TopicId {
 }
 
 /// How long a client waits for an answer.
-const REQUEST_LIMIT: Duration = Duration::from_secs(4);
+pub(crate) const REQUEST_LIMIT: Duration = Duration::from_secs(4);
 /// How long a connection to a node that is away takes to fail.
 const REFUSAL: Duration = Duration::from_millis(20);
 /// Of 1000 requests, so many are lost, and so many answers.
@@ -135,9 +137,12 @@ async fn call_within<T, F: Future<Output = T>>(
     }
 }
 
-/// A balancing run loses nothing, because the pause after a loss would be a change of the traffic.
+/// A balancing run loses nothing, because the pause after a loss would be a change of the traffic. Nor does any run while it checks
+/// that its group stays settled.
 fn is_lost(world: &World) -> bool {
-    world.scenario.pattern.is_none() && world.random.below(1000) < LOST_PER_MILLE
+    world.scenario.pattern.is_none()
+        && !world.roster().is_quiet()
+        && world.random.below(1000) < LOST_PER_MILLE
 }
 
 async fn way(world: &World) {
