@@ -165,8 +165,8 @@ impl SharePartition {
         Ok(Offer { read, log })
     }
 
-    /// Locks the records of `offer` that are still available. The caller must send the result to the member, because the delivery
-    /// counts from now on. `offer` must come from this share partition.
+    /// Locks the records of `offer` that are still available. The delivery counts from now on, so the caller must send the result
+    /// to the member or [`withdraw`](Self::withdraw) it. `offer` must come from this share partition.
     pub fn acquire(
         &self,
         member: &Arc<str>,
@@ -198,6 +198,14 @@ impl SharePartition {
             self.partition.sent(&ReadResult { record_count, bytes, ..read });
         }
         delivered
+    }
+
+    /// Makes acquired records available again without counting their delivery, because they will not be sent.
+    pub fn withdraw(&self, member: &str, delivered: Delivered, rules: &DeliveryRules) {
+        // A share partition that is not open has no locks.
+        let _ = self.change(rules, |window| {
+            delivered.ranges.into_iter().for_each(|range| window.withdraw(member, range.offsets));
+        });
     }
 
     /// Acquires records for a member, and waits up to `max_wait` for some to become available. Cancel-safe.

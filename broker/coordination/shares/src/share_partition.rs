@@ -158,6 +158,11 @@ impl SharePartition {
         self.inspect(|window| window.has_locks_of(member)).unwrap_or(false)
     }
 
+    /// Whether the window is loaded and has not been discarded since.
+    pub fn is_open(&self) -> bool {
+        matches!(self.state.lock().phase, Phase::Open(_))
+    }
+
     /// `None` unless the window is open.
     pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&mut Window) -> T) -> Option<T> {
         match &mut self.state.lock().phase {

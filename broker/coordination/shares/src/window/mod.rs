@@ -236,6 +236,16 @@ impl Window {
         });
     }
 
+    /// Undoes an acquisition whose records were never sent, so that it does not count as a delivery.
+    pub(crate) fn withdraw(&mut self, member: &str, offsets: Range<i64>) {
+        self.spans.update(offsets.clone(), |_, delivery| {
+            if delivery.is_held_by(member) {
+                delivery.count -= 1;
+            }
+        });
+        self.transition(offsets, |delivery| delivery.is_held_by(member).then_some(State::Available));
+    }
+
     /// Releases the records whose locks have expired, and returns their number.
     pub(crate) fn expire(&mut self, rules: &DeliveryRules, now: Instant) -> u64 {
         self.transition(0..i64::MAX, |delivery| {

@@ -103,6 +103,15 @@ fn a_move_stores_the_deliveries_in_progress() {
     ack(&mut window, "a", 0..5, AckType::Accept).expect("the locks stay valid");
 }
 
+#[test]
+fn a_withdrawn_acquisition_does_not_count_as_a_delivery() {
+    let mut window = Window::restore(0, &[], &RULES);
+    take(&mut window, "a", 5, AcquireMode::RecordLimit);
+    take(&mut window, "b", 5, AcquireMode::RecordLimit);
+    window.withdraw("a", 2..10);
+    assert_eq!(take(&mut window, "c", 5, AcquireMode::RecordLimit), [(2, 5, 1), (10, 12, 1)]);
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Acquire { member: usize, max_records: i64, whole_batches: bool },

@@ -10,6 +10,8 @@
 mod pass;
 mod respond;
 
+use std::mem::take;
+use std::pin::pin;
 use std::time::Duration;
 
 use aquifer_messages::apis::ShareFetchRequest;
@@ -29,6 +31,9 @@ use crate::{PartitionKey, ShareSessions};
 const MAX_WAIT: Duration = Duration::from_secs(300);
 /// The same for a request that keeps its memory, because too many requests wait already.
 const SCARCE_WAIT: Duration = Duration::from_millis(100);
+/// How long acquired records wait for the request's acknowledgements. After that, their locks may expire or another leader may
+/// deliver them before the response is sent.
+const MAX_DELIVERY_DELAY: Duration = Duration::from_secs(1);
 
 /// A request whose session is updated and whose acknowledgements are applied.
 struct Begun {
@@ -162,6 +167,20 @@ async fn answer(
         });
         sessions.fetched(&member, partitions, last_served);
     }
-    let results = acks.durable().await;
+    let (acquired_at, mut durable) = (Instant::now(), pin!(acks.durable()));
+    let timely = timeout(MAX_DELIVERY_DELAY, &mut durable).await;
+    let is_obsolete = acquired_at.elapsed() >= MAX_DELIVERY_DELAY || call.is_disconnected();
+    for slot in slots.iter_mut().filter(|slot| !slot.delivered.ranges.is_empty()) {
+        if let Some(share) = slot.share.as_ref().filter(|share| is_obsolete || !share.is_open()) {
+            share.withdraw(&member.id, take(&mut slot.delivered), &rules);
+        }
+    }
+    if is_obsolete {
+        claims = Default::default();
+    }
+    let results = match timely {
+        Ok(results) => results,
+        Err(_) => durable.await,
+    };
     respond::respond(call, &rules, &slots, &results, claims)
 }

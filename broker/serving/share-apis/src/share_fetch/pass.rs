@@ -1,6 +1,6 @@
 //! Reads the partitions of a session, acquires records, and waits if there are none.
 //!
-//! Acquiring is the last step. A record counts as delivered from then on, so nothing that can fail or be refused follows it.
+//! Acquiring is the last step. A record counts as delivered from then on, so the memory claim and the quota check precede it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -68,6 +68,11 @@ impl Queue {
         assert_eq!(self.admin.produce("t", batch(&vec!["x"; records])).await.error_code, 0);
     }
 
+    /// Keeps all further writes from becoming durable. The node cannot be stopped afterwards.
+    pub(super) fn stall_writes(&self) {
+        self.node.disk.set_latency_ms(u32::MAX.into());
+    }
+
     pub(super) async fn configure_group(&self, name: &str, value: &str) {
         self.configure(ConfigResource::Group("g".to_owned()), name, value).await;
     }

@@ -73,6 +73,25 @@ async fn a_replaced_leader_answers_no_acknowledgement_and_stops_delivering() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_fetch_whose_acknowledgement_is_fenced_or_late_delivers_nothing() {
+    for expected in [Code::NotLeaderOrFollower, Code::CoordinatorNotAvailable] {
+        let mut queue = Queue::start().await;
+        queue.produce(4).await;
+        let mut a = queue.consumer("a");
+        assert_eq!(a.fetch(2).await, [(0, 1, 1)]);
+        if expected == Code::NotLeaderOrFollower {
+            queue.node.share_states.read(&queue.key(), 99).await.expect("a newer leader may read");
+        } else {
+            queue.stall_writes();
+        }
+        let request = a.request(2, &[(0, 1, ACCEPT)]);
+        let partition = a.client.call(2, &request).await.responses.remove(0).partitions.remove(0);
+        assert_eq!((partition.acknowledge_error_code, partition.acquired_records), (expected.code(), vec![]));
+        assert_eq!(queue.node.share_sessions.shares().stats().locked_records, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_record_returns_after_an_answered_acknowledgement_while_the_partition_keeps_moving() {
     const RECORDS: i64 = 300;
     let (store, network) = (open_store("memory://").await, SimulatedNetwork::new(Random::seeded(1)));
