@@ -25,7 +25,7 @@ pub struct ShareState {
 pub struct StateSummary {
     /// See [`ShareState::state_epoch`].
     pub state_epoch: i32,
-    /// The leader epoch of the last read, or 0.
+    /// The leader epoch of the last read, or -1 if no leader has read the state since it was initialized.
     pub leader_epoch: i32,
     /// See [`ShareState::start_offset`].
     pub start_offset: i64,

@@ -150,7 +150,7 @@ impl ShareStates {
         let ends = self.inner.end_offsets.query(started).await;
         let progress = |key: &ShareKey, summary: StateSummary| PartitionProgress {
             start_offset: Some(summary.start_offset).filter(|offset| *offset >= 0),
-            leader_epoch: summary.leader_epoch,
+            leader_epoch: summary.leader_epoch.max(0),
             lag: ends.get(&(key.topic_id, key.partition)).and_then(|end| summary.lag(*end)),
         };
         let each = keys.iter().zip(summaries);

@@ -81,7 +81,7 @@ impl State {
     pub(crate) fn summary(&self) -> StateSummary {
         StateSummary {
             state_epoch: self.state_epoch,
-            leader_epoch: self.leader_epoch.max(0),
+            leader_epoch: self.leader_epoch,
             start_offset: self.start_offset,
             delivery_complete_count: self.delivery_complete_count,
         }

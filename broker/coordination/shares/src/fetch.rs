@@ -138,8 +138,7 @@ impl SharePartition {
         }
         let is_confirmed = state.confirmed_at.is_some_and(|at| now < at + lifetime);
         if !is_confirmed {
-            state.awaited_since.get_or_insert(now);
-            self.storing.notify_one();
+            self.request_confirmation(state);
         }
         is_confirmed
     }

@@ -21,6 +21,8 @@ const MAX_WRITES: usize = 4;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How often a paused share partition checks whether its handover was withdrawn.
 const HELD_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// For how long one response of the metadata quorum serves all share partitions of a broker.
+const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until the share partition must be closed, and returns the reason.
 pub(crate) async fn run(shares: &Inner, share: &SharePartition) -> ShareError {
@@ -28,13 +30,14 @@ pub(crate) async fn run(shares: &Inner, share: &SharePartition) -> ShareError {
     let key = ShareKey::new(share.group_id.clone(), id.topic_id, id.index);
     let owner = Owner { shares, share, key, leader_epoch: share.partition.leader_epoch() };
     let serving = async {
-        let stored = match owner.load().await {
-            Ok(stored) => stored,
+        let state_epoch = match owner.load().await {
+            Ok(state_epoch) => state_epoch,
             Err(reason) => return reason,
         };
         tokio::select! {
             biased;
-            reason = owner.store(stored) => reason,
+            reason = owner.store(state_epoch) => reason,
+            reason = owner.confirm_on_request(state_epoch) => reason,
             never = dead_letters::run(shares, share) => match never {},
         }
     };
@@ -54,23 +57,16 @@ struct Owner<'a> {
     leader_epoch: i32,
 }
 
-/// What the share coordinator has, apart from the batches.
-#[derive(Clone, Copy)]
-struct Stored {
-    state_epoch: i32,
-    start_offset: i64,
-}
-
 /// A write that has become durable.
 struct Written {
     revision: u64,
-    start_offset: i64,
     /// The number of joins before the write was sent.
     joins: u64,
 }
 
 impl Owner<'_> {
-    async fn load(&self) -> Result<Stored, ShareError> {
+    /// Opens the window, and returns its state epoch.
+    async fn load(&self) -> Result<i32, ShareError> {
         let joins = self.share.state.lock().joins;
         let read = self.call(|| self.shares.states.read(&self.key, self.leader_epoch)).await;
         let state = read.map_err(|error| match error {
@@ -81,13 +77,14 @@ impl Owner<'_> {
         if start_offset < 0 {
             start_offset = self.reset_offset().await?;
             // Otherwise the next leader would apply `latest` again, and skip the records in between.
-            let changes = Changes { revision: 0, start_offset, complete_count: 0, batches: Vec::new() };
-            self.write(state.state_epoch, changes, joins).await?;
+            self.write(state.state_epoch, Changes { start_offset, ..Changes::default() }, joins).await?;
         }
         let window = Window::restore(start_offset, &state.batches, &self.shares.rules(&self.key.group_id));
         self.share.state.lock().phase = Phase::Open(window);
-        self.confirm(joins);
-        Ok(Stored { state_epoch: state.state_epoch, start_offset })
+        if self.is_known_to_lead().await {
+            self.confirm(joins);
+        }
+        Ok(state.state_epoch)
     }
 
     /// Applies `share.auto.offset.reset`.
@@ -106,41 +103,33 @@ impl Owner<'_> {
         })
     }
 
-    /// Stores the window's changes as they occur, and has the window confirmed when a fetch needs that.
-    async fn store(&self, mut stored: Stored) -> ShareError {
+    /// Stores the window's changes as they occur.
+    async fn store(&self, state_epoch: i32) -> ShareError {
         let share = self.share;
         let mut writes = FuturesOrdered::new();
         loop {
-            let (changes, joins, wants_confirmation) = {
+            let (changes, joins) = {
                 let mut state = share.state.lock();
                 let changes = match &mut state.phase {
                     Phase::Open(window) if writes.len() < MAX_WRITES => window.take_changes(),
                     _ => None,
                 };
-                (changes, state.joins, state.awaited_since.is_some())
+                (changes, state.joins)
             };
             if let Some(changes) = changes {
                 if changes.batches.iter().any(|batch| batch.state == DeliveryState::Archiving) {
                     share.archiving.notify_one();
                 }
-                writes.push_back(self.write(stored.state_epoch, changes, joins));
+                writes.push_back(self.write(state_epoch, changes, joins));
             }
             // The last acknowledgements are still stored after a handover, unless the next leader has read the state first.
             if writes.is_empty() && share.partition.is_closed() {
                 return ShareError::NotLeader;
             }
-            if writes.is_empty() && wants_confirmation {
-                match self.check(stored).await {
-                    Ok(()) => self.confirm(joins),
-                    Err(reason) => return reason,
-                }
-                continue;
-            }
             tokio::select! {
                 biased;
                 Some(written) = writes.next() => match written {
-                    Ok(Written { revision, start_offset, joins }) => {
-                        stored.start_offset = start_offset;
+                    Ok(Written { revision, joins }) => {
                         share.progress.send_modify(|progress| progress.revision = revision);
                         self.confirm(joins);
                     }
@@ -161,22 +150,56 @@ impl Owner<'_> {
             batches,
         };
         let written = self.call(|| self.shares.states.write(&self.key, write.clone())).await;
-        written.map(|()| Written { revision, start_offset, joins }).map_err(|error| self.closed_by(error))
+        written.map(|()| Written { revision, joins }).map_err(|error| self.closed_by(error))
     }
 
-    /// Checks that neither another leader nor an administrator has touched the stored state.
-    async fn check(&self, stored: Stored) -> Result<(), ShareError> {
+    /// Has the window confirmed whenever that is requested.
+    async fn confirm_on_request(&self, state_epoch: i32) -> ShareError {
+        loop {
+            let joins = {
+                let state = self.share.state.lock();
+                state.awaited_since.map(|_| state.joins)
+            };
+            match joins {
+                Some(joins) => match self.check(state_epoch, joins).await {
+                    Ok(()) => self.confirm(joins),
+                    Err(reason) => return reason,
+                },
+                None => self.share.confirming.notified().await,
+            }
+        }
+    }
+
+    /// Checks that neither another leader nor an administrator has replaced the stored state.
+    async fn check(&self, state_epoch: i32, joins: u64) -> Result<(), ShareError> {
+        if !self.is_known_to_lead().await {
+            // The share coordinator may have been cut off and replaced together with this broker. It then still answers queries,
+            // but cannot complete a write.
+            return self.write(state_epoch, Changes::default(), joins).await.map(drop);
+        }
         let summary = self.call(|| self.shares.states.summary(&self.key)).await;
         match summary.map_err(|error| self.closed_by(error))? {
             Some(now) if now.leader_epoch > self.leader_epoch => Err(ShareError::NotLeader),
-            Some(now) if (now.state_epoch, now.start_offset) == (stored.state_epoch, stored.start_offset) => {
-                Ok(())
-            }
+            // A group that was deleted and created again can have the same state epoch, but no leader has read its state.
+            Some(now) if (now.state_epoch, now.leader_epoch) == (state_epoch, self.leader_epoch) => Ok(()),
             Some(_) | None => Err(ShareError::Outdated),
         }
     }
 
-    /// Notes a confirmation that was requested after so many joins.
+    /// Whether the metadata quorum has just confirmed that this broker was not replaced.
+    async fn is_known_to_lead(&self) -> bool {
+        let (now, last_check) = (Instant::now(), &self.shares.leadership_checked_at);
+        if last_check.lock().is_some_and(|at| now < at + LEADERSHIP_CHECK_INTERVAL) {
+            return true;
+        }
+        let leads = self.share.partition.surely_leads().await;
+        if leads {
+            *last_check.lock() = Some(now);
+        }
+        leads
+    }
+
+    /// Notes a confirmation that was requested after `joins` joins. It does not count for a member that has joined since.
     fn confirm(&self, joins: u64) {
         let mut state = self.share.state.lock();
         let was_awaited = state.awaited_since.is_some();

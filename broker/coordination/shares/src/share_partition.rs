@@ -25,8 +25,9 @@ pub struct SharePartition {
     /// Ticks when a waiting fetch should try again.
     pub(crate) fetches: watch::Sender<()>,
     pub(crate) progress: watch::Sender<Progress>,
-    /// Wake the three loops of the owner task.
+    /// Wake the loops of the owner task.
     pub(crate) storing: Notify,
+    pub(crate) confirming: Notify,
     pub(crate) timing: Notify,
     pub(crate) archiving: Notify,
 }
@@ -110,6 +111,7 @@ impl SharePartition {
             fetches: watch::Sender::new(()),
             progress: watch::Sender::default(),
             storing: Notify::new(),
+            confirming: Notify::new(),
             timing: Notify::new(),
             archiving: Notify::new(),
         }
@@ -212,6 +214,12 @@ impl SharePartition {
         state.joins += 1;
         (state.confirmed_at, state.used_at) = (None, Instant::now());
         !matches!(state.phase, Phase::Closed(_))
+    }
+
+    /// Makes the owner task check that the window is current. [`changes`](Self::changes) ticks afterwards.
+    pub(crate) fn request_confirmation(&self, state: &mut State) {
+        state.awaited_since.get_or_insert_with(Instant::now);
+        self.confirming.notify_one();
     }
 
     /// Stops acquisitions until `until`, and beyond that for as long as a handover holds the partition.

@@ -72,6 +72,8 @@ pub(crate) struct Inner {
     /// A standalone node has none.
     pub(crate) peers: Option<Peers>,
     pub(crate) counters: Arc<Counters>,
+    /// When the metadata quorum last confirmed that this broker leads a partition.
+    pub(crate) leadership_checked_at: Mutex<Option<Instant>>,
     tasks: TaskGroup,
     open: Mutex<BTreeMap<Key, Arc<SharePartition>>>,
 }
@@ -97,6 +99,7 @@ impl Shares {
             states,
             peers: port.map(|(peers, _)| peers.clone()),
             counters: Arc::default(),
+            leadership_checked_at: Mutex::default(),
             tasks: tasks.clone(),
             open: Mutex::default(),
         });

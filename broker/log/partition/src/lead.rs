@@ -61,7 +61,7 @@ impl LeadershipCheck {
         let question = self.asked.fetch_add(1, Ordering::Relaxed) + 1;
         let caught_up = self.metadata.catch_up(ASK_LIMIT).await;
         if let Err(error) = &caught_up {
-            info!(%error, "could not confirm that this broker is still the leader; clients that fetch an out-of-range offset are told to refresh their metadata");
+            info!(%error, "could not confirm that this broker is still the leader of its partitions");
         }
         *last = CheckResult { question, failed: caught_up.is_err().then(Instant::now) };
         caught_up.is_ok()

@@ -83,8 +83,8 @@ pub(crate) struct DeadLetters {
     pub(crate) cause: Cause,
 }
 
-/// What the share coordinator must store to reach a revision.
-#[derive(Debug)]
+/// What the share coordinator must store to reach a revision. The default changes nothing.
+#[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) revision: u64,
     pub(crate) start_offset: i64,

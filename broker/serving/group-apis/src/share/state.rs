@@ -126,7 +126,8 @@ pub(crate) fn summary(call: Call) -> Answer {
         let results =
             results!(results.await, summary_response::ReadStateSummaryResult, |partition, summary| {
                 let summary = summary.unwrap_or(UNINITIALIZED);
-                (partition.state_epoch, partition.leader_epoch) = (summary.state_epoch, summary.leader_epoch);
+                partition.state_epoch = summary.state_epoch;
+                partition.leader_epoch = summary.leader_epoch.max(0);
                 partition.start_offset = summary.start_offset;
                 partition.delivery_complete_count = summary.delivery_complete_count;
             });

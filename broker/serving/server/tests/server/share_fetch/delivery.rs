@@ -126,6 +126,19 @@ async fn a_new_member_sees_a_reset_and_the_automatic_start_offset_is_stored() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_group_that_is_created_again_with_the_same_epoch_and_offset_starts_afresh() {
+    let mut queue = Queue::start().await;
+    queue.produce(10).await;
+    let mut a = queue.consumer("a");
+    assert_eq!(a.fetch(10).await, [(0, 9, 1)]);
+    assert_eq!(a.acknowledge(1, 9, ACCEPT).await, 0);
+    queue.node.share_states.delete(&queue.key()).await.expect("the coordinator is available");
+    queue.reset(1, 0).await;
+    assert_eq!(queue.consumer("b").fetch(10).await, [(0, 9, 1)]);
+    queue.node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn read_committed_waits_for_a_transaction_and_skips_it_if_it_is_aborted() {
     let mut queue = Queue::start().await;
     queue.configure_group("share.isolation.level", "read_committed").await;

@@ -4,9 +4,13 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aquifer_client::{ClientConfig, MetadataClient};
+use aquifer_image::features::newest_levels;
 use aquifer_image::{ConfigResource, MovePartition, MovePartitions, SHARE_STATE_TOPIC};
+use aquifer_messages::apis::ShareFetchRequest;
 use aquifer_peer::SimulatedNetwork;
-use aquifer_runtime::Random;
+use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
+use aquifer_runtime::{Random, TaskGroup};
 use aquifer_server::ServerConfig;
 use aquifer_types::{NodeId, TopicId};
 use futures::future::{join, join_all};
@@ -89,6 +93,37 @@ async fn a_fetch_whose_acknowledgement_is_fenced_or_late_delivers_nothing() {
         assert_eq!((partition.acknowledge_error_code, partition.acquired_records), (expected.code(), vec![]));
         assert_eq!(queue.node.share_sessions.shares().stats().locked_records, 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_the_quorum_delivers_only_while_its_share_coordinator_can_write() {
+    let (random, tasks) = (Random::seeded(2), TaskGroup::new());
+    let (router, voters) = (Router::new(random.clone()), [NodeId(1), NodeId(2)]);
+    let mut members = Vec::new();
+    for node in voters {
+        let formation = Formation::Bootstrap(voters.map(|voter| (voter, String::new())).into());
+        let config = QuorumConfig::new(node, Storage::Memory(MemoryStorage::new()), formation);
+        let config = QuorumConfig { features: newest_levels(), ..config };
+        let member = Quorum::start(config, router.endpoint(node), &random, &tasks).await.expect("it starts");
+        router.attach(&member);
+        members.push(member);
+    }
+    let metadata = MetadataClient::start(members[0].clone(), ClientConfig::default(), &random, &tasks).await;
+    let cluster = Some(metadata.expect("the cluster forms"));
+    let mut queue = Queue::start_as(Setup { cluster, ..Setup::default() }, 1).await;
+    queue.produce(6).await;
+    let mut a = queue.consumer("a");
+    assert_eq!(a.fetch(2).await, [(0, 1, 1)]);
+
+    router.isolate(NodeId(1));
+    let mut fetch_later = async || {
+        sleep(Duration::from_secs(2)).await;
+        let request = ShareFetchRequest { max_wait_ms: 5_000, ..a.request(2, &[]) };
+        acquired(&a.client.call(2, &request).await)
+    };
+    assert_eq!(fetch_later().await, [(2, 3, 1)]);
+    queue.stall_writes();
+    assert_eq!(fetch_later().await, []);
 }
 
 #[tokio::test(start_paused = true)]
