@@ -15,7 +15,7 @@ use crate::{AcquireLimits, AcquiredRange, DeliveryRules, ShareError};
 /// For how long records are acquired after the share coordinator has confirmed the window. Every stored acknowledgement is a
 /// confirmation. A leader that is cut off thus stops delivering before another broker takes over.
 const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(1);
-/// How often a window is confirmed while members wait at the end of the log, so that they notice a reset of their offsets.
+/// How often a window is confirmed while it has nothing to deliver to waiting members, so that they notice a reset of their offsets.
 const IDLE_CONFIRMATION_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the share coordinator is expected to take for a load or a confirmation.
 const EXPECTED_ROUND_TRIP: Duration = Duration::from_millis(250);
@@ -110,11 +110,12 @@ impl SharePartition {
             window.follow_log_start(log_start);
             window.next_offset(rules)
         })?;
-        let Some(offset) = next else { return Ok(Position::Blocked) };
-        let lifetime = if offset < end { CONFIRMATION_LIFETIME } else { IDLE_CONFIRMATION_INTERVAL };
+        let has_records = next.is_some_and(|offset| offset < end);
+        let lifetime = if has_records { CONFIRMATION_LIFETIME } else { IDLE_CONFIRMATION_INTERVAL };
         if !self.may_acquire(&mut state, lifetime, now) {
             return Ok(unconfirmed(&state, now));
         }
+        let Some(offset) = next else { return Ok(Position::Blocked) };
         if offset >= end {
             return Ok(Position::AtEnd(end));
         }

@@ -60,6 +60,8 @@ pub(crate) async fn run(shares: &Inner, share: &SharePartition) -> Infallible {
                     reason,
                     "could not write dead letters; retrying"
                 );
+                // The retries end if the group was deleted or its offsets were reset, which no fetch may be left to notice.
+                share.request_confirmation(&mut share.state.lock());
                 sleep(backoff.next_delay()).await;
                 continue;
             }

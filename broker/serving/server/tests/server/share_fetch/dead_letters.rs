@@ -91,3 +91,30 @@ async fn the_next_leader_resumes_dead_letters_and_only_an_enabled_topic_receives
     assert_eq!(queue.node.share_sessions.shares().stats().dropped_dead_letters, 1);
     queue.node.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_or_a_deletion_ends_a_window_that_is_full_of_failing_dead_letters() {
+    let mut queue = Queue::start().await;
+    queue
+        .configure(ConfigResource::Broker(None), "errors.deadletterqueue.auto.create.topics.enable", "true")
+        .await;
+    // The dead-letter topic cannot be created, because its name collides with this one.
+    queue.admin.create("dlq_t", 1).await;
+    queue.configure_group(TOPIC_NAME, "dlq.t").await;
+    queue.configure_group("share.partition.max.record.locks", "100").await;
+    queue.produce(110).await;
+    let mut a = queue.consumer("a");
+    assert_eq!(a.fetch(500).await, [(0, 99, 1)]);
+    assert_eq!(a.acknowledge(0, 99, REJECT).await, 0);
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(a.fetch(500).await, []);
+
+    queue.reset(2, 100).await;
+    let mut b = queue.consumer("b");
+    assert_eq!(b.fetch(500).await, [(100, 109, 1)]);
+    assert_eq!(b.acknowledge(100, 109, REJECT).await, 0);
+    queue.node.share_states.delete(&queue.key()).await.expect("the coordinator is available");
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(queue.node.share_sessions.shares().stats().partitions, 0);
+    queue.node.stop().await;
+}
