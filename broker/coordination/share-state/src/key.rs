@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ShareStateError;
 
-/// The same limit as in the group coordinator. A string in a record key has at most 32 767 bytes.
-const MAX_GROUP_ID_BYTES: usize = 16 * 1024;
+/// The maximum size of a group id, as in the group coordinator. A string in a record key has at most 32 767 bytes.
+pub const MAX_GROUP_ID_BYTES: usize = 16 * 1024;
 
 /// One partition as one share group consumes it. Its text form is Kafka's coordinator key, `group:topic-id:partition`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

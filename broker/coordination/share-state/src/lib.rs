@@ -26,7 +26,7 @@ mod topic;
 pub use batches::{DeliveryState, MAX_BATCHES, StateBatch};
 pub use calls::CHANNELS;
 pub use error::ShareStateError;
-pub use key::ShareKey;
+pub use key::{MAX_GROUP_ID_BYTES, ShareKey};
 pub use operation::{ShareState, StateSummary, StateWrite};
 pub use progress::PartitionProgress;
 pub use share_states::ShareStates;

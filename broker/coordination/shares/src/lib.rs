@@ -24,6 +24,7 @@ mod share_partition;
 mod shares;
 mod window;
 
+pub use aquifer_share_state::MAX_GROUP_ID_BYTES;
 pub use dead_letters::CHANNELS;
 pub use error::ShareError;
 pub use fetch::{Delivered, Offer, Position};

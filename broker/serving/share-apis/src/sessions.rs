@@ -9,7 +9,7 @@ use std::sync::Arc;
 use aquifer_access::{Operation, Resource};
 use aquifer_image::features::SHARE_VERSION;
 use aquifer_server::handler::{ApiError, Call};
-use aquifer_shares::{SharePartition, Shares};
+use aquifer_shares::{MAX_GROUP_ID_BYTES, SharePartition, Shares};
 use kafka_protocol::ResponseError as Code;
 use parking_lot::Mutex;
 
@@ -44,6 +44,9 @@ impl Member {
             return Err(ApiError::new(Code::UnsupportedVersion, message));
         }
         let group_id = group_id.ok_or_else(|| invalid("The request has no group id."))?;
+        if group_id.len() > MAX_GROUP_ID_BYTES {
+            return Err(invalid(format!("The group id is longer than {MAX_GROUP_ID_BYTES} bytes.")));
+        }
         call.allow(Operation::Read, Resource::Group(group_id))?;
         let id = id.filter(|id| (1..=MAX_MEMBER_ID_CHARS).contains(&id.chars().count()));
         let id = id.ok_or_else(|| {

@@ -34,6 +34,10 @@ async fn invalid_requests_get_kafkas_errors() {
             ShareFetchRequest { member_id: Some(text(&"m".repeat(37))), ..first.clone() },
             Some(Code::InvalidRequest),
         ),
+        (
+            ShareFetchRequest { group_id: Some(text(&"g".repeat(16 * 1024 + 1))), ..first.clone() },
+            Some(Code::InvalidRequest),
+        ),
         (ShareFetchRequest { is_renew_ack: true, ..first.clone() }, Some(Code::InvalidRequest)),
         (ShareFetchRequest { share_session_epoch: 0, ..with_acks }, Some(Code::InvalidRequest)),
         (with_epoch(0), None),
