@@ -179,7 +179,8 @@ async fn no_record_returns_after_an_answered_acknowledgement_while_the_partition
     };
     join(join_all(members.into_iter().flatten()), moving).await;
 
-    assert_eq!((delivered.borrow().len() as i64, queue.stored_start().await), (RECORDS, RECORDS));
+    let stored_start = queue.stored_start().await;
+    assert_eq!((delivered.borrow().len() as i64, stored_start), (RECORDS, RECORDS));
     let letters = letters(&mut queue).await;
     let offsets: BTreeSet<_> = letters.iter().map(|letter| letter.headers[2].value.clone()).collect();
     assert_eq!(offsets.len() as i64, RECORDS / 10);
