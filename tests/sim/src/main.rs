@@ -5,6 +5,7 @@ mod runner;
 
 use std::ops::Range;
 use std::process::ExitCode;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use aquifer_sim::{Outcome, Planted, Scenario, Trace};
@@ -83,18 +84,21 @@ fn main() -> ExitCode {
 
 /// Runs a scenario in a thread of its own, so that nothing that this one has drawn or counted matters.
 fn simulate(scenario: Scenario, shown: bool) -> Outcome {
+    let began = Arc::new(OnceLock::new());
+    // Each new `HashMap` changes the iteration order of its thread's later maps. If the simulation's thread created the logger's maps,
+    // a replay would differ from the run that it replays.
+    if shown {
+        let filter =
+            EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info,openraft=warn"));
+        let log = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_target(false);
+        log.with_timer(Simulated(began.clone())).init();
+    }
     let simulation = move || {
         entropy::seed(scenario.seed);
         let runtime =
             Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
         runtime.block_on(async {
-            if shown {
-                let filter = EnvFilter::try_from_default_env()
-                    .unwrap_or_else(|_| EnvFilter::new("info,openraft=warn"));
-                let log =
-                    tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_target(false);
-                log.with_timer(Simulated(Instant::now())).init();
-            }
+            began.get_or_init(Instant::now);
             aquifer_sim::run(scenario, Trace::new(shown)).await
         })
     };
@@ -103,11 +107,11 @@ fn simulate(scenario: Scenario, shown: bool) -> Outcome {
 }
 
 /// Time in the run.
-struct Simulated(Instant);
+struct Simulated(Arc<OnceLock<Instant>>);
 
 impl FormatTime for Simulated {
     fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
-        write!(writer, "{:>11.6}", self.0.elapsed().as_secs_f64())
+        write!(writer, "{:>11.6}", self.0.get().map_or(0.0, |began| began.elapsed().as_secs_f64()))
     }
 }
 

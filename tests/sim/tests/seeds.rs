@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use aquifer_sim::{Planted, Scenario, Tier, WalMode};
+use aquifer_sim::{GroupType, Planted, Scenario, Tier, WalMode};
 
 fn simulate(arguments: &[&str]) -> (Output, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_aquifer-sim")).args(arguments).output().expect("it runs");
@@ -22,6 +22,14 @@ fn the_same_seed_gives_the_same_run_to_the_last_line() {
     assert_eq!(first.len(), again.len());
     assert!(first.lines().count() > 100, "{first}");
     assert_ne!(replay("4"), first);
+}
+
+#[test]
+fn a_replay_of_a_share_group_equals_the_run_without_a_log() {
+    assert_eq!(Scenario::new(14, None).group.map(|plan| plan.kind), Some(GroupType::Share));
+    let [(_, run), (_, replay)] = ["--one", "--replay"].map(|mode| simulate(&[mode, "14"]));
+    assert!(run.ends_with("fine\n"), "{run}");
+    assert_eq!(run.lines().last(), replay.lines().last());
 }
 
 #[test]
