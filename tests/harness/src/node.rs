@@ -155,6 +155,8 @@ impl Node {
             ("log.dirs".into(), self.dir.join("kafka").display().to_string()),
             ("transaction.state.log.replication.factor".into(), "1".into()),
             ("transaction.state.log.min.isr".into(), "1".into()),
+            ("share.coordinator.state.topic.replication.factor".into(), "1".into()),
+            ("share.coordinator.state.topic.min.isr".into(), "1".into()),
         ]
     }
 

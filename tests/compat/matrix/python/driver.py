@@ -3,7 +3,8 @@
 import sys
 
 BOOTSTRAP, NAME, *TOPICS = sys.argv[1:]
-CODECS = TOPICS[1:] if TOPICS[:1] == ["--write"] else []
+MODE = TOPICS.pop(0) if TOPICS and TOPICS[0].startswith("--") else None
+CODECS = TOPICS if MODE == "--write" else []
 PARTITIONS = 3
 VALUES = [str(number).encode() for number in range(20)]
 EXCHANGED = [(f"{key}".encode(), f"{NAME}/{key}/{'x' * 100}".encode()) for key in range(3)]

@@ -2,6 +2,8 @@
 
 fixture.py compacted|transactional|trimmed BOOTSTRAP TOPIC   prints "OFFSET STATE VALUE" for each offset
 fixture.py committed BOOTSTRAP GROUP...                      prints "GROUP SUM" of the committed offsets
+fixture.py positions BOOTSTRAP GROUP...                      prints "GROUP TYPE TOPIC OFFSET" for each commit
+fixture.py share BOOTSTRAP GROUP...                          makes share groups read all committed records
 fixture.py create-1|create-3 BOOTSTRAP TOPIC...              creates topics with one or three partitions
 fixture.py seal BOOTSTRAP TOPIC...                           appends "end" and prints records like a driver
 
@@ -160,6 +162,22 @@ def committed(group: str) -> int:
     return sum(max(partition.offset, 0) for partition in found.topic_partitions if partition.topic == group)
 
 
+def print_positions(group: str) -> None:
+    kind = admin.describe_consumer_groups([group])[group].result(LIMIT_S).type.name.lower()
+    found = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(LIMIT_S)
+    for partition in found.topic_partitions:
+        print(group, kind, partition.topic, partition.offset)
+
+
+def configure_share_group(group: str) -> None:
+    configs = {"share.auto.offset.reset": "earliest", "share.isolation.level": "read_committed"}
+    entries = [
+        ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in configs.items()
+    ]
+    resource = ConfigResource(ConfigResource.Type.GROUP, group, incremental_configs=entries)
+    admin.incremental_alter_configs([resource])[resource].result(LIMIT_S)
+
+
 def seal(topic: str) -> None:
     producer = new_producer({})
     producer.produce(topic, "end", "end", 0)
@@ -181,6 +199,10 @@ WRITERS = {"compacted": compacted, "transactional": transactional, "trimmed": tr
 for name in NAMES:
     if ACTION == "committed":
         print(name, committed(name))
+    elif ACTION == "positions":
+        print_positions(name)
+    elif ACTION == "share":
+        configure_share_group(name)
     elif ACTION == "seal":
         seal(name)
     elif ACTION.startswith("create-"):

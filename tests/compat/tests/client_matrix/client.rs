@@ -6,6 +6,9 @@
 //!
 //! With `BOOTSTRAP NAME --write CODEC…`, a driver only writes to the topics `exchange-CODEC`: the keys 0 to 2, each with the
 //! value `NAME/KEY/` followed by 100 times `x`.
+//!
+//! With `BOOTSTRAP NAME --consumer TOPIC…` or `--share TOPIC…`, a driver subscribes to the topics in the group `NAME-consumer` or
+//! `NAME-share` with that protocol, prints the records up to each topic's value `end`, and commits or acknowledges them.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -41,6 +44,8 @@ pub(crate) struct Client {
     pub(crate) format: u8,
     /// The codecs that it has, including `none`.
     pub(crate) codecs: Vec<&'static str>,
+    /// Its group protocols besides the classic one.
+    pub(crate) protocols: Vec<&'static str>,
     /// Further options of the JVM. `-Dclient.NAME=VALUE` sets a property of the client.
     pub(crate) java_options: Vec<String>,
 }
@@ -56,7 +61,8 @@ impl Client {
     }
 
     fn parse(line: &'static str) -> Self {
-        let [library, release, visibility, format, codecs] = line.split_whitespace().collect::<Vec<_>>()[..]
+        let [library, release, visibility, format, codecs, protocols] =
+            line.split_whitespace().collect::<Vec<_>>()[..]
         else {
             panic!("clients.txt has an invalid line: {line}")
         };
@@ -68,7 +74,8 @@ impl Client {
         };
         let codecs = ["none"].into_iter().chain(codecs.split(',')).collect();
         let format = format.parse().expect("a message format");
-        Self { library, release, visibility, format, codecs, java_options: Vec::new() }
+        let protocols = protocols.split(',').filter(|protocol| *protocol != "-").collect();
+        Self { library, release, visibility, format, codecs, protocols, java_options: Vec::new() }
     }
 
     /// Whether it needs versions that Kafka 4 has removed.
@@ -91,7 +98,12 @@ impl Client {
         format!("{}-{}", self.library, self.release)
     }
 
-    fn command(&self, installed: &Path) -> Command {
+    /// The group in which it uses one of its further protocols.
+    pub(crate) fn group(&self, protocol: &str) -> String {
+        format!("{}-{protocol}", self.name())
+    }
+
+    fn command(&self, installed: &Path, arguments: &[&str]) -> Command {
         let home = installed.join(self.name());
         let python = |driver: &str| {
             let mut command = Command::new(installed.join("venv/bin/python"));
@@ -103,6 +115,7 @@ impl Client {
             command.arg(source(driver)).env("NODE_PATH", home.join("node_modules"));
             command
         };
+        let has_new_protocol = matches!(arguments.first(), Some(&("--consumer" | "--share")));
         match self.library {
             "java" => {
                 let client = format!("kafka-clients-{}.jar", self.release);
@@ -114,9 +127,14 @@ impl Client {
                 let entries: Vec<_> = [".".to_owned(), client].into_iter().chain(jars).collect();
                 let mut command = Command::new("java");
                 command.current_dir(installed.join("java")).args(JAVA_OPTIONS).args(&self.java_options);
-                command.args(["-cp", &entries.join(":"), "Driver"]);
+                command.args([
+                    "-cp",
+                    &entries.join(":"),
+                    if has_new_protocol { "GroupReader" } else { "Driver" },
+                ]);
                 command
             }
+            "librdkafka" if has_new_protocol => python("librdkafka_groups.py"),
             "librdkafka" => python("librdkafka_driver.py"),
             "kafka-python" => python("kafka_python_driver.py"),
             "aiokafka" => python("aiokafka_driver.py"),
@@ -138,7 +156,7 @@ impl Client {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let paths = ["out", "err"].map(|name| dir.path().join(name));
         let [out, err] = paths.each_ref().map(|path| File::create(path).expect("a file for the output"));
-        let mut command = self.command(installed);
+        let mut command = self.command(installed, arguments);
         command.arg(bootstrap).arg(self.name()).args(arguments).stdout(out).stderr(err).kill_on_drop(true);
         let status = tokio::time::timeout(LIMIT, command.status()).await;
         let [out, err] =

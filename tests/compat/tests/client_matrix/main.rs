@@ -7,6 +7,7 @@
 mod client;
 mod exchange;
 mod legacy;
+mod protocols;
 mod topic;
 
 use std::fs;
@@ -26,13 +27,16 @@ const STORED_TOPIC: &str = "compacted-earlier";
 const RECORDS: u32 = 20;
 /// Drivers spend much of their time waiting.
 const CONCURRENT_CLIENTS: usize = 4;
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 7] = [
     ("wal.size", "64MiB"),
     ("wal.unoffloaded.max.bytes", "16MiB"),
     ("store.offload.interval.ms", "100"),
     ("log.cleaner.backoff.ms", "200"),
     // A topic exists only if an admin call has created it.
     ("auto.create.topics.enable", "false"),
+    // The first member of a share group receives its partitions with a later heartbeat.
+    ("group.share.min.heartbeat.interval.ms", "500"),
+    ("group.share.heartbeat.interval.ms", "500"),
 ];
 
 fn stored(release: &str, file: &str) -> PathBuf {
@@ -79,25 +83,32 @@ async fn write_exchange(clients: &[Client], installed: &Path, bootstrap: &str) -
     (exchange, failures)
 }
 
-async fn check(
+/// Lets a client read the shared topics in the mode that `options` select, and checks the records. Returns the driver's output.
+async fn read(
     client: &Client,
+    options: &[&str],
     installed: &Path,
     bootstrap: &str,
     topics: &[Topic],
     exchange: &Exchange,
-) -> Result<(), String> {
+) -> Result<String, String> {
     let exchanged: Vec<_> = client.readable_codecs().iter().map(|codec| exchange::topic(codec)).collect();
     let names: Vec<_> =
         topics.iter().map(|topic| &topic.name).chain(&exchanged).map(String::as_str).collect();
-    let output = client.run(installed, bootstrap, &names).await?;
+    let output = client.run(installed, bootstrap, &[options, &names].concat()).await?;
     exchange.check_reader(client, &output)?;
-    let own = records_of(&client.name(), &output);
+    topics.iter().try_for_each(|topic| topic.check(&output, client.visibility))?;
+    Ok(output)
+}
+
+fn check_own_topic(client: &Client, output: &str) -> Result<(), String> {
+    let own = records_of(&client.name(), output);
     let mut values: Vec<_> = own.iter().map(|record| record.value.parse().ok()).collect();
     values.sort_unstable();
     if !values.into_iter().eq((0..RECORDS).map(Some)) {
         return Err(format!("its group did not return each produced record once: {own:?}"));
     }
-    topics.iter().try_for_each(|topic| topic.check(&output, client.visibility))
+    Ok(())
 }
 
 #[tokio::test]
@@ -120,8 +131,10 @@ async fn every_client_release_produces_consumes_administers_and_reads_to_the_end
     fixture("create-3", &bootstrap, &without_admin).await.expect("it ran before");
     let (exchange, mut failures) = write_exchange(&clients, &installed, &bootstrap).await;
 
-    let runs = stream::iter(&clients)
-        .map(async |client| (client.name(), check(client, &installed, &bootstrap, &topics, &exchange).await));
+    let runs = stream::iter(&clients).map(async |client| {
+        let output = read(client, &[], &installed, &bootstrap, &topics, &exchange).await;
+        (client.name(), output.and_then(|output| check_own_topic(client, &output)))
+    });
     let mut passed = Vec::new();
     for (name, result) in runs.buffer_unordered(CONCURRENT_CLIENTS).collect::<Vec<_>>().await {
         match result {
@@ -135,6 +148,7 @@ async fn every_client_release_produces_consumes_administers_and_reads_to_the_end
             failures.push(format!("{name}: its group committed {sum} of {RECORDS} records"));
         }
     }
+    failures.extend(protocols::failures(&clients, &installed, &bootstrap, &topics, &exchange).await);
     assert!(
         failures.is_empty(),
         "{} of {} clients fail:\n{}",

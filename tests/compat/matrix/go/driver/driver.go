@@ -36,6 +36,12 @@ type Client interface {
 	Read(topic string, visit Visit)
 }
 
+// GroupReader is a client library that has the group protocols of Kafka 4.
+type GroupReader interface {
+	// ReadInGroup subscribes with the protocol "consumer" or "share". After the last record, it commits or acknowledges.
+	ReadInGroup(protocol, group string, topics []string, visit func(topic string, record Record) bool)
+}
+
 // Bootstrap returns the address of the broker.
 func Bootstrap() string { return os.Args[1] }
 
@@ -53,10 +59,25 @@ func write(client Client, codecs []string) {
 	}
 }
 
+func readInGroup(reader GroupReader, protocol string, topics []string) {
+	unfinished := len(topics)
+	reader.ReadInGroup(protocol, Name()+"-"+protocol, topics, func(topic string, record Record) bool {
+		report(topic, record)
+		if string(record.Value) == "end" {
+			unfinished--
+		}
+		return unfinished == 0
+	})
+}
+
 // Run performs the steps of the matrix.
 func Run(client Client) {
 	if len(os.Args) > 3 && os.Args[3] == "--write" {
 		write(client, os.Args[4:])
+		return
+	}
+	if len(os.Args) > 3 && strings.HasPrefix(os.Args[3], "--") {
+		readInGroup(client.(GroupReader), os.Args[3][2:], os.Args[4:])
 		return
 	}
 	name := Name()

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -53,12 +54,16 @@ func (c client) Write(topic, codec string, records []driver.Record) {
 	driver.Check(producer.ProduceSync(c.ctx, batch...).FirstErr())
 }
 
-func (c client) poll(consumer *kgo.Client, visit driver.Visit) {
+func convert(record *kgo.Record) driver.Record {
+	return driver.Record{Offset: record.Offset, Timestamp: record.Timestamp, Key: record.Key, Value: record.Value}
+}
+
+func (c client) poll(consumer *kgo.Client, visit func(*kgo.Record) bool) {
 	for {
 		fetches := consumer.PollFetches(c.ctx)
 		driver.Check(fetches.Err())
 		for _, record := range fetches.Records() {
-			if visit(driver.Record{Offset: record.Offset, Timestamp: record.Timestamp, Key: record.Key, Value: record.Value}) {
+			if visit(record) {
 				return
 			}
 		}
@@ -68,14 +73,35 @@ func (c client) poll(consumer *kgo.Client, visit driver.Visit) {
 func (c client) ConsumeInGroup(topic string, visit driver.Visit) {
 	consumer := connect(kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic))
 	defer consumer.Close()
-	c.poll(consumer, visit)
+	c.poll(consumer, func(record *kgo.Record) bool { return visit(convert(record)) })
 	driver.Check(consumer.CommitUncommittedOffsets(c.ctx))
 }
 
 func (c client) Read(topic string, visit driver.Visit) {
 	consumer := connect(kgo.ConsumeTopics(topic))
 	defer consumer.Close()
-	c.poll(consumer, visit)
+	c.poll(consumer, func(record *kgo.Record) bool { return visit(convert(record)) })
+}
+
+func (c client) ReadInGroup(protocol, group string, topics []string, visit func(string, driver.Record) bool) {
+	options := []kgo.Opt{kgo.ConsumerGroup(group), kgo.ServerSideBalancer()}
+	if protocol == "share" {
+		check := func(_ *kgo.Client, results kgo.ShareAckResults) { driver.Check(results.Error()) }
+		options = []kgo.Opt{kgo.ShareGroup(group), kgo.ShareAckCallback(check)}
+	}
+	consumer := connect(append(options, kgo.ConsumeTopics(topics...), kgo.FetchMaxWait(100*time.Millisecond))...)
+	defer consumer.Close()
+	c.poll(consumer, func(record *kgo.Record) bool {
+		if protocol == "share" {
+			record.Ack(kgo.AckAccept)
+		}
+		return visit(record.Topic, convert(record))
+	})
+	if protocol == "share" {
+		driver.Check(consumer.FlushAcks(c.ctx))
+	} else {
+		driver.Check(consumer.CommitUncommittedOffsets(c.ctx))
+	}
 }
 
 func main() { driver.Run(client{context.Background()}) }
