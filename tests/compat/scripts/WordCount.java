@@ -9,7 +9,7 @@ import org.apache.kafka.streams.StreamsConfig;
 /**
  * Counts the words of "lines" and writes each new count to "counts", exactly once.
  *
- * WordCount BOOTSTRAP. Its state lies under the working directory, in Kafka's changelog, and nowhere else.
+ * WordCount BOOTSTRAP [NAME=VALUE ...]. Its state is stored under the working directory, in Kafka's changelog, and nowhere else.
  */
 public final class WordCount {
     public static void main(String[] arguments) {
@@ -31,8 +31,11 @@ public final class WordCount {
                 StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class,
                 // Each count is written, not only the last one before a commit.
                 StreamsConfig.STATESTORE_CACHE_MAX_BYTES_CONFIG, 0,
-                StreamsConfig.consumerPrefix("auto.offset.reset"), "earliest",
-                StreamsConfig.consumerPrefix("session.timeout.ms"), 6_000));
+                StreamsConfig.consumerPrefix("auto.offset.reset"), "earliest"));
+        for (String setting : List.of(arguments).subList(1, arguments.length)) {
+            String[] parts = setting.split("=", 2);
+            settings.put(parts[0], parts[1]);
+        }
         new KafkaStreams(builder.build(), settings).start();
     }
 }

@@ -1,6 +1,9 @@
 """Writes lines of words and reads the running count of each word: every count is to come once and in order.
 
 word_counts.py BOOTSTRAP WORDS
+
+It stops writing after WORDS words, or when the test sends "enough". It answers "more" when words that were
+written after that request have been counted.
 """
 
 import sys
@@ -9,7 +12,7 @@ from collections import Counter
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from numbered import Progress
-from talk import check, say
+from talk import check, say, told_already
 from topics import create_topics
 
 BOOTSTRAP, WORDS = sys.argv[1], int(sys.argv[2])
@@ -17,6 +20,9 @@ PARTITIONS = 3
 WORDS_PER_LINE = 5
 VOCABULARY = 23
 LINES_AT_ONCE = 5
+MORE_WORDS = 200
+# The application can catch up with this many words on a busy machine.
+MAX_BACKLOG = 1_000
 
 create_topics(BOOTSTRAP, PARTITIONS, "lines", "counts")
 say("ready")
@@ -25,9 +31,18 @@ consumer = Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": "none", "isolat
                      "enable.auto.commit": False})
 consumer.assign([TopicPartition("counts", partition, 0) for partition in range(PARTITIONS)])
 written, counted, progress = Counter(), Counter(), Progress()
-lines = 0
+lines, goal = 0, None
 while lines * WORDS_PER_LINE < WORDS or counted != written:
-    for _ in range(LINES_AT_ONCE if lines * WORDS_PER_LINE < WORDS else 0):
+    match told_already():
+        case "enough":
+            WORDS = 0
+        case "more":
+            goal = written.total() + MORE_WORDS
+    if goal is not None and counted.total() >= goal:
+        goal = None
+        say("more")
+    writes = lines * WORDS_PER_LINE < min(WORDS, counted.total() + MAX_BACKLOG)
+    for _ in range(LINES_AT_ONCE if writes else 0):
         words = [f"word-{(lines * place + place) % VOCABULARY}" for place in range(WORDS_PER_LINE)]
         producer.produce("lines", " ".join(words), partition=lines % PARTITIONS)
         written.update(words)

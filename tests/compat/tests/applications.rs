@@ -49,7 +49,8 @@ async fn kafka_streams_counts_each_word_exactly_once() {
         return;
     };
     script.expect("ready", LIMIT).await;
-    let Some(streams) = Application::start(dir.path(), "WordCount.java", &[&bootstrap]) else { return };
+    let arguments = [&bootstrap, "consumer.session.timeout.ms=6000"];
+    let Some(streams) = Application::start(dir.path(), "WordCount.java", &arguments) else { return };
     under_fire(script, streams, &mut node).await;
     node.stop().await;
 }
