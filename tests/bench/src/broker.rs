@@ -22,6 +22,14 @@ use crate::load::Address;
 use crate::machine::first_line;
 use crate::scenario::{Produce, Scenario, Work};
 
+/// The shortest heartbeat interval that a scenario may give its group.
+pub(crate) const MIN_HEARTBEAT_INTERVAL_MS: &str = "100";
+/// Every system has these options. The default intervals are unchanged.
+const HEARTBEAT_BOUNDS: [(&str, &str); 2] = [
+    ("group.consumer.min.heartbeat.interval.ms", MIN_HEARTBEAT_INTERVAL_MS),
+    ("group.share.min.heartbeat.interval.ms", MIN_HEARTBEAT_INTERVAL_MS),
+];
+
 /// What is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

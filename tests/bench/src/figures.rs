@@ -43,6 +43,8 @@ pub enum Metric {
     PartitionMemory,
     /// How long the measured step took, in seconds.
     Took,
+    /// CPU seconds of the broker during that step.
+    BrokerCpuSeconds,
     /// From exec to the first answer after a graceful stop, in seconds.
     Restart,
     /// CPU of a broker that nobody uses, in percent of a core.
@@ -73,6 +75,7 @@ impl Metric {
             Self::Memory => "RSS MB",
             Self::PartitionMemory => "KB/partition",
             Self::Took => "seconds",
+            Self::BrokerCpuSeconds => "broker CPU-s",
             Self::Restart => "restart s",
             Self::IdleCpu => "idle CPU %",
             Self::Counted => "records counted",

@@ -1,5 +1,7 @@
 //! The load client: librdkafka, the same for every system.
 
+mod connection;
+mod members;
 mod options;
 mod payload;
 mod produce;
@@ -9,6 +11,8 @@ mod steady;
 mod topic;
 mod watch;
 
+pub(crate) use connection::configure_group;
+pub(crate) use members::Members;
 pub(crate) use options::{Address, shown};
 pub(crate) use produce::{Producers, Tally};
 pub(crate) use read::{Progress, Read, read};

@@ -1,4 +1,5 @@
 mod compaction;
+mod groups;
 mod interruption;
 mod life;
 mod perf_test;
@@ -73,6 +74,12 @@ fn take(
         Work::Replay { produce, consumers } => replay(station, &produce, consumers, settings),
         Work::Compaction(load) => compaction::measure(station, scenario.name, &load, settings, notes),
         Work::PerfTest { tuned } => perf_test::measure(station, scenario.name, tuned, settings),
+        Work::Share { consumers, partitions } => {
+            groups::share(station, scenario.name, consumers, partitions, settings)
+        }
+        Work::Join { members, heartbeat_interval_ms } => {
+            groups::join(station, scenario.name, members, heartbeat_interval_ms, settings)
+        }
         Work::AtRest => life::at_rest(station, settings),
         Work::StartEmpty => life::start_empty(station, settings),
         Work::Stop => life::stop(station, settings),

@@ -58,6 +58,20 @@ pub enum Work {
         /// With the batch options that its users set for throughput.
         tuned: bool,
     },
+    /// Kafka's own share-consumer-perf-test on a topic that was filled before.
+    Share {
+        /// The members of the share group.
+        consumers: usize,
+        /// The partitions of the topic.
+        partitions: i32,
+    },
+    /// Members join a consumer group (KIP-848) concurrently.
+    Join {
+        /// The number of members.
+        members: usize,
+        /// The group's `consumer.heartbeat.interval.ms`.
+        heartbeat_interval_ms: i32,
+    },
     /// A fresh broker that nobody uses.
     AtRest,
     /// From exec to the first answer, with empty directories.
@@ -109,7 +123,11 @@ impl Scenario {
             }
             Work::AtRest => Metric::Memory,
             Work::Interruption(_) => Metric::GapP99,
-            Work::StartEmpty | Work::Stop | Work::RestartAfterKill | Work::Partitions { .. } => Metric::Took,
+            Work::StartEmpty
+            | Work::Stop
+            | Work::RestartAfterKill
+            | Work::Partitions { .. }
+            | Work::Join { .. } => Metric::Took,
             _ => Metric::Throughput,
         }
     }

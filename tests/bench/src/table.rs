@@ -1,4 +1,5 @@
 mod cluster;
+mod groups;
 mod interruptions;
 
 use std::time::Duration;
@@ -33,6 +34,7 @@ const MIXED: &str = "Concurrent reads and writes";
 const FEATURES: &str = "TLS, transactions, compaction";
 const LIFE: &str = "Startup, shutdown and memory";
 const TOOLS: &str = "Java producer";
+const GROUP_PROTOCOLS: &str = "Share groups and consumer groups";
 const CLUSTER: &str = "Three nodes";
 const INTERRUPTIONS: &str = "Failover and partition moves";
 
@@ -44,6 +46,7 @@ pub const GROUPS: &[(&str, &str)] = &[
     ("mixed", MIXED),
     ("features", FEATURES),
     ("tools", TOOLS),
+    ("groups", GROUP_PROTOCOLS),
     ("life", LIFE),
     ("cluster", CLUSTER),
     ("interruptions", INTERRUPTIONS),
@@ -314,6 +317,11 @@ pub const SCENARIOS: &[Scenario] = &[
         goals: &[Against(Throughput, 2.0, KafkaFsync), Against(Throughput, 2.0, Kafka)],
         ..PLAIN
     },
+    groups::SHARE_1,
+    groups::SHARE_4,
+    groups::SHARE_4_ON_16,
+    groups::JOIN_500,
+    groups::JOIN_500_FAST,
     Scenario {
         name: "at-rest",
         group: LIFE,

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use aquifer_bench::{Figures, Metric, Outcome, System};
+use aquifer_services::{Artifact, or_skip};
 
 const PRODUCED: [Metric; 8] = [
     Metric::Throughput,
@@ -135,6 +136,21 @@ fn tls_transactions_and_compaction_are_measured() {
     }
     let fetched = medians(&outcome, "tls-fetch");
     assert_eq!(figure(&fetched, Metric::Counted), f64::from(40_000_000_u32.div_ceil(1024)));
+}
+
+/// A run fails unless the share group receives each record once, and unless each partition has one owner at a time.
+#[test]
+fn share_groups_and_consumer_groups_are_measured() {
+    if or_skip(Artifact::Kafka.find()).is_none() {
+        return;
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let (outcome, _) =
+        bench(directory.path(), &["--quick", "--systems", "aquifer", "share-4", "join-500-fast"]);
+    let shared = medians(&outcome, "share-4");
+    assert!(figure(&shared, Metric::Throughput) > 0.0);
+    assert_eq!(figure(&shared, Metric::Counted), f64::from(40_000_000_u32.div_ceil(1024)));
+    assert!(figure(&medians(&outcome, "join-500-fast"), Metric::Took) > 0.0);
 }
 
 #[test]

@@ -2,7 +2,7 @@ use std::path::Path;
 
 use aquifer_services::{Kafka, KafkaConfig};
 
-use super::{System, keys};
+use super::{HEARTBEAT_BOUNDS, System, keys};
 use crate::BenchError;
 
 /// Syncs a partition's log before the records are acknowledged. Kafka has no group commit over partitions.
@@ -25,6 +25,7 @@ pub(super) async fn start(
     heap: &str,
 ) -> Result<Vec<Kafka>, BenchError> {
     let mut own = vec![TIDY, EAGER];
+    own.extend(HEARTBEAT_BOUNDS);
     if system.is_synced() {
         own.push(SYNCED);
     }

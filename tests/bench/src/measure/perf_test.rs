@@ -9,7 +9,7 @@ use crate::station::{Settings, Station};
 
 const CLASS: &str = "org.apache.kafka.tools.ProducerPerformance";
 /// As Kafka's own script starts it.
-const JVM: [&str; 3] = ["-Xms512m", "-Xmx512m", "-server"];
+pub(super) const JVM: [&str; 3] = ["-Xms512m", "-Xmx512m", "-server"];
 const RECORD_BYTES: u64 = 1024;
 /// A tenth of the records warms the tool's JVM and is left out of its sums.
 const RECORDS_PER_SECOND: f64 = 60_000.0;

@@ -7,7 +7,7 @@ use aquifer_services::{Minio, many_free_ports};
 
 use super::BUCKET;
 use crate::BenchError;
-use crate::broker::keys;
+use crate::broker::{HEARTBEAT_BOUNDS, keys};
 
 /// Clients, the other nodes, HTTP, TLS clients.
 const PORTS: usize = 4;
@@ -89,6 +89,7 @@ impl Place {
             ),
         };
         let wal_size = wal_size.map(|size| format!("wal.size={size}\nwal.mirror.size={size}\n"));
+        let bounds = HEARTBEAT_BOUNDS.map(|(name, value)| format!("{name}={value}\n")).concat();
         let text = format!(
             "node.id={}\n\
              {}\
@@ -97,6 +98,7 @@ impl Place {
              wal.dir={}\n\
              {}\
              {store}\n\
+             {bounds}\
              store.delete.delay.ms=10000\n\
              log.cleaner.backoff.ms=1000\n",
             self.id,
