@@ -11,6 +11,7 @@ tests:
       - {series: 'aquifer_quorum_silence_seconds{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_spool_single_copy_objects{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_audit_dropped_events_total{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_share_dead_letters_dropped_total{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_partitions_without_leader{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_takeovers_blocked{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_wal_unoffloaded_bytes{job="aquifer", instance="n1"}', values: 50x120}
@@ -105,6 +106,7 @@ tests:
       - {series: 'aquifer_spool_single_copy_objects{job="aquifer", instance="n1"}', values: 3x120}
       - {series: 'aquifer_compaction_failing{job="aquifer", instance="n1", topic="t", partition="0"}', values: 1x120}
       - {series: 'aquifer_audit_dropped_events_total{job="aquifer", instance="n1"}', values: 0+1x120}
+      - {series: 'aquifer_share_dead_letters_dropped_total{job="aquifer", instance="n1"}', values: 0+1x120}
       - {series: 'aquifer_partitions_without_leader{job="aquifer", instance="n1"}', values: 4x120}
       - {series: 'aquifer_takeovers_blocked{job="aquifer", instance="n1"}', values: 1x120}
       - {series: 'aquifer_wal_unoffloaded_bytes{job="aquifer", instance="n1"}', values: 70x120}
@@ -164,6 +166,7 @@ tests:
           - {labels: '{alertname="AquiferBrokerDegraded"}', value: 1}
           - {labels: '{alertname="AquiferLoadUneven"}', value: 1}
           - {labels: '{alertname="AquiferGroupFallsBehind"}', value: 1}
+          - {labels: '{alertname="AquiferDeadLettersDropped"}', value: 1}
           - {labels: '{alertname="AquiferFilesRunOut"}', value: 1}
           - {labels: '{alertname="AquiferOldClients"}', value: 1}
           - {labels: '{alertname="AquiferBug"}', value: 1}

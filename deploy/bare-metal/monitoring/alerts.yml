@@ -224,6 +224,13 @@ groups:
           summary: "The lag of group {{ $labels.group }} on topic {{ $labels.topic }} is {{ $value }} records and growing."
           action: "Check the members with `aquifer group describe {{ $labels.group }} --members`, and see docs/troubleshooting.md."
 
+      - alert: AquiferDeadLettersDropped
+        expr: increase(aquifer_share_dead_letters_dropped_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A share group on {{ $labels.instance }} has archived records without writing their dead letters."
+          action: "Find `without a dead letter` in the node's log, and correct the dead-letter topic: see docs/share-groups.md."
+
       - alert: AquiferFilesRunOut
         expr: process_open_fds{job="aquifer"} / process_max_fds{job="aquifer"} > 0.8
         for: 5m

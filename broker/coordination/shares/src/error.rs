@@ -19,7 +19,8 @@ pub enum ShareError {
     Outdated,
     /// The share coordinator has no state for the share partition.
     #[error(
-        "the share group has no state for this partition, because the partition was never assigned to it"
+        "the share group has no state for this partition, because the partition was never assigned to it or \
+         __share_group_state was deleted; `aquifer group reset` creates the state"
     )]
     NotInitialized,
     /// The share coordinator has refused a request for a reason that a retry does not fix.

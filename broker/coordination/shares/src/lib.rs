@@ -18,6 +18,7 @@ mod dead_letters;
 mod error;
 mod fetch;
 mod metrics;
+mod missing_state;
 mod owner;
 mod scan;
 mod share_partition;

@@ -70,7 +70,12 @@ impl Owner<'_> {
         let joins = self.share.state.lock().joins;
         let read = self.call(|| self.shares.states.read(&self.key, self.leader_epoch)).await;
         let state = read.map_err(|error| match error {
-            ShareStateError::Uninitialized => ShareError::NotInitialized,
+            ShareStateError::Uninitialized => {
+                if let Some(topic) = self.shares.parts.metadata.image().topic(self.key.topic_id) {
+                    self.shares.missing_state.log(&self.key, &topic.name);
+                }
+                ShareError::NotInitialized
+            }
             error => self.closed_by(error),
         })?;
         let mut start_offset = state.start_offset;

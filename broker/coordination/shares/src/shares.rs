@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::metrics::Counters;
+use crate::missing_state::MissingStateWarning;
 use crate::{DeliveryRules, ShareError, SharePartition, ShareStats, dead_letters, owner};
 
 /// The `share.version` that enables dead-letter topics.
@@ -76,6 +77,7 @@ pub(crate) struct Inner {
     pub(crate) leadership_checked_at: Mutex<Option<Instant>>,
     tasks: TaskGroup,
     open: Mutex<BTreeMap<Key, Arc<SharePartition>>>,
+    pub(crate) missing_state: MissingStateWarning,
 }
 
 /// The topic, the partition and the group.
@@ -102,6 +104,7 @@ impl Shares {
             leadership_checked_at: Mutex::default(),
             tasks: tasks.clone(),
             open: Mutex::default(),
+            missing_state: MissingStateWarning::default(),
         });
         inner.parts.partitions.listen_to_handovers(Arc::downgrade(&inner) as Weak<dyn HandoverListener>);
         let (following, stopping) = (inner.clone(), tasks.stopping().clone());

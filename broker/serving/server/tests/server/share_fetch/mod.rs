@@ -3,5 +3,6 @@
 mod consumer;
 mod dead_letters;
 mod delivery;
+mod missing_state;
 mod moves;
 mod sessions;
