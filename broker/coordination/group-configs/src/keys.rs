@@ -43,6 +43,25 @@ impl GroupKey {
         KEYS.iter().find(|key| key.spec.name == name)
     }
 
+    /// The config with this name.
+    ///
+    /// # Errors
+    /// A message for the client. It suggests the configs that correspond to a broker option or a client option of this name.
+    pub fn require(name: &str) -> Result<&'static Self, String> {
+        Self::find(name).ok_or_else(|| {
+            let suffix = format!(".{}", name.strip_prefix("group.").unwrap_or(name));
+            let similar = KEYS.iter().filter(|key| {
+                !key.is_internal
+                    && (key.synonym == Some(name) || format!(".{}", key.spec.name).ends_with(&suffix))
+            });
+            let similar: Vec<_> = similar.map(|key| key.spec.name).collect();
+            match similar.is_empty() {
+                true => format!("Unknown group config name: {name}"),
+                false => format!("Unknown group config name: {name}. Did you mean {}?", similar.join(" or ")),
+            }
+        })
+    }
+
     const fn default(self, text: &'static str) -> Self {
         Self { spec: self.spec.default(text), ..self }
     }

@@ -55,7 +55,7 @@ impl GroupOptions {
     /// A message for the client about the first invalid config.
     pub fn check_group(&self, configs: &BTreeMap<String, String>) -> Result<(), String> {
         for (name, text) in configs {
-            let key = GroupKey::find(name).ok_or_else(|| format!("Unknown group config name: {name}"))?;
+            let key = GroupKey::require(name)?;
             self.check_value(key, text.trim())
                 .map_err(|reason| format!("Invalid value {text} for configuration {name}: {reason}"))?;
         }
@@ -95,7 +95,8 @@ impl GroupOptions {
             _ if name == keys::SHARE_AUTO_OFFSET_RESET.spec.name
                 && AutoOffsetReset::parse(text).is_none() =>
             {
-                Err("Value must be earliest, latest or by_duration:PnDTnHnMn.nS".to_owned())
+                Err("Value must be earliest, latest or by_duration:PnDTnHnMn.nS, such as by_duration:PT1H"
+                    .to_owned())
             }
             _ if name == keys::DEAD_LETTER_TOPIC.spec.name && text.starts_with("__") => {
                 Err("The name of a dead-letter topic must not start with '__'".to_owned())

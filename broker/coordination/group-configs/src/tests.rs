@@ -168,6 +168,10 @@ fn invalid_group_configs_are_rejected() {
     let options = GroupOptions::default();
     for (name, value, reason) in [
         ("retention.ms", "1", "Unknown group config name"),
+        ("group.share.delivery.count.limit", "3", "Did you mean share.delivery.count.limit?"),
+        ("auto.offset.reset", "earliest", "Did you mean share.auto.offset.reset?"),
+        ("session.timeout.ms", "50000", "consumer.session.timeout.ms or share.session.timeout.ms or "),
+        ("share.auto.offset.reset", "by_duration:1h", "such as by_duration:PT1H"),
         ("consumer.session.timeout.ms", "44999", "at least 45000 ('group.consumer.min.session.timeout.ms')"),
         ("share.delivery.count.limit", "11", "at most 10"),
         ("share.auto.offset.reset", "none", "by_duration"),

@@ -316,8 +316,7 @@ fn group(
                 return Err(invalid_config(message));
             }
         };
-        let key = GroupKey::find(&name)
-            .ok_or_else(|| invalid_config(format!("Unknown group config name: {name}")))?;
+        let key = GroupKey::require(&name).map_err(invalid_config)?;
         // The stored text is canonical. A text that does not parse is rejected below.
         plain.push((name.clone(), key.spec.kind.check(&value).ok().map(|value| value.to_string())));
         after.insert(name, value);
