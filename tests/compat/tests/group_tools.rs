@@ -142,6 +142,7 @@ async fn all_kinds_of_group_are_shown_and_can_be_reset_and_deleted() {
     fails(&node, "consume orders --group jobs --until-end", "is a share group").await;
     fails(&node, "group reset archive --share --topic orders --to-latest --execute", "not a share group")
         .await;
+    fails(&node, "group reset archive --share --to-latest", "is a classic group").await;
     check_metrics(&node).await;
 
     streams_heartbeat(&node, -1).await;

@@ -14,6 +14,7 @@ use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
 use crate::connect::ConnectionArgs;
+use crate::features::LowFeatures;
 use crate::node_page::{NodeHttpClient, NodePage};
 use crate::table::{NONE, Table, cell};
 
@@ -62,6 +63,8 @@ struct Status {
     /// What somebody wanted to be so, such as a drained node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
+    #[serde(flatten)]
+    features: LowFeatures,
     cluster: Option<String>,
     nodes: Vec<NodeStatus>,
     topics: usize,
@@ -128,6 +131,12 @@ impl Status {
             true => seen(client.sizes().await, "sizes", &mut hidden),
             false => None,
         };
+        let address =
+            overview.nodes.iter().filter(|node| node.serves).find_map(|node| node.address.as_deref());
+        let features = match address.filter(|_| overview.is_responsive()) {
+            Some(address) => LowFeatures::new(client.features().await.unwrap_or_default(), address),
+            None => LowFeatures::default(),
+        };
         let attention = overview.concerns();
         let brokers = overview.nodes.iter().filter(|node| node.serves && node.address.is_some());
         let reports: Option<Vec<_>> = brokers.map(|node| node.health.report()).collect();
@@ -140,6 +149,7 @@ impl Status {
             checked: overview.checked(),
             not_checked: overview.unchecked(),
             notes: overview.notes(),
+            features,
             cluster: overview.cluster_id,
             nodes: overview.nodes.into_iter().map(NodeStatus::from).collect(),
             topics: overview.topics,
@@ -211,6 +221,7 @@ impl Status {
                 self.hidden.join(", ")
             ));
         }
+        text.push_str(&self.features.to_string());
         if !self.pages.is_empty() {
             let mut pages = Table::new(["HTTP PORT", "UPLOAD BACKLOG", "PRODUCERS BLOCKED AT", "WAL COPIES"]);
             for page in &self.pages {
@@ -320,6 +331,17 @@ mod tests {
     fn a_single_topic_is_counted_in_the_singular() {
         let text = Status { topics: 1, partitions: 1, ..Status::default() }.text();
         assert!(text.contains("\n1 topic, 1 partition\n"), "{text}");
+    }
+
+    #[test]
+    fn low_features_leave_the_cluster_healthy() {
+        let feature =
+            aquifer_kafka_client::Feature { name: "aquifer.version".to_owned(), level: 5, supported: 9 };
+        let features = LowFeatures::new(vec![feature], "a:9092");
+        let status = Status { features, ..Status::default() }.with_pages(Vec::new());
+        let (text, json) = (status.text(), serde_json::json!(status));
+        assert!(text.contains(": healthy\n") && text.contains("aquifer.version 5 of 9"), "{text}");
+        assert!(json["well"] == true && json["low_features"][0]["level"] == 5, "{json}");
     }
 
     #[test]

@@ -8,6 +8,8 @@ use serde::Serialize;
 
 use crate::assignment::Assignment;
 use crate::connect::{Change, ConnectionArgs};
+use crate::dead_letters;
+use crate::output::warn;
 use crate::table::{Table, cell};
 
 /// The arguments of `aquifer config`.
@@ -83,6 +85,12 @@ pub async fn run(arguments: &ConfigArguments) -> Result<(), Box<dyn Error>> {
             let wanted: Vec<_> = values.chain(deletions).collect();
             let changes = alter(&client, &target.resource()?, &wanted, *dry_run).await?;
             connect.say_changes(changes.into_iter().map(Ok))?;
+            if let Some((_, Some(topic))) = wanted.iter().find(|(name, _)| name == dead_letters::TOPIC_NAME)
+                && !topic.trim().is_empty()
+                && let Some(warning) = dead_letters::warning(&client, topic.trim()).await
+            {
+                warn(&warning);
+            }
         }
     }
     Ok(())

@@ -8,6 +8,8 @@ pub mod cluster;
 pub mod config;
 mod connect;
 pub mod consume;
+mod dead_letters;
+mod features;
 pub mod group;
 mod http;
 mod node_page;

@@ -34,6 +34,11 @@ pub fn report(error: &dyn Error) {
     }
 }
 
+/// Prints a warning to standard error, so that it does not disturb a script that reads standard output.
+pub(crate) fn warn(text: &str) {
+    let _ = writeln!(std::io::stderr(), "aquifer: warning: {}", printable(text));
+}
+
 /// Prints a line to standard output.
 pub fn show(text: &str) {
     // A reader that has gone, as `head` does, wants no more.

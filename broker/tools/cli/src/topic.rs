@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::assignment::Assignment;
 use crate::connect::{Change, ConnectionArgs};
+use crate::output::warn;
 use crate::table::{Table, cell};
 
 /// How often, and after which pause, brokers are asked again for what all of them will know soon.
@@ -137,7 +138,11 @@ pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
         TopicCommand::Delete { names, if_exists } => {
             let mut changes = Vec::new();
             for name in names {
-                let change = match client.delete_topic(name).await {
+                let deleted = client.delete_topic(name).await;
+                if let (Ok(()), Some(consequence)) = (&deleted, consequence_of_deleting(name)) {
+                    warn(&format!("'{name}' is an internal topic: {consequence}"));
+                }
+                let change = match deleted {
                     Err(error) if *if_exists && is(&error, ResponseError::UnknownTopicOrPartition) => {
                         Ok(Change::new(name, false, format!("topic '{name}' does not exist")))
                     }
@@ -149,6 +154,22 @@ pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
         }
     }
     Ok(())
+}
+
+/// What the cluster has lost with an internal topic. `None` for other topics.
+fn consequence_of_deleting(name: &str) -> Option<&'static str> {
+    match name {
+        "__consumer_offsets" => Some("all groups have lost their members and committed offsets"),
+        "__transaction_state" => Some(
+            "all transactional ids have lost their state; find transactions that remain open with \
+             `kafka-transactions.sh find-hanging`",
+        ),
+        "__share_group_state" => Some(
+            "existing share groups receive no records until you stop their members and set new start offsets \
+             with `aquifer group reset GROUP --topic TOPIC`",
+        ),
+        _ => None,
+    }
 }
 
 fn create_change(
@@ -265,4 +286,16 @@ fn described(topics: &[DescribedTopic]) -> String {
         }
     }
     table.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_deletion_of_an_internal_topic_causes_a_warning() {
+        let warning = consequence_of_deleting("__share_group_state").expect("it is internal");
+        assert!(warning.contains("aquifer group reset"), "{warning}");
+        assert_eq!(["orders", "__orders"].map(consequence_of_deleting), [None, None]);
+    }
 }

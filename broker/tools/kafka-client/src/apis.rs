@@ -46,7 +46,7 @@ macro_rules! apis {
 // DescribeCluster tells of brokers that do not serve from version 2 on.
 apis! {
     MetadataRequest 1..=12, METADATA;
-    ApiVersionsRequest 0..=0, API_VERSIONS;
+    ApiVersionsRequest 0..=4, API_VERSIONS;
     SaslHandshakeRequest 1..=1, SASL_HANDSHAKE;
     SaslAuthenticateRequest 0..=2, SASL_AUTHENTICATE;
     FindCoordinatorRequest 0..=3, FIND_COORDINATOR;

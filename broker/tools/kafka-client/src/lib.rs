@@ -21,6 +21,7 @@ mod configs;
 mod connection;
 mod consumer;
 mod error;
+mod features;
 mod file;
 mod groups;
 mod health;
@@ -45,6 +46,7 @@ pub use config::{ClientConfig, ClientOptions, ConfigError};
 pub use configs::{ConfigEntry, ConfigSource, Resource, ResourceKind};
 pub use consumer::{ConsumedRecord, Consumer};
 pub use error::{ClientError, code_name};
+pub use features::Feature;
 pub use file::ClientFile;
 pub use groups::{
     Assignment, Committed, Group, GroupKind, GroupLag, GroupOffsets, ListedGroup, Member, PartitionLag,

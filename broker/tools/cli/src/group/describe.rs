@@ -128,10 +128,15 @@ impl Described {
 
     fn summary(&self) -> String {
         let Self { group, kind, state, members, lag, caveat, .. } = self;
+        // The epochs follow in parentheses.
+        let unknown = |reason: &str| match self.group_epoch {
+            Some(_) => format!("unknown, {reason}"),
+            None => format!("unknown ({reason})"),
+        };
         let lag = match (lag, caveat) {
-            (None, None) if self.is_share() => "unknown (no start offsets)".to_owned(),
-            (None, None) => "unknown (no committed offsets)".to_owned(),
-            (None, Some(caveat)) => format!("unknown ({caveat})"),
+            (None, None) if self.is_share() => unknown("no start offsets"),
+            (None, None) => unknown("no committed offsets"),
+            (None, Some(caveat)) => unknown(caveat),
             (Some(lag), None) => lag.to_string(),
             (Some(lag), Some(caveat)) => format!("{lag}, {caveat}"),
         };
@@ -250,6 +255,13 @@ mod tests {
              TOPIC  PARTITION  COMMITTED  END  LAG  CLIENT  HOST\n\
              t              0         10   30   20  c       h\n"
         );
+    }
+
+    #[test]
+    fn an_unknown_lag_is_explained_without_adjacent_parentheses() {
+        let summary = |kind| Described { lag: None, ..described(kind) }.summary();
+        assert!(summary(GroupKind::Classic).ends_with("lag: unknown (no committed offsets)"));
+        assert!(summary(GroupKind::Share).contains("lag: unknown, no start offsets (share group, "));
     }
 
     #[test]

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::str::FromStr;
 
-use aquifer_kafka_client::{At, Client, ClientError, TopicPartition, When};
+use aquifer_kafka_client::{At, Client, ClientError, GroupKind, TopicPartition, When};
 use clap::Args;
+use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
 use crate::connect::Change;
@@ -91,6 +92,9 @@ impl FromStr for Selection {
 pub(super) struct ResetResult {
     changed: bool,
     executed: bool,
+    /// In a preview for a group that does not exist, the kind of group that `--execute` creates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    creates: Option<&'static str>,
     offsets: Vec<OffsetChange>,
 }
 
@@ -111,6 +115,14 @@ pub(super) async fn reset(client: &Client, reset: &Reset) -> Result<ResetResult,
         false => selected(client, &reset.topics).await?,
     };
     if places.is_empty() {
+        if reset.share
+            && let Ok(group) = client.group(&reset.name).await
+            && group.kind != GroupKind::Share
+        {
+            return Err(
+                format!("'{}' is a {} group, not a share group; omit --share", group.id, group.kind).into()
+            );
+        }
         return Err(
             format!("group '{}' has no {offset_name}s; specify topics with --topic", reset.name).into()
         );
@@ -150,7 +162,14 @@ pub(super) async fn reset(client: &Client, reset: &Reset) -> Result<ResetResult,
     // Resetting a share group also discards its delivery counts and acknowledgements.
     let changed =
         reset.execute && (is_share || offsets.iter().any(|moved| moved.before != Some(moved.after)));
-    Ok(ResetResult { changed, executed: reset.execute, offsets })
+    let is_new = !reset.execute
+        && current.offsets.is_empty()
+        && client
+            .group(&reset.name)
+            .await
+            .is_err_and(|error| error.code() == Some(ResponseError::GroupIdNotFound));
+    let kind = if is_share { GroupKind::Share } else { GroupKind::Classic };
+    Ok(ResetResult { changed, executed: reset.execute, creates: is_new.then_some(kind.name()), offsets })
 }
 
 /// The selected partitions.
@@ -181,7 +200,11 @@ pub(super) fn reset_text(answer: &ResetResult) -> String {
     } else {
         "dry run: add --execute to commit these offsets"
     };
-    format!("{table}{end}")
+    match answer.creates {
+        Some(kind) if kind == GroupKind::Share.name() => format!("{table}{end} and create a share group"),
+        Some(kind) => format!("{table}{end} and create a {kind} group (for a share group, also add --share)"),
+        None => format!("{table}{end}"),
+    }
 }
 
 /// Deletes the offsets of each selection. A selection without offsets is left alone, so the command can be repeated.
@@ -217,6 +240,16 @@ pub(super) async fn delete(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_preview_names_the_kind_of_group_that_would_be_created() {
+        let text = |creates| {
+            reset_text(&ResetResult { changed: false, executed: false, creates, offsets: Vec::new() })
+        };
+        assert!(text(None).ends_with("dry run: add --execute to commit these offsets"));
+        assert!(text(Some("share")).ends_with("offsets and create a share group"));
+        assert!(text(Some("classic")).contains("offsets and create a classic group"));
+    }
 
     #[test]
     fn a_selection_is_a_topic_or_some_of_its_partitions() {

@@ -7,14 +7,14 @@ use aquifer_messages::apis::{StreamsGroupDescribeRequest, streams_group_describe
 use bytes::{Buf, Bytes};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest,
+    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ListGroupsRequest,
     ShareGroupDescribeRequest, consumer_group_describe_response as consumer,
     describe_groups_response as classic, share_group_describe_response as share,
 };
 use kafka_protocol::protocol::Decodable;
 
 use super::assignment::numbers;
-use super::{Assignment, Group, GroupKind, Member, about, group_id, only};
+use super::{Assignment, Group, GroupKind, Member, about, group_id, listed_kind, only};
 use crate::client::Client;
 use crate::error::{ClientError, accepted};
 
@@ -25,7 +25,7 @@ impl Client {
     /// A group of any kind, with its members.
     ///
     /// # Errors
-    /// The group does not exist, or the client may not describe it.
+    /// The group does not exist, its kind is disabled, or the client may not describe it.
     pub async fn group(&self, id: &str) -> Result<Group, ClientError> {
         self.with_retries(|| async {
             let coordinator = self.coordinator(id).await?;
@@ -35,9 +35,20 @@ impl Client {
                     return Ok(group);
                 }
             }
-            Err(ClientError::Refused { what: about(id), code: ResponseError::GroupIdNotFound, message: None })
+            let not_found =
+                ClientError::Refused { what: about(id), code: ResponseError::GroupIdNotFound, message: None };
+            Err(Box::pin(self.disabled_error(&coordinator, id)).await.unwrap_or(not_found))
         })
         .await
+    }
+
+    /// The coordinator's explanation, if it lists the group but has disabled the group's kind. A disabled API fails in the same way
+    /// for every group id, so only the list shows whether the group exists.
+    async fn disabled_error(&self, coordinator: &str, id: &str) -> Option<ClientError> {
+        let groups = self.to(coordinator, &ListGroupsRequest::default()).await.ok()?.groups;
+        let kind = listed_kind(&groups.iter().find(|group| group.group_id.as_str() == id)?.group_type)?;
+        let error = self.request_description(coordinator, id, kind).await.err()?;
+        (error.code() == Some(ResponseError::UnsupportedVersion)).then_some(error)
     }
 
     /// Whether a share group with this id exists. It needs only the Describe permission on the group.

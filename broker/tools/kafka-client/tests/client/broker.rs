@@ -52,7 +52,7 @@ fn client(address: &str, options: &[(&str, &str)]) -> Client {
     Client::new(&ClientConfig::from_texts(&texts).expect("valid options")).expect("a sound configuration")
 }
 
-/// Runs `work` with a client of a broker that answers everything but ApiVersions with `answer`, by API, version and its own port.
+/// Runs `work` with a client of a broker that answers everything but the initial ApiVersions with `answer`, by API, version and its own port.
 pub(crate) async fn with_broker<T>(
     answer: impl Fn(ApiKey, i16, u16) -> Answer,
     options: &[(&str, &str)],
@@ -100,7 +100,7 @@ async fn serve(
         let (key, version, correlation) = (frame.get_i16(), frame.get_i16(), frame.get_i32());
         let known = ApiKey::try_from(key);
         let answer = match known {
-            Ok(ApiKey::ApiVersions) => answered(&versions(served), version),
+            Ok(ApiKey::ApiVersions) if version == 0 => answered(&versions(served), version),
             _ => answer(key, version),
         };
         let body = match answer {

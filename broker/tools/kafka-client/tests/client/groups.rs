@@ -4,13 +4,13 @@ use aquifer_kafka_client::GroupKind;
 use aquifer_messages::apis::{StreamsGroupDescribeResponse, streams_group_describe_response};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
-    ApiKey, ConsumerGroupDescribeResponse, DescribeGroupsResponse, FindCoordinatorResponse,
-    consumer_group_describe_response, describe_groups_response,
+    ApiKey, ConsumerGroupDescribeResponse, DescribeGroupsResponse, FindCoordinatorResponse, GroupId,
+    ListGroupsResponse, consumer_group_describe_response, describe_groups_response, list_groups_response,
 };
 
 use crate::broker::{Answer, answered, with_broker_serving};
 
-/// A broker without classic or consumer groups, whose StreamsGroupDescribe returns `streams_code`.
+/// A broker without classic groups that has disabled consumer groups, and whose StreamsGroupDescribe returns `streams_code`.
 fn answer(key: i16, version: i16, port: u16, streams_code: i16) -> Answer {
     match ApiKey::try_from(key) {
         Ok(ApiKey::FindCoordinator) => {
@@ -25,6 +25,12 @@ fn answer(key: i16, version: i16, port: u16, streams_code: i16) -> Answer {
             let disabled = consumer_group_describe_response::DescribedGroup::default()
                 .with_error_code(ResponseError::UnsupportedVersion.code());
             answered(&ConsumerGroupDescribeResponse::default().with_groups(vec![disabled]), version)
+        }
+        Ok(ApiKey::ListGroups) => {
+            let listed = list_groups_response::ListedGroup::default()
+                .with_group_id(GroupId("disabled".into()))
+                .with_group_type("consumer".into());
+            answered(&ListGroupsResponse::default().with_groups(vec![listed]), version)
         }
         _ => {
             let group = streams_group_describe_response::DescribedGroup {
@@ -58,4 +64,20 @@ async fn describing_skips_the_kinds_that_a_broker_lacks_or_has_disabled() {
     assert_eq!(kind(&served, 0).await, Ok(GroupKind::Streams));
     let denied = ResponseError::TopicAuthorizationFailed;
     assert_eq!(kind(&served, denied.code()).await, Err(Some(denied)));
+}
+
+#[tokio::test]
+async fn a_listed_group_of_a_disabled_kind_is_not_reported_as_missing() {
+    let served =
+        [ApiKey::FindCoordinator, ApiKey::DescribeGroups, ApiKey::ConsumerGroupDescribe, ApiKey::ListGroups]
+            .map(|key| key as i16);
+    let answer = |key, version, port| answer(key, version, port, 0);
+    with_broker_serving(&served, answer, &[], async |client| {
+        for (id, code) in
+            [("disabled", ResponseError::UnsupportedVersion), ("g", ResponseError::GroupIdNotFound)]
+        {
+            assert_eq!(client.group(id).await.expect_err(id).code(), Some(code));
+        }
+    })
+    .await;
 }

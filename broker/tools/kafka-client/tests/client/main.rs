@@ -1,6 +1,7 @@
 //! The client against brokers that fail, lie or are none.
 
 mod broker;
+mod features;
 mod groups;
 
 use std::collections::BTreeMap;
