@@ -109,11 +109,13 @@ impl StreamInner {
         Ok(taker.taken)
     }
 
+    /// The range that begins where `place` ends. There is none if a merge or a compaction has joined both ranges during the read.
     async fn range_after(&self, place: &RangeLocation) -> Option<(RangeLocation, Arc<ObjectIndex>)> {
         let image = self.shared.metadata.image();
-        let (_, place) = locate(&self.shared, &image, self.data, place.end, 1).await.ok()?.pop()?;
-        let index = index(&self.shared, &place).await.ok()?;
-        Some((place, index))
+        let mut found = locate(&self.shared, &image, self.data, place.end, 1).await.ok()?;
+        let (_, following) = found.pop().filter(|(range, _)| range.first == place.end)?;
+        let index = index(&self.shared, &following).await.ok()?;
+        Some((following, index))
     }
 
     /// Begins to fetch what a reader that goes on from `next` will ask for.

@@ -1,7 +1,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+
 use super::world::{Node, Owner, World};
+use crate::ReadRequest;
 
 /// Looks of the merger, and time for readers of what it takes the place of.
 async fn settle(world: &World) {
@@ -54,6 +57,36 @@ async fn small_ranges_become_few_and_every_record_stays() {
         assert_eq!(owner.stream.start(), if partition == 0 { 70 } else { 0 });
         owner.check_all(2_000).await;
     }
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_a_merge_overtakes_returns_no_batch_twice() {
+    let mut world = World::new(73).await;
+    world.config.merge_from = 16;
+    let node = world.start().await;
+    let topic = node.create_topic("a", 1).await;
+    let owners = [node.open(topic, 0).await];
+    let owner = &owners[0];
+    upload(&node, &owners, 20).await;
+    assert_eq!(ranges(&node, owner), 20);
+    node.empty_caches();
+
+    // Only a sequential reader continues into the next range.
+    let first = owner.stream.read(&ReadRequest::new(0, 1)).await.expect("readable");
+    let request = ReadRequest::new(first[0].end, 1 << 20);
+    let mut overtaken = Box::pin(owner.stream.read(&request));
+    assert!(overtaken.as_mut().now_or_never().is_none(), "the read waits for the store");
+    // Another reader puts the waiting read's block into the cache, which outlasts the object.
+    owner.stream.read(&ReadRequest::new(request.offset + 1, 1)).await.expect("readable");
+
+    settle(&world).await;
+    assert!(ranges(&node, owner) < 10, "{} ranges of 20", ranges(&node, owner));
+    owner.check_all(2_000).await;
+
+    let batches = overtaken.await.expect("readable");
+    assert_eq!(batches[0].first, request.offset);
+    assert!(batches.is_sorted_by(|earlier, later| earlier.end == later.first), "{batches:?}");
     world.stop(node).await;
 }
 
