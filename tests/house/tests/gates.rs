@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 use std::{env, fs};
 
 use aquifer_house::{expect_none, files, root, rust_files};
@@ -182,4 +183,31 @@ fn arguments_select_parts_tests_and_seeds() {
     let stale = sandbox.run(&["sim"], &[("FAIL", "7..8")]);
     assert!(stale.code == Some(0) && stale.commands.contains("0..500"), "{}", stale.commands);
     assert_eq!(sandbox.run(&["unknown"], &[]).code, Some(2));
+}
+
+#[test]
+fn ci_tests_an_exact_copy_in_which_unchanged_files_keep_their_time() {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("gates-copy");
+    let _ = fs::remove_dir_all(&dir);
+    let (clone, copy) = (dir.join("clone"), dir.join("copy"));
+    let clone_and_mirror = |files: &[(&str, &str)]| {
+        let _ = fs::remove_dir_all(&clone);
+        for (path, text) in files {
+            fs::create_dir_all(clone.join(path).parent().expect("has a parent")).expect("created");
+            fs::write(clone.join(path), text).expect("written");
+        }
+        let status = Command::new(root().join(".ci/mirror.py")).args([&clone, &copy]).status();
+        assert!(status.expect("the script starts").success());
+    };
+    clone_and_mirror(&[("src/same", "1"), ("src/changed", "1"), ("deleted/file", "1"), ("target/file", "1")]);
+    for path in ["src/same", "src/changed"] {
+        fs::File::open(copy.join(path)).and_then(|file| file.set_modified(UNIX_EPOCH)).expect("backdated");
+    }
+    clone_and_mirror(&[("src/same", "1"), ("src/changed", "2")]);
+
+    let modified = |path| fs::metadata(copy.join(path)).and_then(|file| file.modified()).expect("exists");
+    assert_eq!(modified("src/same"), UNIX_EPOCH);
+    assert!(modified("src/changed") > UNIX_EPOCH);
+    assert_eq!(fs::read_to_string(copy.join("src/changed")).expect("exists"), "2");
+    assert!(!copy.join("deleted").exists() && !copy.join("target").exists());
 }
