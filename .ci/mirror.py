@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """mirror.py SOURCE COPY: makes COPY equal to the directory SOURCE, and writes only the files that differ.
 
-Cargo decides by modification time what to compile. Every file of a fresh clone is new, but an unchanged file of COPY keeps its time.
+Cargo decides by modification time what to compile. Every file of a fresh clone is new, but an unchanged
+file of COPY keeps its time.
 """
 
 import shutil
