@@ -39,6 +39,7 @@ impl GroupState {
                 let member = self.members.get(member_id).expect("validated above");
                 let synced = self.synced(member.assignment.clone());
                 cx.reply(reply, Response::Sync(Ok(synced)));
+                self.restart_session(member_id, cx.now);
             }
             _ => {
                 unreachable!("a validated member is in no empty or dead group")
@@ -146,5 +147,31 @@ impl GroupState {
         if self.pending_sync.is_empty() {
             self.timers.cancel(&Timer::Sync);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        GroupConfig,
+        shard::scene::{Scene, sync},
+    };
+
+    #[test]
+    fn a_sync_that_follows_the_leaders_restarts_the_session() {
+        let mut scene = Scene::new(GroupConfig::default());
+        let (a, b) = (scene.join_twice("a").1, scene.join_twice("b").1);
+        scene.advance(6_000);
+        let mut joined = [scene.joined(a), scene.joined(b)].map(|it| it.expect("formed").expect("joined"));
+        joined.sort_by_key(|it| it.leader != it.member_id);
+        let [leader, follower] = &joined;
+        assert!(matches!(scene.sync(sync(leader)), Some(Ok(_))));
+
+        // The session timeout is 10 seconds.
+        scene.advance(6_000);
+        assert_eq!(scene.heartbeat(leader), Ok(()));
+        assert!(matches!(scene.sync(sync(follower)), Some(Ok(_))));
+        scene.advance(9_000);
+        assert_eq!(scene.heartbeat(follower), Ok(()));
     }
 }
