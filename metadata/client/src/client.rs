@@ -6,10 +6,11 @@ use aquifer_image::{Command, Image, Outcome, Rejection, UpdateFeatures};
 use aquifer_quorum::{Described, Effect, ReadIndexError};
 use aquifer_runtime::{Backoff, OnEnd, Random, TaskGroup};
 use aquifer_types::LogIndex;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
 
+use crate::entries::{Entries, Tapped};
 use crate::error::{Behind, ProposeError};
 use crate::follower::Follower;
 use crate::source::Source;
@@ -44,6 +45,7 @@ impl Default for ClientConfig {
 pub struct MetadataClient {
     source: Source,
     images: watch::Receiver<Arc<Image>>,
+    tap: broadcast::Sender<Tapped>,
     config: ClientConfig,
     random: Random,
 }
@@ -61,6 +63,7 @@ impl MetadataClient {
     ) -> Result<Self, ProposeError> {
         let source = source.into();
         let (follower, images) = Follower::new(source.clone());
+        let tap = follower.tap.clone();
         let on_end = match source {
             // The feed ends only with the quorum's member, which has its own rule for what that means.
             Source::Member(_) => OnEnd::Continue,
@@ -68,7 +71,7 @@ impl MetadataClient {
             Source::Remote(_) => OnEnd::StopGroup,
         };
         tasks.spawn("metadata-follower", on_end, follower.run(tasks.stopping().clone()));
-        let client = Self { source, images, config, random: random.clone() };
+        let client = Self { source, images, tap, config, random: random.clone() };
         let mut changes = client.changes();
         let formed = changes.wait_for(|image| image.cluster_id().is_some());
         let formed = match config.form_limit {
@@ -93,6 +96,14 @@ impl MetadataClient {
     /// Every state of the image, the latest only: a slow reader skips states. Closed when the feed has ended.
     pub fn changes(&self) -> watch::Receiver<Arc<Image>> {
         self.images.clone()
+    }
+
+    /// The current image, and a reader of all commands that follow it.
+    pub fn follow(&self) -> (Arc<Image>, Entries) {
+        let tap = self.tap.subscribe();
+        let image = self.image();
+        let position = image.applied();
+        (image, Entries { source: self.source.clone(), tap, position })
     }
 
     /// Proposes `command` and waits until it has taken effect in [`MetadataClient::image`].

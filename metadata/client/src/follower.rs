@@ -4,8 +4,9 @@ use aquifer_image::Image;
 use aquifer_quorum::{FeedChunk, FeedEnded};
 use aquifer_runtime::CancellationToken;
 use aquifer_types::LogIndex;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 
+use crate::entries::{TAP_CAPACITY, Tapped};
 use crate::source::Source;
 
 /// A chunk with more entries may take so long to apply that other tasks must not wait for it.
@@ -16,13 +17,15 @@ pub(crate) struct Follower {
     source: Source,
     image: Image,
     images: watch::Sender<Arc<Image>>,
+    /// Passes the feed on to [readers of entries](crate::Entries).
+    pub(crate) tap: broadcast::Sender<Tapped>,
 }
 
 impl Follower {
     pub(crate) fn new(source: Source) -> (Self, watch::Receiver<Arc<Image>>) {
         let image = Image::new();
         let (images, published) = watch::channel(Arc::new(image.clone()));
-        (Self { source, image, images }, published)
+        (Self { source, image, images, tap: broadcast::Sender::new(TAP_CAPACITY) }, published)
     }
 
     /// Follows the feed until it ends or `stopping` is cancelled.
@@ -32,6 +35,9 @@ impl Follower {
                 () = stopping.cancelled() => return Ok(()),
                 chunk = self.source.pull(self.image.applied()) => chunk?,
             };
+            let is_tapped =
+                matches!(chunk, FeedChunk::Entries { .. }) && matches!(self.source, Source::Remote(_));
+            let tapped = is_tapped.then(|| (self.image.applied(), chunk.clone()));
             match &chunk {
                 FeedChunk::Entries { entries, .. } if entries.len() > INLINE_ENTRIES => {
                     aquifer_runtime::in_place(|| self.apply(chunk));
@@ -40,6 +46,8 @@ impl Follower {
             }
             // One publication per chunk: readers see every entry's effect, not every entry.
             self.images.send_replace(Arc::new(self.image.clone()));
+            // After the image: a new reader subscribes first and takes the image then. Usually there is no reader.
+            let _ = self.tap.send(tapped);
         }
     }
 

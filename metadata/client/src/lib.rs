@@ -13,11 +13,13 @@
 //! ```
 
 mod client;
+mod entries;
 mod error;
 mod follower;
 mod source;
 
 pub use aquifer_quorum::{Described, DescribedMember, Effect, Observer, ReadIndexError};
 pub use client::{ClientConfig, MetadataClient};
+pub use entries::Entries;
 pub use error::{Behind, ProposeError};
 pub use source::Source;

@@ -42,12 +42,14 @@ impl Rank {
 pub struct Policy {
     /// How long a marked object stays readable, for readers that still hold an older image.
     pub removal_delay_ms: i64,
+    /// Whether the objects of the newest restore point are kept. A full store must free them, because it cannot take a newer point.
+    pub keeps_restore_point: bool,
 }
 
 impl Default for Policy {
     /// Three minutes: longer than any read that began on the older image may take.
     fn default() -> Self {
-        Self { removal_delay_ms: 180_000 }
+        Self { removal_delay_ms: 180_000, keeps_restore_point: true }
     }
 }
 
@@ -75,11 +77,13 @@ pub fn due(image: &Image, policy: &Policy, node: NodeId, now_ms: i64) -> Vec<Dut
     }
     let marked_before = now_ms.saturating_sub(policy.removal_delay_ms);
     let Some(rank) = Rank::of(image, node) else { return duties };
-    let is_shared = image.marked_until(marked_before).nth(UNSHARED).is_some();
+    let is_free = |object: &ObjectId| !(policy.keeps_restore_point && image.is_protected(*object));
+    let deletable = || image.marked_until(marked_before).filter(is_free);
+    let is_shared = deletable().nth(UNSHARED).is_some();
     let turn = (now_ms / TURN_MS).cast_unsigned();
     // The hash spreads ids that follow a pattern, such as every third one.
     let hash = |object: &ObjectId| object.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-    let own = image.marked_until(marked_before).filter(|object| !is_shared || rank.owns(hash(object), turn));
+    let own = deletable().filter(|object| !is_shared || rank.owns(hash(object), turn));
     let objects: Vec<ObjectId> = own.take(MAX_DELETES_PER_ROUND).collect();
     if !objects.is_empty() {
         duties.push(Duty::DeleteObjects(objects));
@@ -122,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    const POLICY: Policy = Policy { removal_delay_ms: 100 };
+    const POLICY: Policy = Policy { removal_delay_ms: 100, keeps_restore_point: true };
 
     fn apply(image: &mut Image, command: impl Into<Command>) -> Outcome {
         image.apply(image.applied().next(), &command.into()).expect("the test's commands are valid")

@@ -82,7 +82,16 @@ impl Image {
                 .is_some_and(|assigned| leader.is_none_or(|leader| !assigned.contains(&leader)));
             ensure!(goes_on, "the reassignment of {topic}-{index} is already complete or has no target");
         }
-        ensure!(self.streams.len() == 2 * self.partitions.len(), "a stream belongs to no partition");
+        let deleted: usize = self.deleted_topics().map(|deleted| deleted.partitions.len()).sum();
+        ensure!(self.streams.len() == 2 * (partitions + deleted), "a stream belongs to no partition");
+        for stream in self.streams() {
+            let streams = self.partition_of(stream).map(|partition| [partition.data, partition.meta]);
+            ensure!(
+                streams.is_some_and(|ids| ids.contains(&stream.id)),
+                "stream {} has no partition",
+                stream.id
+            );
+        }
         Ok(())
     }
 

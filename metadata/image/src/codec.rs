@@ -3,6 +3,7 @@
 //! ```text
 //!   command    'C' | version | MessagePack, structs as named maps
 //!   snapshot   'S' | version | CRC32C of the rest, big endian | MessagePack, structs as named maps
+//!   delta      'D' | the same, with the changed part of a snapshot and the removed keys
 //! ```
 //!
 //! The version is the [`Level`] that a reader must support: of a command the one that it needs, of a snapshot the one in force. So a
@@ -16,9 +17,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::command::Command;
+use crate::delta;
 use crate::features::Level;
 use crate::image::Image;
-use crate::snapshot::{SnapshotRead, SnapshotWritten};
+use crate::snapshot::{SnapshotRead, SnapshotWritten, complete};
 
 /// Bytes that are not what they should be.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -72,6 +74,7 @@ pub enum DecodeError {
 
 const COMMAND: Kind = Kind { name: "command", mark: b'C' };
 const SNAPSHOT: Kind = Kind { name: "snapshot", mark: b'S' };
+const DELTA: Kind = Kind { name: "delta", mark: b'D' };
 
 /// The bytes of a command.
 pub fn encode_command(command: &Command) -> Vec<u8> {
@@ -92,25 +95,26 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
 
 /// The bytes of an image. Equal images have equal bytes.
 pub fn encode_snapshot(image: &Image) -> Vec<u8> {
-    let mut bytes = vec![SNAPSHOT.mark, image.level().version(), 0, 0, 0, 0];
-    write_named(&SnapshotWritten::of(image), &mut bytes);
-    let crc = crc32c::crc32c(&bytes[6..]);
-    bytes[2..6].copy_from_slice(&crc.to_be_bytes());
-    bytes
+    SNAPSHOT.write_checked(image.level(), &SnapshotWritten::of(image))
 }
 
 /// The image in some bytes, checked: its parts fit each other.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Image, DecodeError> {
-    let body = SNAPSHOT.body(bytes)?;
-    let Some((crc, body)) = body.split_first_chunk::<4>() else {
-        return Err(SNAPSHOT.not_this(bytes));
-    };
-    let (expected, found) = (u32::from_be_bytes(*crc), crc32c::crc32c(body));
-    if found != expected {
-        return Err(DecodeError::Damaged { kind: SNAPSHOT.name, length: bytes.len(), found, expected });
-    }
-    let snapshot: SnapshotRead = SNAPSHOT.read(bytes, body)?;
-    snapshot.into_image().map_err(|reason| SNAPSHOT.malformed(bytes, reason))
+    let snapshot: SnapshotRead = SNAPSHOT.read_checked(bytes)?;
+    complete(snapshot.into_facts()).map_err(|reason| SNAPSHOT.malformed(bytes, reason))
+}
+
+/// The bytes of the difference between `image` and an earlier image `base`.
+pub fn encode_delta(image: &Image, base: &Image) -> Vec<u8> {
+    let (changed, removed) = delta::subtract(image, base);
+    DELTA.write_checked(image.level(), &(SnapshotWritten::of(&changed), removed))
+}
+
+/// The image that results from `base` and the bytes of a delta, checked like a snapshot.
+pub fn decode_delta(bytes: &[u8], base: &Image) -> Result<Image, DecodeError> {
+    let (changed, removed): (SnapshotRead, delta::Removed) = DELTA.read_checked(bytes)?;
+    complete(delta::add(base, changed.into_facts(), &removed))
+        .map_err(|reason| DELTA.malformed(bytes, reason))
 }
 
 struct Kind {
@@ -119,6 +123,23 @@ struct Kind {
 }
 
 impl Kind {
+    fn write_checked(&self, level: Level, value: &impl Serialize) -> Vec<u8> {
+        let mut bytes = vec![self.mark, level.version(), 0, 0, 0, 0];
+        write_named(value, &mut bytes);
+        let crc = crc32c::crc32c(&bytes[6..]);
+        bytes[2..6].copy_from_slice(&crc.to_be_bytes());
+        bytes
+    }
+
+    fn read_checked<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, DecodeError> {
+        let (crc, body) = self.body(bytes)?.split_first_chunk::<4>().ok_or_else(|| self.not_this(bytes))?;
+        let (expected, found) = (u32::from_be_bytes(*crc), crc32c::crc32c(body));
+        if found != expected {
+            return Err(DecodeError::Damaged { kind: self.name, length: bytes.len(), found, expected });
+        }
+        self.read(bytes, body)
+    }
+
     /// What follows mark and version, both checked.
     fn body<'a>(&self, bytes: &'a [u8]) -> Result<&'a [u8], DecodeError> {
         let newest = Level::NEWEST.version();

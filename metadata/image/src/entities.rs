@@ -202,6 +202,9 @@ pub struct Stream {
     /// open it. Known from [`Level::SPOOL`](crate::Level::SPOOL) on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_from: Option<u64>,
+    /// Whether its topic is a [deleted topic](crate::DeletedTopic) in its grace period.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deleted: bool,
 }
 
 /// A live range of a stream. Ranges of a stream touch each other and end at its committed end.

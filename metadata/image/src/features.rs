@@ -65,8 +65,10 @@ impl Level {
     pub const BALANCING: Self = Self(8);
     /// The records of consumer, share and streams groups, and the calls between brokers that these groups need.
     pub const GROUPS: Self = Self(9);
+    /// Restore points, the grace period of deleted topics, and changes of the object store.
+    pub const RECOVERY: Self = Self(10);
     /// The last one above: what new clusters begin with.
-    pub const NEWEST: Self = Self::GROUPS;
+    pub const NEWEST: Self = Self::RECOVERY;
 }
 
 impl Command {
@@ -118,6 +120,11 @@ impl Command {
             Self::ReserveGeneration(_) | Self::ConfirmGeneration(_) => Level::GENERATIONS,
             Self::SealRanges(_) | Self::UnsealRanges(_) => Level::SCALE,
             Self::PauseBalancing(_) | Self::MarkDegraded(_) | Self::UnpinPartitions(_) => Level::BALANCING,
+            Self::TakePoint(_)
+            | Self::SoftDeleteTopic(_)
+            | Self::UndeleteTopic(_)
+            | Self::PurgeTopic(_)
+            | Self::ChangeStore(_) => Level::RECOVERY,
         }
     }
 

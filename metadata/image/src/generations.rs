@@ -93,11 +93,15 @@ impl Image {
         matches!(self.object(id), Some(ObjectState::Committed { .. })) && self.parked(id).is_none()
     }
 
-    /// The objects that the store must have, newest first.
+    /// The objects that the current store must have, newest first.
     pub fn newest_stored(&self) -> impl Iterator<Item = ObjectId> {
         let committed =
             self.objects.iter().rev().filter(|(_, state)| matches!(state, ObjectState::Committed { .. }));
-        committed.map(|(id, _)| *id).filter(|id| self.parked(*id).is_none())
+        let first = self.store_copy().map_or(ObjectId(0), |copy| copy.end);
+        committed
+            .map(|(id, _)| *id)
+            .take_while(move |id| *id >= first)
+            .filter(|id| self.parked(*id).is_none())
     }
 
     /// The number of committed objects, including those in the spool.

@@ -54,6 +54,7 @@ pub struct Image {
     /// The object store that its brokers use; `None` before one of them has said so.
     pub(crate) store: Option<StoreId>,
     pub(crate) generations: Generations,
+    pub(crate) recovery: crate::recovery::Recovery,
     pub(crate) changed: Changed,
     pub(crate) next_stream: u64,
     pub(crate) next_object: u64,
@@ -111,7 +112,8 @@ impl Image {
     /// sees it.
     pub fn is_store_settled(&self, node: NodeId) -> bool {
         let sees = |broker: &Broker| broker.node != node && broker.is_live() && broker.store.is_some();
-        !self.ranges.is_empty() || !self.manifests.is_empty() || self.brokers().any(sees)
+        let was_chosen = self.store_change().is_some() || self.store_switched_at() > LogIndex(0);
+        was_chosen || !self.ranges.is_empty() || !self.manifests.is_empty() || self.brokers().any(sees)
     }
 
     /// Who may log in, and what each may do.
@@ -278,10 +280,9 @@ impl Image {
         StreamId(self.next_stream)
     }
 
-    /// Who leads the stream's partition; `None` if nobody does or the stream does not exist.
+    /// Who leads the stream's partition, or led it when its topic was deleted; `None` if nobody does or the stream does not exist.
     pub fn stream_leader(&self, id: StreamId) -> Option<NodeId> {
-        let stream = self.stream(id)?;
-        self.partition(stream.topic, stream.partition)?.leader
+        self.partition_of(self.stream(id)?)?.leader
     }
 
     /// The stream's listed ranges that end after `from`, in offset order. [`extents`](Self::extents) also has the sealed ones.

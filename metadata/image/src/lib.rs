@@ -25,6 +25,8 @@ mod balancing;
 mod check;
 mod codec;
 mod command;
+mod deleted;
+mod delta;
 mod diff;
 mod entities;
 pub mod features;
@@ -35,16 +37,22 @@ mod manifests;
 mod names;
 mod outcome;
 mod packed;
+mod points;
+mod recovery;
 mod rejection;
 pub mod retention;
 mod security;
 mod snapshot;
+mod store_change;
 mod supported;
 
 pub use balancing::{DEFAULT_WEIGHT, MAX_WEIGHT, Symptom};
 pub use check::Violation;
-pub use codec::{DecodeError, decode_command, decode_snapshot, encode_command, encode_snapshot};
+pub use codec::{
+    DecodeError, decode_command, decode_delta, decode_snapshot, encode_command, encode_delta, encode_snapshot,
+};
 pub use command::*;
+pub use deleted::DeletedTopic;
 pub use diff::{PartitionChange, TopicChange};
 pub use entities::{
     Broker, Commit, CommittedRange, Endpoint, Leaving, Moving, ObjectState, Parked, Partition, Reassignment,
@@ -58,6 +66,9 @@ pub use manifests::{Extent, Head, Manifest, ManifestBlock, Summary};
 pub use names::{
     INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, SHARE_STATE_TOPIC, check_topic_name, is_internal,
 };
+pub use points::{Boundary, OpenPoint, Point, Stage};
+pub use recovery::{Restore, Restored};
 pub use rejection::Rejection;
 pub use security::{Acl, AclFilter, DelegationToken, Named, QuotaEntity, ScramKeys, Security};
+pub use store_change::{COPY_LANES, StoreChange, StoreCopy};
 pub use supported::Supported;

@@ -332,6 +332,13 @@ pub enum Rejection {
         /// What does not fit.
         reason: String,
     },
+    /// The cluster is not in the state that the command requires.
+    #[error("{reason}")]
+    Precondition {
+        /// What is missing, and what to do.
+        reason: String,
+    },
+
     /// Only closed segments may be released.
     #[error("WAL segment {segment} is not closed yet")]
     SegmentNotClosed {

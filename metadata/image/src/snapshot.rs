@@ -17,6 +17,7 @@ use crate::generations::Generations;
 use crate::image::{Changed, Configs, Image};
 use crate::manifests::Manifest;
 use crate::packed::{Packing, Unpacked};
+use crate::recovery::Recovery;
 use crate::security::Security;
 
 /// What is written: borrowed from the image, field by field as in [`SnapshotRead`].
@@ -32,6 +33,8 @@ pub(crate) struct SnapshotWritten<'a> {
     store: Option<StoreId>,
     #[serde(skip_serializing_if = "is_default")]
     generations: Generations,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovery: Option<&'a Recovery>,
     changed: Changed,
     next_stream: u64,
     next_object: u64,
@@ -75,6 +78,8 @@ pub(crate) struct SnapshotRead {
     store: Option<StoreId>,
     #[serde(default)]
     generations: Generations,
+    #[serde(default)]
+    recovery: Recovery,
     changed: Changed,
     next_stream: u64,
     next_object: u64,
@@ -114,6 +119,7 @@ impl<'a> SnapshotWritten<'a> {
             security: &image.security,
             store: image.store,
             generations: image.generations,
+            recovery: (!is_default(&image.recovery)).then_some(&image.recovery),
             changed: image.changed,
             next_stream: image.next_stream,
             next_object: image.next_object,
@@ -142,19 +148,20 @@ impl<'a> SnapshotWritten<'a> {
 }
 
 impl SnapshotRead {
-    /// The image, or what does not fit.
-    pub(crate) fn into_image(self) -> Result<Image, String> {
+    /// The image without its derived indexes, unchecked.
+    pub(crate) fn into_facts(self) -> Image {
         let (ranges, objects, manifests) = match self.packed {
             Some((ranges, objects, manifests)) => (ranges.0, objects.0, manifests.0),
             None => (self.ranges, self.objects, OrdMap::new()),
         };
-        let mut image = Image {
+        Image {
             applied: self.applied,
             cluster_id: self.cluster_id,
             features: self.features,
             security: self.security,
             store: self.store,
             generations: self.generations,
+            recovery: self.recovery,
             changed: self.changed,
             next_stream: self.next_stream,
             next_object: self.next_object,
@@ -175,10 +182,14 @@ impl SnapshotRead {
             parked: self.parked,
             segments: self.segments,
             ..Image::default()
-        };
-        derive(&mut image);
-        image.check().map(|()| image).map_err(|violation| violation.to_string())
+        }
     }
+}
+
+/// The image that has these facts, or the reason why they contradict each other.
+pub(crate) fn complete(mut image: Image) -> Result<Image, String> {
+    derive(&mut image);
+    image.check().map(|()| image).map_err(|violation| violation.to_string())
 }
 
 /// Fills the derived indexes from the facts.

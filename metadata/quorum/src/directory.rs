@@ -49,7 +49,8 @@ pub(crate) struct Identity {
 pub fn has_begun(dir: &Path) -> bool {
     let identity = fs::read(dir.join("identity.json")).ok();
     let identity = identity.and_then(|bytes| serde_json::from_slice::<Identity>(&bytes).ok());
-    dir.join("log").exists() && !identity.is_some_and(|identity| identity.founding)
+    let has_log = dir.join("log").exists() || dir.join(crate::survivor::READY).exists();
+    has_log && !identity.is_some_and(|identity| identity.founding)
 }
 
 /// Whether a process has `dir` now.
@@ -80,6 +81,7 @@ impl Directory {
             Err(TryLockError::WouldBlock) => return Err(StartError::Locked { dir: dir.to_owned() }),
             Err(TryLockError::Error(error)) => return Err(io_error("lock", &path)(error)),
         }
+        crate::survivor::complete_force(dir).map_err(io_error("replace the metadata in", dir))?;
         // What a crash left of a snapshot is no reason to be without room.
         let _ = fs::remove_file(dir.join(UNFINISHED));
         let free = free_bytes(dir).map_err(io_error("determine the free space of", dir))?;

@@ -1,4 +1,4 @@
-//! Creates a `metadata.dir` from an image, so that benchmarks and tests can start a cluster with a long history.
+//! Creates a `metadata.dir` from an image, for a cluster that is restored or has lost its quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,13 +11,13 @@ use openraft::{BasicNode, Membership};
 
 use crate::directory::{Directory, Identity, io_error};
 use crate::error::StartError;
-use crate::log::{LogBackend as _, RaftLog, SledLog};
+use crate::log::{LogBackend as _, MemoryStorage, RaftLog, SledLog};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, Vote};
 use crate::snapshot::{SnapshotFiles, Snapshots};
 use crate::transport::raft_id;
 
-/// The directory id of the only voter. Members that join later draw their own.
-const DIRECTORY_ID: u32 = 1;
+/// More than the number of elections between two recoveries of a cluster.
+const TERMS_PER_RECOVERY: u64 = 10_000_000;
 
 /// Writes the directory of a controller that is the only voter, listens at `address`, and has `image` as its snapshot. Returns the
 /// size of the encoded image. Blocks.
@@ -27,6 +27,58 @@ const DIRECTORY_ID: u32 = 1;
 /// # Errors
 /// The directory has been used before or cannot be written, or the image has no cluster id.
 pub fn create_from_image(dir: &Path, node: NodeId, address: &str, image: &Image) -> Result<u64, StartError> {
+    write_directory(dir, Founder::new(node, address, image), image)
+}
+
+/// The same for the simulation's storage, which must be empty.
+///
+/// # Errors
+/// The storage has crashed.
+pub fn create_in_memory(
+    storage: &MemoryStorage,
+    node: NodeId,
+    address: &str,
+    image: &Image,
+) -> Result<(), StartError> {
+    let (path, opening) = (Path::new("(memory)"), Arc::new(storage.open()));
+    let first = Founder::new(node, address, image);
+    let (vote, meta) = Founder { directory_id: storage.directory(first.directory_id), ..first }.state(image);
+    let (snapshots, _) = Snapshots::open(opening.clone(), path)?;
+    snapshots.store(&meta, encode_snapshot(image).into()).map_err(io_error("write a snapshot in", path))?;
+    let created = RaftLog::create_after(&*opening, &vote, &meta.last_log_id.expect("the state has an entry"));
+    opening.close();
+    created.map_err(io_error("write the log in", path))
+}
+
+/// The only voter of a new quorum.
+#[derive(Clone, Copy)]
+struct Founder<'a> {
+    node: NodeId,
+    address: &'a str,
+    directory_id: u32,
+    term: u64,
+}
+
+impl<'a> Founder<'a> {
+    /// A controller of the old quorum may return with its disk. With a higher term, it follows the founder. With another directory id,
+    /// it cannot count the founder towards a majority of the old quorum.
+    fn new(node: NodeId, address: &'a str, image: &Image) -> Self {
+        let directory_id = u32::try_from(image.recoveries() + 1).unwrap_or(u32::MAX);
+        Self { node, address, directory_id, term: image.recoveries() * TERMS_PER_RECOVERY + 1 }
+    }
+
+    fn state(self, image: &Image) -> (Vote, SnapshotMeta) {
+        let member = raft_id(self.node, self.directory_id);
+        let vote = Vote::new_committed(self.term, member);
+        let last = Some(LogId::new(vote.leader_id.to_committed(), image.applied().get()));
+        let nodes = BTreeMap::from([(member, BasicNode { addr: self.address.to_owned() })]);
+        let voters =
+            Membership::new(vec![BTreeSet::from([member])], nodes).expect("the voter has an address");
+        (vote, SnapshotMeta { last_log_id: last, last_membership: StoredMembership::new(last, voters) })
+    }
+}
+
+fn write_directory(dir: &Path, founder: Founder<'_>, image: &Image) -> Result<u64, StartError> {
     let Some(cluster) = image.cluster_id() else {
         return Err(StartError::Formation("the image has no cluster id".to_owned()));
     };
@@ -37,19 +89,13 @@ pub fn create_from_image(dir: &Path, node: NodeId, address: &str, image: &Image)
     if log_path.exists() || existing.is_some() {
         return Err(StartError::Formation(format!("{} already contains metadata", dir.display())));
     }
-    let member = raft_id(node, DIRECTORY_ID);
-    let vote = Vote::new_committed(1, member);
-    let last = LogId::new(vote.leader_id.to_committed(), image.applied().get());
-    let nodes = BTreeMap::from([(member, BasicNode { addr: address.to_owned() })]);
-    let voters = Membership::new(vec![BTreeSet::from([member])], nodes).expect("the voter has an address");
-    let meta =
-        SnapshotMeta { last_log_id: Some(last), last_membership: StoredMembership::new(Some(last), voters) };
+    let (vote, meta) = founder.state(image);
     let stored = snapshots
         .store(&meta, encode_snapshot(image).into())
         .map_err(io_error("write a snapshot in", dir))?;
-    directory.set_identity(&Identity::new(node, Some(cluster), DIRECTORY_ID))?;
+    directory.set_identity(&Identity::new(founder.node, Some(cluster), founder.directory_id))?;
     let log = SledLog::open(&log_path).map_err(io_error("create the log in", &log_path))?;
-    let created = RaftLog::create_after(&log, &vote, &last);
+    let created = RaftLog::create_after(&log, &vote, &meta.last_log_id.expect("the state has an entry"));
     log.close();
     created.map_err(io_error("write the log in", &log_path))?;
     Ok(stored.bytes)

@@ -45,6 +45,7 @@ mod router;
 mod silence;
 mod snapshot;
 mod start;
+mod survivor;
 mod transfer;
 mod transport;
 
@@ -56,7 +57,7 @@ pub use describe::{Described, DescribedMember};
 pub use directory::{has_begun, is_in_use};
 pub use error::{Effect, FeedEnded, MembershipError, ProposeError, ReadIndexError, StartError};
 pub use feed::FeedChunk;
-pub use import::create_from_image;
+pub use import::{create_from_image, create_in_memory};
 pub use log::MemoryStorage;
 pub use network::{CallError, Joining, Network, NotJoined, Peer, Request, Response};
 pub use observers::Observer;
@@ -66,4 +67,5 @@ pub use port::{
 pub use quorum::{Committed, Quorum, QuorumStatus, Role};
 pub use raft::{Proposal, Reply, TypeConfig};
 pub use router::Router;
+pub use survivor::Survivor;
 pub use transfer::SnapshotPart;

@@ -69,6 +69,11 @@ impl LeadershipCheck {
 }
 
 impl Partition {
+    /// Waits while a restore point is being cut. A coordinator holds the returned guard during each append.
+    pub async fn coordinator_permit(&self) -> tokio::sync::RwLockReadGuard<'_, ()> {
+        self.stream().coordinator_permit().await
+    }
+
     /// Whether this node certainly led the partition when this was called. One that was cut off may have been replaced without
     /// having heard of it: to be asked before a client is told something that makes it give up its place in the log.
     pub async fn surely_leads(&self) -> bool {

@@ -99,12 +99,12 @@ impl From<StoreError> for CatchUpError {
 
 impl CatchUp<'_> {
     async fn work(mut self) {
-        let Shared { outage, store, metadata, .. } = &**self.shared;
+        let Shared { outage, metadata, .. } = &**self.shared;
         let (mut backoff, mut oldest) = (Backoff::new(LOOK, LONGEST_PAUSE), None);
         loop {
             if outage.is_on() {
                 (self.oldest, self.helped) = (None, None);
-                if outage::answers(store).await.is_err() {
+                if outage::answers(self.shared.store()).await.is_err() {
                     sleep(LOOK).await;
                     continue;
                 }
@@ -139,7 +139,9 @@ impl CatchUp<'_> {
             (self.oldest, self.helped, self.replayed) = (None, None, None);
             return Vec::new();
         }
-        let replayed = self.replayed.get_or_insert_with(|| StateIndex::new(|_, stream| stream.replay_from));
+        // No leader writes a checkpoint for a deleted topic.
+        let new = || StateIndex::new(|_, stream| stream.replay_from.filter(|_| !stream.deleted));
+        let replayed = self.replayed.get_or_insert_with(new);
         replayed.follow(&image);
         let oldest = self.spool.held(&image).find(|(.., first)| *first != node);
         match (oldest, self.oldest) {
@@ -193,7 +195,7 @@ async fn upload(
     object: ObjectId,
     size_bytes: u64,
 ) -> Result<(), CatchUpError> {
-    let Shared { outage, store, metadata, gauges, .. } = shared;
+    let Shared { outage, metadata, gauges, .. } = shared;
     let began = Instant::now();
     while shared.is_uploading_late() && !outage.is_on() && began.elapsed() < YIELD {
         sleep(LOOK / 10).await;
@@ -203,7 +205,7 @@ async fn upload(
     }
     // The PUT goes on: it is what finds out that the store is back.
     let watch = async {
-        outage.noticed(store).await;
+        outage.noticed(shared.store()).await;
         std::future::pending::<()>().await;
     };
     tokio::select! {
@@ -220,7 +222,7 @@ async fn upload(
 
 async fn put(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), CatchUpError> {
     fence::ensure_ours(shared).await.map_err(CatchUpError::Store)?;
-    let (key, guard) = (object_key(object), WriteGuard::new(&shared.store));
+    let (key, guard) = (object_key(object), WriteGuard::new(shared.store()));
     let written = write(shared, spool, object, size_bytes).await;
     // A key that is taken in the wrong store is no reason to renumber the object.
     if matches!(written, Ok(()) | Err(CatchUpError::Taken)) {
@@ -238,9 +240,9 @@ async fn write(
     let key = object_key(object);
     if size_bytes <= SINGLE_PUT_BYTES {
         let parts = spool.load(object, size_bytes).await.map_err(CatchUpError::Object)?;
-        return Ok(shared.store.put_again(&key, parts).await?);
+        return Ok(shared.store().put_again(&key, parts).await?);
     }
-    let mut upload = shared.store.upload(&key, size_bytes).await?;
+    let mut upload = shared.store().upload(&key, size_bytes).await?;
     let mut parts = pin!(spool.parts(object, size_bytes));
     while let Some(part) = parts.next().await {
         upload.write(part.map_err(CatchUpError::Object)?).await?;

@@ -291,6 +291,15 @@ pub enum OpenError {
     /// The quorum did not open a segment.
     #[error("could not register a new WAL segment with the metadata quorum: {0}")]
     Segment(String),
+    /// The cluster changes its store, and this broker knows only one of the two.
+    #[error(
+        "the cluster is copying its objects to another store, but this node is configured with only one store; set \
+         store.secondary.url and its options as on the other brokers"
+    )]
+    SecondStoreMissing,
+    /// The topic was undeleted before this broker had uploaded the records from before its deletion.
+    #[error("the records that stream {0} had when its topic was deleted are still being uploaded")]
+    Retiring(StreamId),
     /// The stream is not in the metadata.
     #[error("stream {0} does not exist")]
     NoSuchStream(StreamId),

@@ -39,7 +39,8 @@ pub(crate) fn is_state(image: &Image, range: &CommittedRange) -> bool {
 fn state_from(image: &Image, stream: &Stream) -> Option<u64> {
     let is_internal =
         || image.topic(stream.topic).is_some_and(|topic| INTERNAL_TOPICS.contains(&&*topic.name));
-    if stream.kind == StreamKind::Meta || is_internal() { Some(0) } else { stream.replay_from }
+    let from = if stream.kind == StreamKind::Meta || is_internal() { Some(0) } else { stream.replay_from };
+    from.filter(|_| !stream.deleted)
 }
 
 /// The data streams of internal topics.

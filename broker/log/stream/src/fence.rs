@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
 
+use crate::Streams;
 use crate::marker::{self, CheckError, CheckReason, StoreCheck};
 use crate::shared::Shared;
 use crate::{OpenError, outage};
@@ -112,8 +113,7 @@ pub(crate) fn record(shared: &Shared, began: Instant, result: &Result<(), CheckE
 }
 
 fn store_check(shared: &Shared) -> StoreCheck<'_> {
-    let Shared { store, metadata, node, broker_epoch, .. } = shared;
-    StoreCheck { store, metadata, node: *node, broker_epoch: *broker_epoch }
+    StoreCheck::new(&shared.stores, &shared.metadata, shared.node, shared.broker_epoch)
 }
 
 /// Checks the store now.
@@ -122,7 +122,13 @@ pub(crate) async fn check(shared: &Shared) -> Result<(), CheckError> {
     let occasion =
         if next == CheckReason::Routine && shared.outage.is_on() { CheckReason::Outage } else { next };
     let began = Instant::now();
-    let result = marker::within(CHECK_LIMIT, &shared.store, store_check(shared).verify(occasion)).await;
+    let result = loop {
+        let check = store_check(shared);
+        let result = marker::within(CHECK_LIMIT, check.store, check.verify(occasion)).await;
+        if !check.is_outdated() {
+            break result;
+        }
+    };
     record(shared, began, &result);
     result
 }
@@ -149,7 +155,7 @@ impl WriteGuard {
 
     /// Checks that the object `key` went to the cluster's current store.
     pub(crate) async fn confirm(self, shared: &Shared, key: &str) -> Result<(), String> {
-        let store = &shared.store;
+        let store = shared.store();
         let is_current = marker::is_current(store, &shared.metadata.image()).await;
         let doubt = match is_current {
             Ok(true) if store.metrics().retries == self.retries => None,
@@ -167,6 +173,16 @@ impl WriteGuard {
             store.head(key).await.map_err(|error| error.to_string())?;
         }
         Ok(())
+    }
+}
+
+impl Streams {
+    /// Checks that the store is the cluster's current one, and that no other cluster has taken it over.
+    ///
+    /// # Errors
+    /// The reason why that is not known.
+    pub async fn check_store(&self) -> Result<(), String> {
+        check(&self.0).await.map_err(|error| error.to_string())
     }
 }
 
@@ -199,7 +215,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
 
 /// The periodic check. Returns whether the store is verified.
 async fn poll(shared: &Shared) -> Result<bool, String> {
-    if outage::answers(&shared.store).await.is_err() {
+    if outage::answers(shared.store()).await.is_err() {
         let is_known = !shared.fence.is_verified();
         shared.fence.distrust(CheckReason::Outage);
         // The retries of a check would only fill the log.
@@ -223,7 +239,7 @@ async fn advance(shared: &Shared) {
         return;
     }
     let advancing = store_check(shared).advance(image.generations().confirmed, 0);
-    match marker::within(CHECK_LIMIT, &shared.store, advancing).await {
+    match marker::within(CHECK_LIMIT, shared.store(), advancing).await {
         Ok(true) => {}
         Ok(false) => shared.fence.distrust(CheckReason::Suspicion),
         // Outages and a missing quorum are reported elsewhere.

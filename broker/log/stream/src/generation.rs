@@ -17,11 +17,14 @@ use std::time::Duration;
 
 use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{ConfirmGeneration, Generation, Image, Level, ReserveGeneration};
-use aquifer_objects::{ErrorKind, Store};
+use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId};
+use futures::TryFutureExt as _;
 use futures::future::{try_join, try_join_all};
 use tracing::{debug, warn};
+use uuid::Uuid;
 
+use crate::StoreSet;
 use crate::marker::{self, CheckError, CheckReason, StoreCheck};
 use crate::shared::object_key;
 use crate::{OpenError, StreamsConfig};
@@ -53,10 +56,12 @@ struct Listing {
     generations: Vec<Generation>,
     /// Objects with lower ids are not expected in the store.
     accepted_below: u64,
+    /// When the last generation was written, by the store's clock.
+    written_ms: i64,
 }
 
 impl Listing {
-    async fn read(store: &Store) -> Result<Self, CheckError> {
+    async fn read(store: &Store) -> Result<Self, StoreError> {
         let mut listing = Self::default();
         for object in store.list(FOLDER).await? {
             let name = object.key.rsplit('/').next().unwrap_or_default();
@@ -66,6 +71,7 @@ impl Listing {
                 && let (Ok(number), Ok(token)) = (number.parse(), token.parse())
             {
                 listing.generations.push(Generation { number, token });
+                listing.written_ms = object.modified_ms;
             }
         }
         Ok(listing)
@@ -91,6 +97,35 @@ impl Listing {
     }
 }
 
+/// The newest generation in a store, and when it was written.
+///
+/// # Errors
+/// The store failed.
+pub async fn newest_generation(store: &Store) -> Result<Option<(Generation, i64)>, StoreError> {
+    let listing = Listing::read(store).await?;
+    Ok(listing.generations.last().map(|newest| (*newest, listing.written_ms)))
+}
+
+/// Writes a generation to a store.
+///
+/// # Errors
+/// The store failed.
+pub async fn write_generation(store: &Store, generation: Generation) -> Result<(), StoreError> {
+    store.create_empty(&key(generation)).await
+}
+
+/// Writes a generation that no running cluster knows, so that such a cluster stops using the store and exits. Its number is higher
+/// than `known` too.
+///
+/// # Errors
+/// The store failed.
+pub async fn fence_other_clusters(store: &Store, known: u64, token: Uuid) -> Result<Generation, StoreError> {
+    // A running cluster may write a few more generations before all its brokers have noticed.
+    let number = Listing::read(store).await?.newest_number().max(known).saturating_add(KEPT);
+    let generation = Generation { number, token };
+    write_generation(store, generation).await.map(|()| generation)
+}
+
 impl StoreCheck<'_> {
     /// Checks that neither the store nor the metadata is an outdated copy. The marker was checked before.
     pub(crate) async fn check_age(self, occasion: CheckReason) -> Result<(), CheckError> {
@@ -101,7 +136,8 @@ impl StoreCheck<'_> {
         let generations_suffice = occasion == CheckReason::Routine && before.level() >= Level::GENERATIONS;
         let count = if generations_suffice { 0 } else { NEWEST_OBJECTS };
         let lookups = before.newest_stored().take(count).map(|object| self.if_missing(object));
-        let (listing, missing) = try_join(Listing::read(self.store), try_join_all(lookups)).await?;
+        let (listing, missing) =
+            try_join(Listing::read(self.store).err_into(), try_join_all(lookups)).await?;
         let mut missing: Vec<_> = missing.into_iter().flatten().collect();
         missing.retain(|object| object.get() >= listing.accepted_below);
         if !missing.is_empty() || listing.supersedes(&self.metadata.image()) {
@@ -140,7 +176,7 @@ impl StoreCheck<'_> {
     /// Writes the next generation, with a number of at least `lowest`, to the store and the metadata. The store must still have the
     /// generation `basis` afterwards, which shows that it is the store that was checked. Returns whether the store has the new generation.
     pub(crate) async fn advance(self, basis: Option<Generation>, lowest: u64) -> Result<bool, CheckError> {
-        let Self { store, metadata, node, broker_epoch } = self;
+        let Self { store, metadata, node, broker_epoch, .. } = self;
         let known = metadata.image().generations();
         let number = lowest.max(known.confirmed_number() + 1);
         if known.reserved_number() < number {
@@ -148,6 +184,10 @@ impl StoreCheck<'_> {
         }
         // Without a pending generation, another broker has confirmed it.
         let known = metadata.image().generations();
+        // A switch of the store requires that no generation is pending, so none can follow this check before the confirmation.
+        if self.is_outdated() {
+            return Ok(false);
+        }
         let Some(generation) = known.pending else {
             return Ok(marker::is_current(store, &metadata.image()).await?);
         };
@@ -204,12 +244,13 @@ impl StoreCheck<'_> {
 /// option does not apply, a warning says why, and [`Streams::open`](crate::Streams::open) checks the store as usual.
 pub async fn accept_store_state(
     config: &StreamsConfig,
-    store: &Store,
+    stores: &StoreSet,
     metadata: &MetadataClient,
     (node, broker_epoch): (NodeId, BrokerEpoch),
 ) {
     let Some(accepted) = &config.accept_store_state else { return };
-    let check = StoreCheck { store, metadata, node, broker_epoch };
+    let check = StoreCheck::new(stores, metadata, node, broker_epoch);
+    let store = check.store;
     let accepting = async {
         match check.check_once().await {
             Err(CheckError::NotOurs(

@@ -114,7 +114,7 @@ async fn find_stored(shared: &Shared, whose: LostSpool) -> Result<(), String> {
     for object in lost(shared, &image, whose) {
         let size = async {
             fence::ensure_ours(shared).await.ok()?;
-            match shared.store.head(&object_key(object)).await {
+            match shared.store().head(&object_key(object)).await {
                 Ok(found) => Some(Some(found.size)),
                 Err(error) => (error.kind == ErrorKind::NotFound).then_some(None),
             }
@@ -142,7 +142,7 @@ async fn substitute(
     given_up: &mut Vec<LostRecords>,
 ) -> Vec<(StreamId, Batch)> {
     let stream = image.stream(run[0].stream).expect("an image has the streams of its ranges");
-    let topic = image.topic(stream.topic).expect("an image has the topics of its streams").name.to_string();
+    let topic = image.topic_of(stream).name.to_string();
     let is_meta = stream.kind == StreamKind::Meta;
     let (mut batches, earlier) = (Vec::new(), given_up.len());
     for range in run {

@@ -5,11 +5,12 @@ use std::time::Duration;
 use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{AdoptStore, Image, Outcome};
 use aquifer_objects::{Effect, ErrorKind, Operation, Store, StoreError};
-use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, StoreId};
+use aquifer_types::{BrokerEpoch, ClusterId, LogIndex, NodeId, ObjectId, StoreId};
 use bytes::Bytes;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::StoreSet;
 use crate::shared::object_of;
 use crate::{OpenError, generation};
 
@@ -147,6 +148,44 @@ pub async fn until_answered_or_missed(
     }
 }
 
+/// The content of a store's marker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Marker {
+    /// The cluster that the store belongs to; `None` if the marker is unreadable.
+    pub cluster: Option<ClusterId>,
+    /// The store's id. A marker from before store ids has the default id.
+    pub store: StoreId,
+}
+
+impl Marker {
+    /// Reads the marker in one request without retries. `None` if the store has no marker.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn read(store: &Store) -> Result<Option<Self>, StoreError> {
+        let content = match store.get_once(MARKER).await {
+            Err(error) if error.kind == ErrorKind::NotFound => return Ok(None),
+            content => content?,
+        };
+        let text = String::from_utf8_lossy(&content);
+        let cluster = value_of(&text, CLUSTER_ID).and_then(|id| id.parse().ok());
+        let store = value_of(&text, STORE_ID).and_then(|id| id.parse().ok()).unwrap_or_default();
+        Ok(Some(Self { cluster, store }))
+    }
+
+    /// Writes the marker of a store that has none.
+    ///
+    /// # Errors
+    /// The store failed, or has a marker already.
+    pub async fn write(store: &Store, cluster: ClusterId, id: StoreId) -> Result<(), StoreError> {
+        store.put_new(MARKER, vec![content(cluster, id)]).await
+    }
+}
+
+fn content(cluster: ClusterId, store: StoreId) -> Bytes {
+    format!("{TITLE}\n{CLUSTER_ID}{cluster}\n{STORE_ID}{store}\n").into()
+}
+
 /// What was found in a store whose marker names this cluster.
 pub(crate) struct StoreContents {
     /// The store's id. Markers of earlier releases have none.
@@ -162,9 +201,33 @@ pub(crate) struct StoreCheck<'a> {
     pub(crate) metadata: &'a MetadataClient,
     pub(crate) node: NodeId,
     pub(crate) broker_epoch: BrokerEpoch,
+    /// The last switch of the store before `store` was chosen.
+    switched_at: LogIndex,
 }
 
-impl StoreCheck<'_> {
+impl<'a> StoreCheck<'a> {
+    /// A check of the store that is the current one now.
+    pub(crate) fn new(
+        stores: &'a StoreSet,
+        metadata: &'a MetadataClient,
+        node: NodeId,
+        broker_epoch: BrokerEpoch,
+    ) -> Self {
+        let image = metadata.image();
+        Self {
+            store: stores.current(&image),
+            metadata,
+            node,
+            broker_epoch,
+            switched_at: image.store_switched_at(),
+        }
+    }
+
+    /// Whether the cluster has switched to another store since this check was created.
+    pub(crate) fn is_outdated(self) -> bool {
+        self.metadata.image().store_switched_at() != self.switched_at
+    }
+
     /// Checks the store at the start of a broker. The inner error says why a broker that starts all the same could not verify the store.
     ///
     /// A broker that `needs` the store waits up to `limit` for it. Others wait only [`RESTART_WAIT`]. One that `can_park` also starts
@@ -285,7 +348,7 @@ impl StoreCheck<'_> {
                 return Err(OpenError::BlankStore { store, marker: MARKER, cluster, objects }.into());
             }
         };
-        let content = Bytes::from(format!("{TITLE}\n{CLUSTER_ID}{cluster}\n{STORE_ID}{id}\n"));
+        let content = content(cluster, id);
         match self.store.put_new(MARKER, vec![content.clone()]).await {
             Ok(()) => {
                 info!(store = self.store.url(), %cluster, "initialized the empty object store for this cluster");
@@ -299,12 +362,17 @@ impl StoreCheck<'_> {
     /// Compares the store with the one that the metadata names.
     async fn compare(self, found: StoreContents, occasion: CheckReason) -> Result<(), OpenError> {
         let said = self.metadata.image().broker(self.node).and_then(|broker| broker.store);
+        let image = self.metadata.image();
+        // A store from before store ids is no longer the current one once the cluster has switched away from it.
+        let is_former =
+            found.store.is_none() && image.store_switched_at() > LogIndex(0) && image.store_id().is_some();
         // A process keeps the store that it has verified, even while nothing is in it.
         let is_replaced = |seen| occasion != CheckReason::Start && said.is_some_and(|said| said != seen);
-        if let Some(seen) = found.store
-            && (said != Some(seen) || found.object.is_some())
-            && (is_replaced(seen) || self.adopt(seen).await? != seen)
-        {
+        let is_other = match found.store.filter(|seen| said != Some(*seen) || found.object.is_some()) {
+            Some(seen) => is_replaced(seen) || self.adopt(seen).await? != seen,
+            None => is_former,
+        };
+        if is_other {
             let cluster = self.metadata.image().cluster_id().unwrap_or_default().to_string();
             return Err(OpenError::OtherStore {
                 store: self.store.url().to_owned(),
@@ -352,12 +420,9 @@ pub(crate) async fn is_current(store: &Store, image: &Image) -> Result<bool, Sto
 
 /// Whether the store has the marker of this cluster and of its store. A single request without retries.
 pub(crate) async fn names_cluster(store: &Store, image: &Image) -> Result<bool, StoreError> {
-    let content = match store.get_once(MARKER).await {
-        Err(error) if error.kind == ErrorKind::NotFound => return Ok(false),
-        content => content?,
+    let is_ours = |marker: Marker| {
+        let is_same_store = marker.store == StoreId::default() || Some(marker.store) == image.store_id();
+        marker.cluster == image.cluster_id() && is_same_store
     };
-    let text = String::from_utf8_lossy(&content);
-    let cluster = value_of(&text, CLUSTER_ID).and_then(|id| id.parse().ok());
-    let id: Option<StoreId> = value_of(&text, STORE_ID).and_then(|id| id.parse().ok());
-    Ok(cluster == image.cluster_id() && id.is_none_or(|id| Some(id) == image.store_id()))
+    Ok(Marker::read(store).await?.is_some_and(is_ours))
 }

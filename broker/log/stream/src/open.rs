@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use aquifer_client::MetadataClient;
 use aquifer_image::Image;
-use aquifer_objects::Store;
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
 use aquifer_spool::Spool;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
@@ -16,6 +15,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::StoreSet;
 use crate::cold::ColdReader;
 use crate::fence::{self, Fence};
 use crate::marker::{StoreCheck, until_answered_or_missed};
@@ -36,8 +36,8 @@ use crate::{
 pub struct StreamsParts {
     /// The WAL, opened and not started.
     pub wal: aquifer_wal::Opened,
-    /// The object store.
-    pub store: Store,
+    /// The object stores.
+    pub stores: StoreSet,
     /// The spool. Without one, nothing is offloaded and no partition opens while the store is away.
     pub spool: Option<Spool>,
     /// The metadata, with this broker registered.
@@ -68,7 +68,7 @@ impl Streams {
     pub async fn open(config: StreamsConfig, parts: StreamsParts) -> Result<Streams, OpenError> {
         let StreamsParts {
             mut wal,
-            store,
+            stores,
             spool,
             metadata,
             node,
@@ -83,10 +83,10 @@ impl Streams {
         assert!(!unlisted || mirroring.is_none(), "a WAL that is only a buffer has no mirrors");
         let image = metadata.image();
         let cluster = image.cluster_id().ok_or(OpenError::NotBootstrapped)?;
-        let check = StoreCheck { store: &store, metadata: &metadata, node, broker_epoch };
+        let check = StoreCheck::new(&stores, &metadata, node, broker_epoch);
         let can_park = spool.as_ref().is_some_and(Spool::is_on);
         let needs_store = wal.blank
-            && (!can_park || until_answered_or_missed(&store, &metadata, config.store_wait).await?);
+            && (!can_park || until_answered_or_missed(check.store, &metadata, config.store_wait).await?);
         let checked_at = Instant::now();
         let checked = Box::pin(check.check_at_start(needs_store, can_park, config.store_wait)).await?;
         if let Err(missing) = check_wal_is_there(&image, node, wal.blank) {
@@ -135,10 +135,10 @@ impl Streams {
             ..config
         };
         let shared = Arc::new(Shared {
-            cold: ColdReader::new(store.clone(), spool.clone(), metadata.clone(), cluster, &config),
+            cold: ColdReader::new(stores.clone(), spool.clone(), metadata.clone(), cluster, &config),
             config,
             wal,
-            store,
+            stores,
             spool,
             outage: Outage::new(),
             metadata,
@@ -159,10 +159,14 @@ impl Streams {
             renewing: Mutex::new(BTreeMap::new()),
             evictable: Mutex::new(VecDeque::new()),
             evictable_limit: AtomicUsize::new(EVICTABLE_LIMIT),
+            retiring: Mutex::default(),
+            coordinator_gate: tokio::sync::RwLock::default(),
             signals: Signals {
                 wake: Notify::new(),
                 space: Notify::new(),
                 renewal: Notify::new(),
+                retired: Notify::new(),
+                cut_request: Mutex::default(),
                 upload_rate: Mutex::default(),
                 flush_asked: AtomicU64::new(0),
                 flush_done: watch::Sender::new(Ok(0)),
@@ -181,6 +185,8 @@ impl Streams {
         shared.tasks.spawn("sweeper", OnEnd::StopGroup, sweep::run(Arc::clone(&shared)));
         shared.tasks.spawn("merger", OnEnd::StopGroup, merge::run(Arc::clone(&shared)));
         shared.tasks.spawn("releaser", OnEnd::StopGroup, crate::manifest::release::run(Arc::clone(&shared)));
+        shared.tasks.spawn("restore-points", OnEnd::StopGroup, crate::points::run(Arc::clone(&shared)));
+        shared.tasks.spawn("deleted-topics", OnEnd::StopGroup, crate::deleted::run(Arc::clone(&shared)));
         shared.tasks.spawn("commit-monitor", OnEnd::StopGroup, crate::readiness::run(Arc::clone(&shared)));
         if let Some(spool) = &shared.spool {
             shared.tasks.spawn(

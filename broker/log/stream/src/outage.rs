@@ -134,7 +134,7 @@ pub(crate) async fn answers(store: &Store) -> Result<(), String> {
 /// Writes an object to the store, and checks that the store is the cluster's current one.
 pub(crate) async fn put_checked(shared: &Shared, draft: &Draft<'_>) -> Result<WrittenObject, PutError> {
     fence::ensure_ours(shared).await.map_err(PutError::Unchecked)?;
-    let guard = WriteGuard::new(&shared.store);
+    let guard = WriteGuard::new(shared.store());
     let written = draft.put().await.inspect_err(|_| shared.fence.distrust(CheckReason::Outage))?;
     guard.confirm(shared, &object_key(draft.target.object())).await.map_err(PutError::Unchecked)?;
     Ok(written)
@@ -155,7 +155,7 @@ pub(crate) async fn put_or_park(shared: &Shared, draft: &Draft<'_>) -> Result<Wr
         }
     }
     let parked = async {
-        outage.noticed(&shared.store).await;
+        outage.noticed(shared.store()).await;
         let _turn = turn().await;
         draft.park_until_done().await
     };

@@ -140,7 +140,7 @@ impl Rewrite {
     async fn begin(shared: &Arc<Shared>, bytes: u64) -> Result<Self, RewriteError> {
         fence::ensure_ours(shared).await.map_err(RewriteError::Marker)?;
         let object = prepare_object(shared).await?;
-        let guard = WriteGuard::new(&shared.store);
+        let guard = WriteGuard::new(shared.store());
         let new = Target::new(shared, object).begin(bytes, SINGLE_PUT_BYTES, &[]).await?;
         Ok(Self { shared: Arc::clone(shared), object, sources: Vec::new(), new, guard })
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::Image;
-use aquifer_objects::Store;
+use aquifer_objects::{ErrorKind, Store};
 use aquifer_runtime::{CancellationToken, Clock, TaskGroup};
 use aquifer_spool::Spool;
 use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, StreamId};
@@ -16,12 +16,14 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::StoreSet;
 use crate::cold::ColdReader;
 use crate::fence::Fence;
 use crate::merge::MergeQueue;
 use crate::mirror_replacement::Replacement;
 use crate::moved_tails::MovedTails;
 use crate::outage::Outage;
+use crate::points::CutRequest;
 use crate::readiness::Stall;
 use crate::segment::Segments;
 use crate::stream::StreamInner;
@@ -40,7 +42,7 @@ pub(crate) struct Committed {
 pub(crate) struct Shared {
     pub(crate) config: StreamsConfig,
     pub(crate) wal: Wal<Committed>,
-    pub(crate) store: Store,
+    pub(crate) stores: StoreSet,
     pub(crate) spool: Option<Spool>,
     pub(crate) outage: Outage,
     pub(crate) metadata: MetadataClient,
@@ -71,6 +73,10 @@ pub(crate) struct Shared {
     pub(crate) evictable: Mutex<VecDeque<(Arc<StreamInner>, u64)>>,
     /// Once `evictable` has this many entries, those that are no longer cached are removed.
     pub(crate) evictable_limit: AtomicUsize,
+    /// Streams of deleted topics whose last batches have not been flushed yet.
+    pub(crate) retiring: Mutex<Vec<Arc<StreamInner>>>,
+    /// Locked for writing while a restore point is cut.
+    pub(crate) coordinator_gate: tokio::sync::RwLock<()>,
     pub(crate) signals: Signals,
     pub(crate) gauges: Gauges,
     #[cfg(test)]
@@ -86,6 +92,10 @@ pub(crate) struct Signals {
     pub(crate) space: Notify,
     /// Tells that checkpoints are to be written again soon.
     pub(crate) renewal: Notify,
+    /// Signals an addition to [`Shared::retiring`].
+    pub(crate) retired: Notify,
+    /// The cut that a restore point waits for.
+    pub(crate) cut_request: Mutex<Option<CutRequest>>,
     /// How fast the store takes uploads.
     pub(crate) upload_rate: Mutex<UploadRate>,
     /// Number of flushes that were asked for.
@@ -136,6 +146,16 @@ pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) const EVICTABLE_LIMIT: usize = 1_000;
 
 impl Shared {
+    /// The store that new objects are written to.
+    pub(crate) fn store(&self) -> &Store {
+        self.stores.current(&self.metadata.image())
+    }
+
+    /// Whether the store has rejected the last write because it has no space.
+    pub(crate) fn is_store_full(&self) -> bool {
+        self.store().refusal().is_some_and(|refusal| refusal.kind == ErrorKind::Full)
+    }
+
     /// How full the WAL would be with `more_bytes`, in percent: of the limit for bytes that are not offloaded, or of its files.
     pub(crate) fn fill_percent(&self, more_bytes: u64) -> u64 {
         let waiting = self.gauges.unoffloaded_bytes.load(Ordering::Relaxed) + more_bytes;
@@ -251,19 +271,23 @@ impl Shared {
         self.streams.lock().clear();
         self.dirty.lock().clear();
         self.renewing.lock().clear();
+        self.retiring.lock().clear();
         self.evictable.lock().clear();
     }
 }
 
 /// Whether `node` is responsible for this share of the work that belongs to no partition leader. Shares rotate among the serving brokers.
-pub(crate) fn is_responsible(image: &Image, node: NodeId, share: u64) -> bool {
+pub fn is_responsible(image: &Image, node: NodeId, share: u64) -> bool {
     let serving = || image.brokers().filter(|broker| broker.serves());
     let turn = share.checked_rem(serving().count() as u64);
     turn.and_then(|turn| serving().nth(turn as usize)).is_some_and(|broker| broker.node == node)
 }
 
+/// The folder of the restore points.
+pub const JOURNAL_FOLDER: &str = "cluster-journal";
+
 /// Objects in one folder, as HDFS limits the entries of a directory.
-pub(crate) const OBJECTS_PER_FOLDER: u64 = 1000;
+pub const OBJECTS_PER_FOLDER: u64 = 1000;
 
 /// An object's key in the store.
 pub fn object_key(object: ObjectId) -> String {
@@ -272,12 +296,12 @@ pub fn object_key(object: ObjectId) -> String {
 }
 
 /// The folder of [`OBJECTS_PER_FOLDER`] objects.
-pub(crate) fn object_folder(folder: u64) -> String {
+pub fn object_folder(folder: u64) -> String {
     format!("data/{folder:017}")
 }
 
 /// The inverse of [`object_key`]; `None` for other keys.
-pub(crate) fn object_of(key: &str) -> Option<ObjectId> {
+pub fn object_of(key: &str) -> Option<ObjectId> {
     let object = ObjectId(key.rsplit('/').next()?.parse().ok()?);
     (object_key(object) == key).then_some(object)
 }

@@ -2,6 +2,7 @@ mod coverage;
 mod cut;
 mod hand_over;
 mod owner;
+mod retire;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -52,6 +53,8 @@ pub(crate) struct StreamInner {
     committed: AtomicU64,
     start: AtomicU64,
     removed: AtomicBool,
+    /// Whether its topic was deleted with a grace period. It then has no owner, and its batches are uploaded without a checkpoint.
+    retired: AtomicBool,
     moved: Notify,
     owner: RwLock<Option<Weak<dyn StreamOwner>>>,
     pub(crate) read_ahead: Mutex<ReadAhead>,
@@ -94,6 +97,7 @@ impl StreamInner {
             committed: AtomicU64::new(end),
             start: AtomicU64::new(start),
             removed: AtomicBool::new(false),
+            retired: AtomicBool::new(false),
             moved: Notify::new(),
             owner: RwLock::new(None),
             read_ahead: Mutex::default(),
@@ -148,7 +152,9 @@ impl StreamInner {
     }
 
     fn is_closed(&self) -> bool {
-        self.removed.load(Ordering::Acquire) || self.shared.closed.load(Ordering::Acquire)
+        self.removed.load(Ordering::Acquire)
+            || self.is_retired()
+            || self.shared.closed.load(Ordering::Acquire)
     }
 
     pub(crate) fn owner(&self) -> Option<Arc<dyn StreamOwner>> {

@@ -12,6 +12,7 @@ use aquifer_wal::Record;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
+use crate::StoreSet;
 use crate::shared::{LONGEST_PAUSE, Shared};
 use crate::stream::StreamInner;
 use crate::upload::oldest_needed;
@@ -116,35 +117,47 @@ impl Streams {
     /// One of the two is not in the metadata.
     pub fn stream(&self, data: StreamId, meta: StreamId) -> Result<Stream, OpenError> {
         let Streams(shared) = self;
+        let mut streams = shared.streams.lock();
+        // Under the lock: a retired stream is forgotten only after the image has its last commit.
         let image = shared.metadata.image();
-        let committed = image.stream(data).ok_or(OpenError::NoSuchStream(data))?;
+        let committed = image.stream(data).filter(|it| !it.deleted).ok_or(OpenError::NoSuchStream(data))?;
         let checkpoints = image.stream(meta).ok_or(OpenError::NoSuchStream(meta))?;
-        let inner = {
-            let mut streams = shared.streams.lock();
-            let new = || Arc::new(StreamInner::new(data, committed.start, committed.end, Arc::clone(shared)));
-            Arc::clone(streams.entry(data).or_insert_with(new))
-        };
+        let new = || Arc::new(StreamInner::new(data, committed.start, committed.end, Arc::clone(shared)));
+        let inner = Arc::clone(streams.entry(data).or_insert_with(new));
+        drop(streams);
+        if inner.is_retired() {
+            return Err(OpenError::Retiring(data));
+        }
         inner.bind(meta, checkpoints.end)?;
         shared.merging.note([data]);
         Ok(Stream(inner))
     }
 
-    /// Frees the memory of a deleted stream, and its part of the WAL. Does nothing if the stream still exists in the metadata.
+    /// Frees the memory of a deleted topic's stream, and its part of the WAL. If the topic has a grace period, its batches are uploaded
+    /// first.
     pub fn remove(&self, data: StreamId) {
         let Streams(shared) = self;
+        let Some(stream) = shared.streams.lock().get(&data).cloned() else { return };
         if shared.metadata.image().stream(data).is_some() {
-            warn!(stream = %data, "ignored a request to remove a stream that still exists in the metadata");
-            return;
+            return shared.retire(&stream);
         }
-        let stream = shared.streams.lock().remove(&data);
-        if let Some(stream) = stream {
-            stream.remove();
-        }
+        shared.streams.lock().remove(&data);
+        stream.remove();
     }
 
-    /// Removes all streams that the metadata no longer has. A recovered stream whose topic was deleted before a partition could be
+    /// [Removes](Self::remove) the streams of all deleted topics. A recovered stream whose topic was deleted before a partition could be
     /// attached is never uploaded, so its records would keep the WAL from being trimmed.
     pub fn remove_deleted(&self) {
+        self.remove_purged();
+        let (image, open) = (self.0.metadata.image(), self.0.streams.lock().clone());
+        let is_deleted = |stream: &&Arc<StreamInner>| image.stream(stream.data).is_some_and(|it| it.deleted);
+        let mut deleted: Vec<_> = open.values().filter(is_deleted).collect();
+        deleted.sort_unstable_by_key(|stream| stream.data);
+        deleted.into_iter().for_each(|stream| self.0.retire(stream));
+    }
+
+    /// Removes all streams that the metadata no longer has.
+    pub(crate) fn remove_purged(&self) {
         let Streams(shared) = self;
         let deleted: Vec<_> = {
             let mut streams = shared.streams.lock();
@@ -181,6 +194,11 @@ impl Streams {
             }
             stream.remove();
         }
+    }
+
+    /// The object stores.
+    pub fn stores(&self) -> &StoreSet {
+        &self.0.stores
     }
 
     /// This node and its registration.
@@ -371,7 +389,7 @@ impl Streams {
 
     /// Why the last upload failed, if it did.
     pub fn store_refusal(&self) -> Option<StoreError> {
-        self.0.store.refusal()
+        self.0.store().refusal()
     }
 
     /// Counters and gauges.

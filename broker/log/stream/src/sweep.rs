@@ -2,20 +2,23 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use aquifer_controller::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search};
 use aquifer_image::{Command, Image, ObjectState};
-use aquifer_objects::{StoreError, VERSIONING_ADVICE};
+use aquifer_objects::{Store, StoreError, VERSIONING_ADVICE};
 use aquifer_types::ObjectId;
 use futures::StreamExt;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use crate::shared::{OBJECTS_PER_FOLDER, Shared, object_folder, object_key, object_of};
+use crate::shared::{JOURNAL_FOLDER, OBJECTS_PER_FOLDER, Shared, object_folder, object_key, object_of};
 use crate::{fence, generation, marker, outage};
 
 /// Deletions in flight at once.
 const DELETES_IN_FLIGHT: usize = 8;
+/// How long the previous store may take for a deletion during a change of the store.
+const PREVIOUS_STORE_LIMIT: Duration = Duration::from_secs(2);
 
 /// Sweeps until the streams stop.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
@@ -29,7 +32,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
                 expire(&shared).await;
                 // A full store rejects writes until something is deleted, and each rejected write leaves it unverified. So deletions do
                 // not wait for another task's check: they verify the store themselves.
-                if outage::answers(&shared.store).await.is_ok() {
+                if outage::answers(shared.store()).await.is_ok() {
                     round(&shared).await;
                 }
                 continue;
@@ -40,9 +43,11 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
                 keeps_versions = warn_of_versioning(&shared, keeps_versions).await;
                 // No upload in progress is older than the time limit of a prepared object.
                 let is_ours = |key: &str| {
-                    key == marker::MARKER || key.starts_with(generation::FOLDER) || object_of(key).is_some()
+                    let is_bookkeeping =
+                        [generation::FOLDER, JOURNAL_FOLDER].iter().any(|it| key.starts_with(it));
+                    key == marker::MARKER || is_bookkeeping || object_of(key).is_some()
                 };
-                if let Err(error) = shared.store.sweep(shared.config.prepared_limit, is_ours).await {
+                if let Err(error) = shared.store().sweep(shared.config.prepared_limit, is_ours).await {
                     warn!(%error, "could not clean up incomplete uploads; retrying later");
                 }
                 if let Err(error) = remove_orphans(&shared).await {
@@ -57,9 +62,9 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), String> {
 
 /// Warns if the bucket keeps deleted objects as versions, unless it `kept` them at the last check. Returns whether it does.
 async fn warn_of_versioning(shared: &Shared, kept: bool) -> bool {
-    let keeps = shared.store.keeps_versions().await.and_then(Result::ok).unwrap_or(kept);
+    let keeps = shared.store().keeps_versions().await.and_then(Result::ok).unwrap_or(kept);
     if keeps && !kept {
-        warn!(store = shared.store.url(), "{VERSIONING_ADVICE}");
+        warn!(store = shared.store().url(), "{VERSIONING_ADVICE}");
     }
     keeps
 }
@@ -74,7 +79,10 @@ async fn expire(shared: &Shared) {
 }
 
 fn duties(shared: &Shared) -> Vec<Duty> {
-    let policy = Policy { removal_delay_ms: shared.config.removal_delay_ms };
+    let policy = Policy {
+        removal_delay_ms: shared.config.removal_delay_ms,
+        keeps_restore_point: !shared.is_store_full(),
+    };
     due(&shared.metadata.image(), &policy, shared.node, shared.clock.wall_ms())
 }
 
@@ -109,7 +117,7 @@ async fn delete_marked(shared: &Shared, objects: Vec<ObjectId>) -> usize {
     folders.sort_unstable();
     folders.dedup();
     for folder in folders.into_iter().filter(|folder| is_unused_folder(&image, *folder)) {
-        if let Err(error) = shared.store.remove_empty_folder(&object_folder(folder)).await {
+        if let Err(error) = shared.store().remove_empty_folder(&object_folder(folder)).await {
             debug!(%error, "could not remove an empty folder; the search for orphaned objects will retry");
             break;
         }
@@ -133,7 +141,7 @@ async fn remove_orphans(shared: &Shared) -> Result<(), StoreError> {
     let interval_ms = shared.config.leftover_interval.as_millis().max(1) as u64;
     let search = shared.clock.wall_ms().unsigned_abs() / interval_ms;
     for folder in folders_to_search(&image, shared.node, known.div_ceil(OBJECTS_PER_FOLDER), search) {
-        let stored = shared.store.list(&object_folder(folder)).await?;
+        let stored = shared.store().list(&object_folder(folder)).await?;
         let ids = stored.iter().filter_map(|object| object_of(&object.key));
         let strays: Vec<_> = ids.filter(|id| id.get() < known && image.object(*id).is_none()).collect();
         if !strays.is_empty() {
@@ -142,7 +150,7 @@ async fn remove_orphans(shared: &Shared) -> Result<(), StoreError> {
             shared.gauges.objects_deleted.fetch_add(deleted as u64, Ordering::Relaxed);
         }
         if stored.is_empty() && is_unused_folder(&image, folder) {
-            shared.store.remove_empty_folder(&object_folder(folder)).await?;
+            shared.store().remove_empty_folder(&object_folder(folder)).await?;
         }
     }
     Ok(())
@@ -163,8 +171,11 @@ async fn delete(shared: &Shared, objects: Vec<ObjectId>) -> Vec<ObjectId> {
             shared.metadata.image().object(object),
             Some(ObjectState::Marked { commit: Some(_), .. })
         );
-        let deleted =
-            if was_committed { shared.store.delete(&key).await } else { shared.store.discard(&key).await };
+        let deleted = if was_committed {
+            shared.store().delete(&key).await
+        } else {
+            shared.store().discard(&key).await
+        };
         match deleted {
             Ok(()) => {
                 shared.cold.forget(object);
@@ -178,11 +189,25 @@ async fn delete(shared: &Shared, objects: Vec<ObjectId>) -> Vec<ObjectId> {
         }
     });
     let deletions = futures::stream::iter(deletions).buffer_unordered(DELETES_IN_FLIGHT);
-    let deleted = deletions.filter_map(|deleted| async move { deleted }).collect().await;
+    let deleted: Vec<_> = deletions.filter_map(|deleted| async move { deleted }).collect().await;
+    if let Some(previous) = shared.stores.previous(&shared.metadata.image()) {
+        Box::pin(delete_from_previous(previous, &deleted)).await;
+    }
     // If the store was replaced meanwhile, the real one still has them.
-    match marker::is_current(&shared.store, &shared.metadata.image()).await {
+    match marker::is_current(shared.store(), &shared.metadata.image()).await {
         Ok(true) => deleted,
         Ok(false) | Err(_) => Vec::new(),
+    }
+}
+
+/// Deletes objects from the store that the cluster is leaving, until a deletion fails. That store must not delay the current one.
+async fn delete_from_previous(previous: &Store, objects: &[ObjectId]) {
+    let keys: Vec<_> = objects.iter().copied().map(object_key).collect();
+    for keys in keys.chunks(DELETES_IN_FLIGHT) {
+        let deletions = futures::future::try_join_all(keys.iter().map(|key| previous.delete(key)));
+        if !matches!(tokio::time::timeout(PREVIOUS_STORE_LIMIT, deletions).await, Ok(Ok(_))) {
+            return debug!(store = previous.url(), "could not delete objects from the previous store");
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use aquifer_groups::GroupConfig;
 use aquifer_image::Endpoint;
 use aquifer_partition::PartitionsConfig;
+use aquifer_recovery::JournalConfig;
 use aquifer_shares::SharesConfig;
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::StreamsConfig;
@@ -37,6 +38,8 @@ pub struct BrokerConfig {
     pub spool: Option<SpoolSettings>,
     /// Uploads, caches and merging.
     pub streams: StreamsConfig,
+    /// Restore points.
+    pub journal: JournalConfig,
     /// Partition leaders.
     pub partitions: PartitionsConfig,
     /// The group coordinator.

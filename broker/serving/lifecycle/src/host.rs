@@ -6,8 +6,7 @@ use aquifer_client::MetadataClient;
 use aquifer_disk::Disk;
 use aquifer_image::RegisterBroker;
 use aquifer_mirror::{PeerCopies, Takeovers};
-use aquifer_objects::Store;
-use aquifer_stream::Streams;
+use aquifer_stream::{StoreSet, Streams};
 use aquifer_types::{ClusterId, DiskId, NodeId};
 use aquifer_wal::{Identity, OpenError};
 
@@ -15,8 +14,8 @@ use crate::Result;
 
 /// Opens the disks and the object store of a broker. A host never decides *when* something is opened.
 pub trait Host: Sync {
-    /// Opens the object store, without waiting for it to respond.
-    fn open_store(&self) -> impl Future<Output = Result<Store>> + Send;
+    /// Opens the object stores, without waiting for them to respond.
+    fn open_stores(&self) -> impl Future<Output = Result<StoreSet>> + Send;
 
     /// Whether an earlier process created `directory`.
     fn exists(&self, directory: Directory) -> bool;
@@ -55,8 +54,8 @@ pub enum Directory {
 pub enum Opened<'a> {
     /// The broker has the current metadata.
     Metadata(&'a MetadataClient),
-    /// The object store, which may not have responded yet.
-    Store(&'a Store),
+    /// The object stores, which may not have responded yet.
+    Stores(&'a StoreSet),
     /// Takeovers run. The first one recovers what the previous process of this node left.
     Takeovers(&'a Takeovers<PeerCopies>),
     /// The broker writes a WAL segment of its own.

@@ -22,14 +22,14 @@ use aquifer_groups::Groups;
 use aquifer_heartbeat::{Heart, Port};
 use aquifer_image::{Endpoint, OfferMirror, Outcome, RegisterBroker};
 use aquifer_mirror::{Links, OwnCopies, PeerCopies, Takeovers};
-use aquifer_objects::Store;
 use aquifer_partition::Partitions;
 use aquifer_rebalancing::ForwardingActivity;
+use aquifer_recovery::{Recovery, RecoveryParts};
 use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
 use aquifer_share_state::ShareStates;
 use aquifer_shares::Shares;
 use aquifer_spool::{Spool, SpoolFiles, SpoolParts};
-use aquifer_stream::{LostSpool, Mirroring, Recoverer, Streams, StreamsParts};
+use aquifer_stream::{LostSpool, Mirroring, Recoverer, StoreSet, Streams, StreamsParts};
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
 use aquifer_wal::WalConfig;
@@ -76,8 +76,8 @@ pub struct Broker {
     pub epoch: BrokerEpoch,
     /// The broker's view of the metadata.
     pub metadata: MetadataClient,
-    /// The object store.
-    pub store: Store,
+    /// Restore points, and the verification and change of the store.
+    pub recovery: Recovery,
     /// Takeovers of dead brokers. A standalone node has none.
     pub takeovers: Option<Takeovers<PeerCopies>>,
     /// The streams that the broker writes.
@@ -151,7 +151,7 @@ struct Joined {
 
 struct Recovered {
     joined: Joined,
-    store: Store,
+    stores: StoreSet,
     spool: Option<SpoolFiles>,
     disk: Arc<dyn Disk>,
     disk_id: DiskId,
@@ -161,7 +161,7 @@ struct Recovered {
 
 struct Registered {
     joined: Joined,
-    store: Store,
+    stores: StoreSet,
     spool: Option<SpoolFiles>,
     disk: Arc<dyn Disk>,
     disk_id: DiskId,
@@ -172,7 +172,6 @@ struct Registered {
 
 struct Writable {
     joined: Joined,
-    store: Store,
     disk: Arc<dyn Disk>,
     epoch: BrokerEpoch,
     heartbeats: Option<TaskGroup>,
@@ -204,8 +203,10 @@ impl<H: Host> Start<'_, H> {
 
     async fn recover(&self, joined: Joined) -> Result<Recovered> {
         let config = &self.deps.config;
-        let store = self.host.open_store().await?;
-        self.host.opened(Opened::Store(&store));
+        let (stores, image) = (self.host.open_stores().await?, joined.metadata.image());
+        stores.check_complete(&image)?;
+        stores.identify(&image).await;
+        self.host.opened(Opened::Stores(&stores));
         let disk = self.host.open_disk(Directory::Wal).await?;
         let disk_id = self.host.disk_id(Directory::Wal)?;
         let wal = match config.mode {
@@ -218,17 +219,17 @@ impl<H: Host> Start<'_, H> {
         // The WAL comes first, because it rejects the directory of another node or cluster.
         let spool = self.open_spool(joined.cluster).await?;
         if wal.as_ref().is_none_or(|wal| wal.blank) {
-            let limit = config.streams.store_wait;
+            let (store, limit) = (stores.current(&image), config.streams.store_wait);
             match spool.as_ref().is_some_and(|files| files.limit_bytes() > 0) {
-                true => _ = aquifer_stream::until_answered_or_missed(&store, &joined.metadata, limit).await?,
-                false => aquifer_stream::until_answered(&store, limit).await?,
+                true => _ = aquifer_stream::until_answered_or_missed(store, &joined.metadata, limit).await?,
+                false => aquifer_stream::until_answered(store, limit).await?,
             }
         }
-        Ok(Recovered { joined, store, spool, disk, disk_id, wal })
+        Ok(Recovered { joined, stores, spool, disk, disk_id, wal })
     }
 
     async fn register(&self, recovered: Recovered) -> Result<Registered> {
-        let Recovered { joined, store, spool, disk, disk_id, wal } = recovered;
+        let Recovered { joined, stores, spool, disk, disk_id, wal } = recovered;
         let BrokerDeps { config, port, source, tasks, .. } = self.deps;
         let metadata = &joined.metadata;
         // A standalone node has no peer that could send clients here too early.
@@ -252,14 +253,14 @@ impl<H: Host> Start<'_, H> {
                 self.open_wal(&joined, disk.clone(), disk_id, disposable).await?
             }
         };
-        Ok(Registered { joined, store, spool, disk, disk_id, epoch, heartbeats, wal })
+        Ok(Registered { joined, stores, spool, disk, disk_id, epoch, heartbeats, wal })
     }
 
     async fn open_streams(&self, registered: Registered) -> Result<Writable> {
-        let Registered { joined, store, spool, disk, disk_id, epoch, heartbeats, wal } = registered;
+        let Registered { joined, stores, spool, disk, disk_id, epoch, heartbeats, wal } = registered;
         let BrokerDeps { config, clock, port, tasks, .. } = self.deps;
         let (node, metadata) = (config.node, &joined.metadata);
-        aquifer_stream::accept_store_state(&config.streams, &store, metadata, (node, epoch)).await;
+        aquifer_stream::accept_store_state(&config.streams, &stores, metadata, (node, epoch)).await;
         let spool = self.start_spool(spool, metadata, epoch).await?;
         let (mut takeovers, digests) = (None, watch::Sender::default());
         if let Some(port) = port {
@@ -268,7 +269,7 @@ impl<H: Host> Start<'_, H> {
             let recoverer = Recoverer {
                 copies: PeerCopies::new(port.peers.clone(), Some(left.clone())),
                 metadata: metadata.clone(),
-                store: store.clone(),
+                stores: stores.clone(),
                 // A single spool replica would make the records of mirrored segments less durable than they were.
                 spool: spool.clone().filter(|_| config.mode != WalMode::Local),
                 clock: clock.clone(),
@@ -287,7 +288,7 @@ impl<H: Host> Start<'_, H> {
         let parts = StreamsParts {
             mirroring: self.mirroring(),
             wal,
-            store: store.clone(),
+            stores,
             spool,
             metadata: metadata.clone(),
             node,
@@ -306,13 +307,12 @@ impl<H: Host> Start<'_, H> {
             crate::tails::exchange(&streams, port);
         }
         self.host.opened(Opened::Streams(&streams));
-        Ok(Writable { joined, store, disk, epoch, heartbeats, takeovers, streams, digests })
+        Ok(Writable { joined, disk, epoch, heartbeats, takeovers, streams, digests })
     }
 
     async fn open_partitions(&self, writable: Writable) -> Broker {
         let Writable {
             joined: Joined { metadata, mirror, .. },
-            store,
             disk,
             epoch,
             heartbeats,
@@ -357,11 +357,20 @@ impl<H: Host> Start<'_, H> {
             let swap = move |swap: MirrorSwap| owner.replace_mirror(swap.segment, swap.leaving, swap.joining);
             aquifer_rebalancing::serve(listener, digests, move || meter.report(), swap);
         }
+        let recovery = RecoveryParts {
+            journal: config.journal.clone(),
+            streams_config: config.streams.clone(),
+            streams: streams.clone(),
+            metadata: metadata.clone(),
+            clock: clock.clone(),
+            random: random.clone(),
+        };
+        let recovery = Recovery::start(recovery, &tasks.serving);
         Broker {
             node,
             epoch,
             metadata,
-            store,
+            recovery,
             takeovers,
             streams,
             partitions,

@@ -4,6 +4,7 @@
 //! one changes nothing.
 
 mod balancing;
+mod deleted;
 mod features;
 mod generations;
 mod leaving;
@@ -11,11 +12,13 @@ mod manifests;
 mod merges;
 mod moves;
 mod objects;
+mod points;
 mod quotas;
 mod registry;
 mod security;
 mod segments;
 mod spool;
+mod store_change;
 mod takeover;
 mod topics;
 
@@ -90,6 +93,11 @@ impl Image {
             }
             Command::MarkDegraded(command) => balancing::mark_degraded(self, command),
             Command::UnpinPartitions(command) => balancing::unpin(self, command),
+            Command::TakePoint(command) => points::take(self, command),
+            Command::SoftDeleteTopic(command) => deleted::soft_delete(self, command),
+            Command::UndeleteTopic(command) => deleted::undelete(self, command),
+            Command::PurgeTopic(command) => deleted::purge(self, command),
+            Command::ChangeStore(command) => store_change::change(self, command),
         }
     }
 

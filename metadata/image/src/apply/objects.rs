@@ -138,8 +138,7 @@ fn note_replay(image: &mut Image, ranges: &[StreamRange]) {
         }
     }
     for range in checkpoints {
-        let partition =
-            image.stream(range.stream).and_then(|meta| image.partition(meta.topic, meta.partition));
+        let partition = image.stream(range.stream).and_then(|meta| image.partition_of(meta));
         if let Some(stream) =
             partition.map(|partition| partition.data).and_then(|data| image.streams.get_mut(&data))
         {
@@ -317,20 +316,25 @@ pub(super) fn review(image: &mut Image, id: ObjectId, now_ms: i64) {
 fn mark(image: &mut Image, id: ObjectId, commit: Option<Commit>, at_ms: i64) {
     image.objects.insert(id, ObjectState::Marked { at_ms, commit });
     image.marked.insert((at_ms, id));
-    image.parked.remove(&id);
+    // A restore point never needs an object that is only in the spool.
+    if image.parked.remove(&id).is_none() && commit.is_some() {
+        image.recovery.points.protect(id, image.applied);
+    }
 }
 
 pub(super) fn expire_prepared(image: &mut Image, command: &ExpirePrepared) -> Result<Outcome, Rejection> {
+    Ok(Outcome::PreparedExpired { count: expire_until(image, command.now_ms, command.now_ms) })
+}
+
+/// Marks the prepared objects whose time limit ends at or before `until_ms`, and returns their number.
+pub(super) fn expire_until(image: &mut Image, until_ms: i64, now_ms: i64) -> u64 {
     let mut count = 0;
-    while let Some(&(deadline_ms, id)) = image.prepared.get_min() {
-        if deadline_ms > command.now_ms {
-            break;
-        }
+    while let Some(&(deadline_ms, id)) = image.prepared.get_min().filter(|(at_ms, _)| *at_ms <= until_ms) {
         image.prepared.remove(&(deadline_ms, id));
-        mark(image, id, None, command.now_ms);
+        mark(image, id, None, now_ms);
         count += 1;
     }
-    Ok(Outcome::PreparedExpired { count })
+    count
 }
 
 pub(super) fn remove(image: &mut Image, command: &RemoveObjects) -> Result<Outcome, Rejection> {
@@ -344,6 +348,7 @@ pub(super) fn remove(image: &mut Image, command: &RemoveObjects) -> Result<Outco
     for &object in &command.objects {
         if let Some(ObjectState::Marked { at_ms, .. }) = image.objects.remove(&object) {
             image.marked.remove(&(at_ms, object));
+            image.recovery.points.protected.remove(&object);
             count += 1;
         }
     }

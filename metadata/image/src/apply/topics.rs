@@ -18,19 +18,11 @@ use crate::rejection::Rejection;
 pub(super) fn create(image: &mut Image, command: &CreateTopic) -> Result<Outcome, Rejection> {
     let (name, id) = (&command.name, command.id);
     check_topic_name(name)?;
-    if let Some(existing) = image.topic_by_name(name) {
-        return if existing.id == id {
-            Ok(Outcome::TopicCreated { id })
-        } else {
-            Err(Rejection::TopicExists { name: name.clone(), id: existing.id })
-        };
+    if image.topic_by_name(name).is_some_and(|existing| existing.id == id) {
+        return Ok(Outcome::TopicCreated { id });
     }
-    let canonical_name = canonical(name);
-    if let Some(existing) = image.canonical_names.get(&canonical_name) {
-        let existing = image.topics[existing].name.to_string();
-        return Err(Rejection::TopicNameCollides { name: name.clone(), existing });
-    }
-    if let Some(existing) = image.topic(id) {
+    check_name_is_free(image, name)?;
+    if let Some(existing) = image.topic(id).or_else(|| image.deleted_topic(id).map(|it| &*it.topic)) {
         return Err(Rejection::TopicIdExists { id, name: existing.name.to_string() });
     }
     if command.replication_factor < 1 {
@@ -45,19 +37,36 @@ pub(super) fn create(image: &mut Image, command: &CreateTopic) -> Result<Outcome
         check_config(name, Some(value))?;
     }
 
-    let name: Arc<str> = name.as_str().into();
     let topic = Topic {
         id,
-        name: Arc::clone(&name),
+        name: name.as_str().into(),
         partition_count: 0,
         replication_factor: command.replication_factor,
         configs: command.configs.iter().cloned().collect(),
     };
-    image.topics.insert(id, Arc::new(topic));
-    image.topic_names.insert(name, id);
-    image.canonical_names.insert(canonical_name, id);
+    list(image, topic);
     add_partitions(image, id, &command.leaders);
     Ok(Outcome::TopicCreated { id })
+}
+
+pub(super) fn check_name_is_free(image: &Image, name: &str) -> Result<(), Rejection> {
+    if let Some(existing) = image.topic_by_name(name) {
+        return Err(Rejection::TopicExists { name: name.to_owned(), id: existing.id });
+    }
+    match image.canonical_names.get(&canonical(name)) {
+        Some(existing) => {
+            let existing = image.topics[existing].name.to_string();
+            Err(Rejection::TopicNameCollides { name: name.to_owned(), existing })
+        }
+        None => Ok(()),
+    }
+}
+
+/// Adds a topic whose name is free, without its partitions.
+pub(super) fn list(image: &mut Image, topic: Topic) {
+    image.topic_names.insert(Arc::clone(&topic.name), topic.id);
+    image.canonical_names.insert(canonical(&topic.name), topic.id);
+    image.topics.insert(topic.id, Arc::new(topic));
 }
 
 pub(super) fn create_partitions(image: &mut Image, command: &CreatePartitions) -> Result<Outcome, Rejection> {
@@ -144,9 +153,16 @@ fn add_partitions(image: &mut Image, id: TopicId, leaders: &[NodeId]) {
 }
 
 pub(super) fn delete(image: &mut Image, command: &DeleteTopic) -> Result<Outcome, Rejection> {
-    let Some(topic) = image.topics.remove(&command.id) else {
-        return Err(Rejection::UnknownTopicId { id: command.id });
-    };
+    let (_, partitions) = unlist(image, command.id)?;
+    remove_streams(image, &partitions, command.now_ms);
+    Ok(Outcome::Done)
+}
+
+/// Removes a topic and its partitions, and returns them. Their streams remain.
+pub(super) fn unlist(image: &mut Image, id: TopicId) -> Result<(Arc<Topic>, Vec<Partition>), Rejection> {
+    let topic = image.topics.remove(&id).ok_or(Rejection::UnknownTopicId { id })?;
+    image.recovery.undeleted.remove(&id);
+    let mut partitions = Vec::new();
     image.topic_names.remove(&topic.name);
     image.canonical_names.remove(&canonical(&topic.name));
     for index in 0..topic.partition_count {
@@ -162,13 +178,17 @@ pub(super) fn delete(image: &mut Image, command: &DeleteTopic) -> Result<Outcome
                 image.led.remove(&leader);
             }
         }
-        for stream in [partition.data, partition.meta] {
-            release_all(image, stream, command.now_ms);
-            image.streams.remove(&stream);
-        }
+        partitions.push(partition);
     }
     image.changed.topics = image.applied;
-    Ok(Outcome::Done)
+    Ok((topic, partitions))
+}
+
+pub(super) fn remove_streams(image: &mut Image, partitions: &[Partition], now_ms: i64) {
+    for stream in partitions.iter().flat_map(|partition| [partition.data, partition.meta]) {
+        release_all(image, stream, now_ms);
+        image.streams.remove(&stream);
+    }
 }
 
 impl Stream {
@@ -185,6 +205,7 @@ impl Stream {
             ranges: 0,
             compacted: 0,
             replay_from: None,
+            deleted: false,
         }
     }
 }

@@ -11,6 +11,7 @@ mod manifests;
 mod merges;
 mod moves;
 mod objects;
+mod recovery;
 mod security;
 mod spool;
 mod takeover;
@@ -21,6 +22,7 @@ pub use self::manifests::*;
 pub use self::merges::*;
 pub use self::moves::*;
 pub use self::objects::*;
+pub use self::recovery::*;
 pub use self::security::*;
 pub use self::spool::*;
 pub use self::takeover::*;
@@ -124,6 +126,16 @@ pub enum Command {
     MarkDegraded(MarkDegraded),
     /// Removes the manual assignments of partitions, so that they are balanced automatically again.
     UnpinPartitions(UnpinPartitions),
+    /// Performs a step of a restore point.
+    TakePoint(TakePoint),
+    /// Deletes a topic, and keeps its streams for a grace period.
+    SoftDeleteTopic(SoftDeleteTopic),
+    /// Brings back a deleted topic in its grace period.
+    UndeleteTopic(UndeleteTopic),
+    /// Ends the grace period of a deleted topic, and releases its ranges.
+    PurgeTopic(PurgeTopic),
+    /// Performs a step of a change of the object store.
+    ChangeStore(ChangeStore),
 }
 
 /// See [`Command::Bootstrap`].
@@ -507,4 +519,9 @@ into_command!(
     PauseBalancing,
     MarkDegraded,
     UnpinPartitions,
+    TakePoint,
+    SoftDeleteTopic,
+    UndeleteTopic,
+    PurgeTopic,
+    ChangeStore,
 );

@@ -122,6 +122,23 @@ impl RaftLog {
         backend.sync()
     }
 
+    /// Passes all entries after `after` to `visit`, committed or not. Blocks.
+    pub(crate) fn replay(
+        backend: Arc<dyn LogBackend>,
+        after: Option<u64>,
+        mut visit: impl FnMut(Entry),
+    ) -> io::Result<()> {
+        let (log, _sync) = Self::open(backend).map_err(io::Error::other)?;
+        let first = after.map_or(0, |after| after + 1);
+        if log.state().purged.is_some_and(|purged| purged.index >= first) {
+            return Err(io::Error::other("the log does not continue the snapshot"));
+        }
+        for start in (first..=log.last_index()).step_by(READ_ENTRIES as usize) {
+            log.read(start..start + READ_ENTRIES)?.into_iter().for_each(&mut visit);
+        }
+        Ok(())
+    }
+
     /// Read access for users other than Raft.
     pub(crate) fn view(&self) -> LogView {
         LogView::new(self.shared.backend.clone(), self.shared.sizes.clone())

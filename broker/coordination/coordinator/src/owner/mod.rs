@@ -155,14 +155,14 @@ impl<S: Shard> Owner<S> {
                     full_turns = 0;
                     self.tick().await?;
                     if self.checkpoint.is_writing() {
-                        self.write_slice();
+                        self.write_slice().await;
                     }
                 }
                 Some(query) = self.inbox.queries.recv() => self.answer(query),
                 // Not while the disk stalls: heartbeats wait in the mailbox then, and nobody may expire for that.
                 () = sleep_until(wake.unwrap_or(self.started)), if may_write && wake.is_some() => self.tick().await?,
                 () = self.checkpoint.trimmed() => {}
-                () = std::future::ready(()), if may_write && self.checkpoint.is_writing() => self.write_slice(),
+                () = std::future::ready(()), if may_write && self.checkpoint.is_writing() => self.write_slice().await,
             }
             self.checkpoint.next(&self.log, &self.state);
             if self.log.partition().is_closed() {
@@ -245,7 +245,11 @@ impl<S: Shard> Owner<S> {
     async fn write(&mut self, entry: Entry<'_>) -> Result<Result<i64, Refusal>, Refusal> {
         let mut again = false;
         loop {
-            let refused = match self.log.append(entry, self.clock.wall_ms()) {
+            let partition = Arc::clone(self.log.partition());
+            let permit = partition.coordinator_permit().await;
+            let appended = self.log.append(entry, self.clock.wall_ms());
+            drop(permit);
+            let refused = match appended {
                 Ok(end) => return Ok(Ok(end)),
                 Err(AppendError::NotLeader) if self.log.partition().is_held() => {
                     again = false;
@@ -329,7 +333,9 @@ impl<S: Shard> Owner<S> {
         self.perform(effects).await
     }
 
-    fn write_slice(&mut self) {
+    async fn write_slice(&mut self) {
+        let partition = Arc::clone(self.log.partition());
+        let _permit = partition.coordinator_permit().await;
         self.checkpoint.write_slice(&self.state, &mut self.log, self.clock.wall_ms());
     }
 

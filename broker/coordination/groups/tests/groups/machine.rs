@@ -127,7 +127,7 @@ impl Machine {
         let parts = StreamsParts {
             spool: None,
             wal: aquifer_wal::open(wal_config, disk, identity).await.expect("a readable WAL"),
-            store: self.store.clone(),
+            stores: self.store.clone().into(),
             metadata: metadata.clone(),
             node: NODE,
             broker_epoch: epoch,

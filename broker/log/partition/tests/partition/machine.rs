@@ -135,7 +135,7 @@ impl Machine {
         let parts = StreamsParts {
             spool: None,
             wal,
-            store: self.store.clone(),
+            stores: self.store.clone().into(),
             metadata: metadata.clone(),
             node: id,
             broker_epoch: epoch,

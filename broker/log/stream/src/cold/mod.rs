@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{CommittedRange, Image, Manifest, ObjectState};
-use aquifer_objects::{ErrorKind, Store, StoreError};
+use aquifer_objects::{ErrorKind, StoreError};
 use aquifer_spool::Spool;
 use aquifer_types::{ClusterId, ObjectId, StreamId};
 use tokio::sync::Semaphore;
@@ -42,6 +42,7 @@ use self::readers::Readers;
 pub use self::scan::Scan;
 pub(crate) use self::source::read_excerpt;
 pub(crate) use self::whole::read_whole;
+use crate::StoreSet;
 use crate::format::ObjectIndex;
 use crate::manifest::PageCache;
 use crate::shared::{object_key, object_of};
@@ -53,7 +54,7 @@ const READ_AHEADS_IN_FLIGHT: usize = 8;
 /// The caches and counters of cold reads.
 #[derive(Debug)]
 pub(crate) struct ColdReader {
-    store: Store,
+    stores: StoreSet,
     spool: Option<Spool>,
     metadata: MetadataClient,
     cluster: ClusterId,
@@ -160,14 +161,14 @@ impl RangeLocation {
 
 impl ColdReader {
     pub(crate) fn new(
-        store: Store,
+        stores: StoreSet,
         spool: Option<Spool>,
         metadata: MetadataClient,
         cluster: ClusterId,
         config: &StreamsConfig,
     ) -> Self {
         ColdReader {
-            store,
+            stores,
             spool,
             metadata,
             cluster,

@@ -39,19 +39,25 @@ impl ColdReader {
     }
 
     async fn get_stored(&self, place: &RangeLocation, range: Range<u64>) -> Result<Bytes, ReadError> {
-        let error = match self.store.get_range(&object_key(place.object), range).await {
+        let key = object_key(place.object);
+        let error = match self
+            .stores
+            .read(&self.metadata.image(), |store| store.get_range(&key, range.clone()))
+            .await
+        {
             Ok(bytes) => return Ok(bytes),
             Err(error) => place.store_error(error),
         };
         // An object that the wrong store lacks is not lost, so readers retry.
         let image = self.metadata.image();
+        let store = self.stores.current(&image);
         if error.is_missing()
             && image.is_stored(place.object)
-            && !marker::is_current(&self.store, &image).await.unwrap_or(false)
+            && !marker::is_current(store, &image).await.unwrap_or(false)
         {
             let reason = format!(
                 "'{}' has not been verified as the cluster's current object store, and {error}",
-                self.store.url()
+                store.url()
             );
             return Err(ReadError::Store { stream: place.stream, reason });
         }

@@ -41,7 +41,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
 
 /// Whether manifests can be read. A full store is unavailable for uploads, and only deletions can end that outage.
 async fn is_store_readable(shared: &Shared) -> bool {
-    !shared.outage.is_on() || outage::answers(&shared.store).await.is_ok()
+    !shared.outage.is_on() || outage::answers(shared.store()).await.is_ok()
 }
 
 /// The first offset that a stream needs. A deleted stream needs none.

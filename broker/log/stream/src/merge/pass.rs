@@ -173,7 +173,7 @@ impl Writer<'_> {
     ) -> Result<WrittenObject, PutError> {
         let data = self.runs.iter().filter(|run| self.output.is_state && run.kind == StreamKind::Data);
         let excerpted: Vec<_> = data.map(|run| run.ranges[0].stream.get()).collect();
-        let guard = WriteGuard::new(&self.shared.store);
+        let guard = WriteGuard::new(self.shared.store());
         let mut new =
             Target::new(self.shared, object).begin_in_background(self.output.bytes, &excerpted).await?;
         let mut next = Some(first);

@@ -53,7 +53,7 @@ impl MergeQueue {
     pub(super) fn policy(&self, image: &Image, topic: TopicId) -> MergePolicy {
         self.policies
             .get()
-            .zip(image.topic(topic))
+            .zip(image.topic(topic).or_else(|| image.deleted_topic(topic).map(|deleted| &*deleted.topic)))
             .map(|(policy, topic)| policy(image, topic))
             .unwrap_or_default()
     }

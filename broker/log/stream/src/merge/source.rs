@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use aquifer_image::CommittedRange;
-use aquifer_objects::Download;
+use aquifer_objects::{Download, Store};
 use aquifer_types::StreamId;
 use bytes::Bytes;
 
@@ -86,7 +86,8 @@ impl Source {
             self.reader = match self.is_spooled {
                 true => Reader::Window(shared.cold.get(&self.place, self.unread.clone()).await.ok()?),
                 false => {
-                    Reader::Store(shared.store.download(&object_key(self.place.object), self.unread.clone()))
+                    let key = object_key(self.place.object);
+                    Reader::Store(store_with(shared, &key).await?.download(&key, self.unread.clone()))
                 }
             };
         }
@@ -117,4 +118,15 @@ impl Source {
         }
         start..end
     }
+}
+
+/// The store to read an object from.
+async fn store_with<'a>(shared: &'a Shared, key: &str) -> Option<&'a Store> {
+    let image = shared.metadata.image();
+    if image.store_copy().is_none() {
+        return Some(shared.stores.current(&image));
+    }
+    Box::pin(shared.stores.read(&image, |store| async move { store.head(key).await.map(|_| store) }))
+        .await
+        .ok()
 }

@@ -67,7 +67,12 @@ impl StreamInner {
     /// is attached.
     pub(crate) fn cut(self: &Arc<Self>, renew: bool) -> Option<Cut> {
         let (coverage, next_entry) = {
-            let log = self.log.lock();
+            let mut log = self.log.lock();
+            if self.is_retired() {
+                let end = log.cache.end();
+                let is_new = !self.removed.load(Ordering::Acquire) && end > log.cache.cut_end();
+                return is_new.then(|| self.take(&mut log, end, None));
+            }
             if log.cache.cut_end() == log.cache.end() && !renew {
                 return None;
             }
@@ -121,7 +126,15 @@ impl StreamInner {
         let end = self.committed_end();
         let mut log = self.log.lock();
         let is_new = !self.removed.load(Ordering::Acquire) && end > log.cache.cut_end();
-        (is_new && self.meta().is_some() && self.owner().is_some()).then(|| self.take(&mut log, end, None))
+        let is_ours = self.is_retired() || (self.meta().is_some() && self.owner().is_some());
+        (is_new && is_ours).then(|| self.take(&mut log, end, None))
+    }
+
+    /// Whether the stream has batches that no cut can take yet, because no partition is attached.
+    pub(crate) fn is_waiting_for_owner(&self) -> bool {
+        let has_owner = self.meta().is_some() && self.owner().is_some();
+        let log = self.log.lock();
+        !has_owner && !self.is_retired() && log.cache.cut_end() < log.cache.end()
     }
 
     fn take(self: &Arc<Self>, log: &mut Log, end: u64, checkpoint: Option<CutCheckpoint>) -> Cut {

@@ -30,7 +30,6 @@ use aquifer_image::{
     Command, CommitRecovered, Image, Outcome, PrepareObjects, RecoveredObject, Rejection, SegmentEnd,
     TakeOver,
 };
-use aquifer_objects::Store;
 use aquifer_runtime::Clock;
 use aquifer_spool::{Quota, Spool};
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, SegmentId, TopicId};
@@ -39,6 +38,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 pub use self::report::{Blocked, DiscardedTail, TakeOverError};
+use crate::StoreSet;
 use crate::format::{Origin, StreamKind};
 use crate::marker::StoreCheck;
 use crate::recovery::{self, Gaps, Tails};
@@ -89,7 +89,7 @@ pub struct Recoverer<C> {
     /// The metadata, with this broker registered.
     pub metadata: MetadataClient,
     /// The object store.
-    pub store: Store,
+    pub stores: StoreSet,
     /// The spool, if there is one.
     pub spool: Option<Spool>,
     /// Wall time.
@@ -251,13 +251,14 @@ impl<C: Copies> Recoverer<C> {
     /// Parks or uploads the recovered batches of these streams as one object.
     async fn upload(&self, image: &Image, tails: Tails) -> Result<RecoveredObject, TakeOverError> {
         let cluster = image.cluster_id().expect("segments are left in a cluster that was formed");
-        let Self { store, metadata, node, broker_epoch, .. } = self;
-        let check = StoreCheck { store, metadata, node: *node, broker_epoch: *broker_epoch };
+        let check = || StoreCheck::new(&self.stores, &self.metadata, self.node, self.broker_epoch);
         let spool = self.spool.as_ref().filter(|spool| spool.is_on());
         if spool.is_none() {
-            check.check_once().await?;
+            check().check_once().await?;
         }
         let object = self.prepare(if spool.is_some() { PARKED_LIMIT_MS } else { PREPARED_LIMIT_MS }).await?;
+        // After the id was assigned: a switch of the store expires all earlier ids.
+        let check = check();
         let origin = Origin {
             object: object.get(),
             cluster: *cluster.get().as_bytes(),
@@ -271,7 +272,7 @@ impl<C: Copies> Recoverer<C> {
         });
         let excerpted = spool.map(|_| excerpts::internal_streams(image));
         let draft = Draft {
-            target: Target { store, spool, origin, excerpted },
+            target: Target { store: check.store, spool, origin, excerpted },
             batches: batches.collect(),
             replayed,
             quota: Quota::Reserve,

@@ -224,7 +224,7 @@ impl<'a> Owner<'a> {
         Recoverer {
             copies: stores,
             metadata,
-            store,
+            stores: store.into(),
             spool: None,
             clock,
             node,

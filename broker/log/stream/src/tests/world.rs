@@ -119,7 +119,7 @@ impl World {
                 metadata.propose(offer).await.expect("taken");
             }
         }
-        crate::accept_store_state(&self.config, &self.store, &metadata, (NODE, epoch)).await;
+        crate::accept_store_state(&self.config, &self.store.clone().into(), &metadata, (NODE, epoch)).await;
         let disk = self.disk.attach().expect("nobody else has the disk");
         let identity = Identity { cluster: 7, disk: self.disk_id.get().as_u128(), owner: NODE.get() };
         let wal = WalConfig { needed: crate::not_offloaded(&metadata.image()), ..self.wal.clone() };
@@ -127,7 +127,7 @@ impl World {
         let parts = StreamsParts {
             spool: self.start_spool(&metadata, epoch, &tasks).await,
             wal,
-            store: self.store.clone(),
+            stores: self.store.clone().into(),
             metadata: metadata.clone(),
             node: NODE,
             broker_epoch: epoch,

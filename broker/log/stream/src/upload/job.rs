@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_client::ProposeError;
-use aquifer_image::{CommitObject, Outcome, PrepareObjects, Rejection, StreamRange};
+use aquifer_image::{CommitObject, ObjectState, Outcome, PrepareObjects, Rejection, StreamRange};
 use aquifer_objects::{Effect, ErrorKind};
 use aquifer_runtime::Backoff;
-use aquifer_types::{ObjectId, StreamId};
+use aquifer_types::{LogIndex, ObjectId, StreamId};
 use aquifer_wal::{Lsn, WalDead};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -47,11 +47,13 @@ pub(crate) struct Job {
     pub(crate) durable_below: Lsn,
     /// The number of the flush that this job completes.
     pub(crate) flush: Option<u64>,
+    /// Gets the position of the metadata log between this job's commit and the next job's.
+    pub(crate) point: Option<oneshot::Sender<LogIndex>>,
 }
 
 impl Default for Job {
     fn default() -> Self {
-        Job { cuts: Vec::new(), bytes: 0, durable_below: Lsn(0), flush: None }
+        Job { cuts: Vec::new(), bytes: 0, durable_below: Lsn(0), flush: None, point: None }
     }
 }
 
@@ -151,6 +153,10 @@ pub(crate) async fn run(
         }
     };
     fault!(shared, Committed);
+    if let Some(point) = job.point.take() {
+        // The point may have been abandoned.
+        let _ = point.send(shared.metadata.image().applied());
+    }
     // The receiver is gone if this was the last job.
     let _ = committed.send(());
     Ok(CompletedUpload { job, gone, object_bytes, is_parked })
@@ -218,7 +224,13 @@ async fn store_object(
             continue;
         }
         // The same draft for the same id: copies of an earlier attempt may lie in the spool.
-        let draft = match prepared.take() {
+        let is_prepared = |draft: &Draft<'_>| {
+            matches!(
+                shared.metadata.image().object(draft.target.object()),
+                Some(ObjectState::Prepared { .. })
+            )
+        };
+        let draft = match prepared.take().filter(is_prepared) {
             Some(draft) => draft,
             None => job.draft(shared, prepare(shared, backoff).await?),
         };

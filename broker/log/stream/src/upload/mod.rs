@@ -36,6 +36,7 @@ pub(crate) use self::job::{UploadError, prepare_object};
 pub(crate) use self::put::{
     Draft, NewObject, PutError, STREAMS_PER_OBJECT, Target, WrittenObject, commit_ranges,
 };
+use crate::points::CutRequest;
 use crate::segment;
 use crate::shared::Shared;
 use crate::stream::{Cut, StreamInner};
@@ -137,6 +138,11 @@ impl Uploader {
             self.trim_without_upload();
             self.check_wal(now);
             self.start_queued();
+            let request = self.shared.signals.cut_request.lock().take();
+            if let Some(request) = request {
+                self.cut_point(request).await;
+                continue;
+            }
             if self.is_stuck(now) {
                 self.cut_durable().await;
                 continue;
@@ -280,6 +286,26 @@ impl Uploader {
             job.durable_below = appended;
         }
         self.queued.extend(jobs);
+    }
+
+    /// Cuts all streams for a restore point. The last job reports when everything before it is committed.
+    async fn cut_point(&mut self, request: CutRequest) {
+        // Jobs pile up while the store is slow, and the point would not be completed in time.
+        let is_behind = self.queued.len() > self.shared.config.uploads_in_flight;
+        if request.cut.is_closed() || is_behind {
+            return;
+        }
+        let dirty: Vec<_> = self.shared.dirty.lock().values().cloned().collect();
+        if dirty.iter().any(|stream| stream.is_waiting_for_owner()) {
+            return;
+        }
+        self.cut().await;
+        // A partition may have closed during the cut.
+        if !dirty.iter().any(|stream| stream.is_waiting_for_owner()) {
+            self.queued.push_back(Job { point: Some(request.committed), ..Job::default() });
+            // The point may have been abandoned meanwhile.
+            let _ = request.cut.send(());
+        }
     }
 
     /// Whether jobs wait although the WAL has not committed anything for a while.

@@ -80,7 +80,7 @@ impl<'a> Target<'a> {
         // Where producers wait for each upload, they do not wait for excerpts too.
         let hands_out = spool.is_some_and(Spool::is_known) && shared.config.durability == Durability::Wal;
         let excerpted = hands_out.then(|| excerpts::internal_streams(&shared.metadata.image()));
-        Self { store: &shared.store, spool, origin, excerpted }
+        Self { store: shared.store(), spool, origin, excerpted }
     }
 
     pub(crate) fn object(&self) -> ObjectId {

@@ -124,7 +124,7 @@ impl Node {
         let parts = StreamsParts {
             spool: None,
             wal,
-            store,
+            stores: store.into(),
             metadata: metadata.clone(),
             node,
             broker_epoch: epoch,

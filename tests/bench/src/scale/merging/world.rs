@@ -151,7 +151,7 @@ impl World {
         let disk = self.disk.attach().map_err(failed("attach the disk"))?;
         let parts = StreamsParts {
             wal: aquifer_wal::open(wal, disk, identity).await.map_err(failed("open the WAL"))?,
-            store,
+            stores: store.into(),
             spool: None,
             metadata: self.metadata.clone(),
             node: NODE,

@@ -1,0 +1,244 @@
+//! The steps by which an administrator changes the cluster's store. Each step can be repeated, on any broker.
+
+mod copy;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_client::ProposeError;
+use aquifer_image::{ChangeStore, Image, StoreCopy, StoreStep};
+use aquifer_objects::Store;
+use aquifer_stream::{Marker, newest_generation, write_generation};
+use aquifer_types::{Counted, NodeId, ObjectId, StoreId};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::info;
+
+use crate::error::{RecoveryError, Result};
+use crate::{Recovery, VerifyOptions};
+
+/// How long a step waits for the other brokers, or for the first restore point in the new store.
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The cluster's stores, as one broker sees them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreStatus {
+    /// The URL of the store that new objects are written to.
+    pub current: String,
+    /// Whether that is the store of `store.secondary.url`.
+    pub is_secondary_current: bool,
+    /// The URL of the other store that this broker is configured with.
+    pub other: Option<String>,
+    /// Whether the cluster has a second store: it was added, and has not been detached.
+    pub is_attached: bool,
+    /// The live brokers that have not confirmed that they can write to the second store.
+    pub unconfirmed_brokers: Vec<NodeId>,
+    /// The copy to the current store, after a switch.
+    pub copy: Option<CopyProgress>,
+    /// Why this broker's part of the change makes no progress.
+    pub error: Option<String>,
+}
+
+/// How far the copy between two stores is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyProgress {
+    /// The objects from before the switch that the cluster still needs.
+    pub objects: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// Those among them that are copied.
+    pub copied_objects: u64,
+    /// Their size.
+    pub copied_bytes: u64,
+    /// The rate limit of the whole cluster. With 0, the copy has not started or is paused.
+    pub bytes_per_second: u64,
+    /// Whether the copy is complete.
+    pub is_complete: bool,
+}
+
+impl CopyProgress {
+    fn of(image: &Image, copy: &StoreCopy) -> Self {
+        let (bytes_per_second, is_complete) = (copy.bytes_per_second, copy.is_complete());
+        let mut progress = Self { bytes_per_second, is_complete, ..Self::default() };
+        for (object, size) in image.needed_objects(ObjectId(0)).take_while(|(object, _)| *object < copy.end) {
+            let copied = u64::from(object < copy.lanes[StoreCopy::lane_of(object)]);
+            progress.objects += 1;
+            progress.bytes += size;
+            progress.copied_objects += copied;
+            progress.copied_bytes += copied * size;
+        }
+        progress
+    }
+}
+
+impl Recovery {
+    /// The cluster's stores. During a copy, the cost depends on the number of objects.
+    pub fn store_status(&self) -> StoreStatus {
+        let (image, stores) = (self.parts.metadata.image(), self.parts.streams.stores());
+        let current = stores.current(&image);
+        StoreStatus {
+            current: current.url().to_owned(),
+            is_secondary_current: stores
+                .all()
+                .nth(1)
+                .is_some_and(|secondary| std::ptr::eq(secondary, current)),
+            other: stores.other(&image).map(|store| store.url().to_owned()),
+            is_attached: image.store_change().is_some(),
+            unconfirmed_brokers: image.unconfirmed_brokers(),
+            copy: image.store_copy().map(|copy| aquifer_runtime::in_place(|| CopyProgress::of(&image, copy))),
+            error: self.change_error.lock().clone(),
+        }
+    }
+
+    /// Marks the other configured store as the cluster's second store, and waits a while for all brokers to confirm it.
+    ///
+    /// # Errors
+    /// The store is not configured, is unavailable, or is in use.
+    pub async fn add_store(&self) -> Result<StoreStatus> {
+        let image = self.current_image().await?;
+        // Before the store is marked.
+        image
+            .check_level(&self.command(StoreStep::Add(StoreId::default())).into())
+            .map_err(ProposeError::from)?;
+        let store = self.other_store(&image)?;
+        let id = self.mark(store, &image).await?;
+        self.propose(StoreStep::Add(id)).await?;
+        info!(store = store.url(), "added a second object store");
+        self.until_confirmed().await;
+        Ok(self.store_status())
+    }
+
+    /// Makes the store of `store.secondary.url` the current one or, going `back`, that of `store.url`.
+    ///
+    /// # Errors
+    /// The store has not been added, or a broker cannot write to it.
+    pub async fn switch_store(&self, back: bool) -> Result<StoreStatus> {
+        self.until_confirmed().await;
+        let deadline = Instant::now() + WAIT_LIMIT;
+        loop {
+            let image = self.current_image().await?;
+            let (store, status) = (self.other_store(&image)?, self.store_status());
+            if status.is_secondary_current != back {
+                return Ok(status);
+            }
+            let to = image
+                .store_change()
+                .ok_or("the store has not been added; run `aquifer store add` first")?
+                .other;
+            let generation = image.generations().confirmed;
+            if let Some(generation) =
+                generation.filter(|_| self.parts.streams.stores().is_other_identified(&image))
+            {
+                write_generation(store, generation).await?;
+            }
+            let is_advancing = || {
+                let now = self.parts.metadata.image().generations();
+                now.pending.is_some() || now.confirmed != generation
+            };
+            match self.propose(StoreStep::Switch { to, generation, now_ms: self.parts.clock.wall_ms() }).await
+            {
+                Ok(()) => {
+                    info!(store = store.url(), "switched to another object store");
+                    return Ok(self.store_status());
+                }
+                Err(_) if is_advancing() && Instant::now() < deadline => {}
+                Err(error) => return Err(error),
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Starts the copy to the current store, or changes its rate. A rate of 0 pauses it. `again` starts from the first object.
+    ///
+    /// # Errors
+    /// There has been no switch.
+    pub async fn copy_store(&self, bytes_per_second: u64, again: bool) -> Result<StoreStatus> {
+        self.propose(StoreStep::Copy { bytes_per_second, again }).await?;
+        Ok(self.store_status())
+    }
+
+    /// Makes the cluster forget the store that is not the current one. Nothing in that store is deleted.
+    ///
+    /// # Errors
+    /// The current store lacks objects, unless the caller accepts their loss.
+    pub async fn detach_store(&self, accept_loss: bool) -> Result<StoreStatus> {
+        let image = self.current_image().await?;
+        let Some(store) = image.store_change().map(|change| change.other) else {
+            return Ok(self.store_status());
+        };
+        if !accept_loss && image.store_copy().is_some_and(StoreCopy::is_complete) {
+            let report = Box::pin(self.verify(VerifyOptions::default(), &watch::Sender::default())).await?;
+            if report.totals.bad_objects > 0 {
+                let missing = Counted(report.totals.bad_objects as usize, "object");
+                return Err(format!(
+                    "{} lacks {missing}; see `aquifer store verify`, and run `aquifer store copy --again`",
+                    report.store
+                )
+                .into());
+            }
+            let has_point =
+                |image: &Arc<Image>| image.restore_point().is_none_or(|it| it.id > image.store_switched_at());
+            self.wait_for(has_point).await;
+        }
+        self.propose(StoreStep::Detach { store, accept_loss }).await?;
+        info!(accept_loss, "detached the second object store");
+        Ok(self.store_status())
+    }
+
+    /// Writes the cluster's marker to an empty store, and returns the store's id.
+    async fn mark(&self, store: &Store, image: &Image) -> Result<StoreId> {
+        let (url, cluster) = (store.url(), image.cluster_id().unwrap_or_default());
+        let in_use =
+            |by| RecoveryError::from(format!("{url} {by}; use an empty bucket, prefix or directory"));
+        match Marker::read(store).await? {
+            Some(marker) if marker.cluster != Some(cluster) => Err(in_use("belongs to another cluster")),
+            Some(marker) => {
+                let newest = newest_generation(store).await?.map(|(generation, _)| generation);
+                match newest
+                    .is_some_and(|newest| self.parts.metadata.image().generations().is_superseded_by(newest))
+                {
+                    true => Err(in_use("is used by a restored copy of this cluster")),
+                    false => Ok(marker.store),
+                }
+            }
+            None if !store.list("data").await?.is_empty() => {
+                Err(in_use("already contains objects under 'data/'"))
+            }
+            None => {
+                let id = StoreId(self.parts.random.uuid());
+                Ok(Marker::write(store, cluster, id).await.map(|()| id)?)
+            }
+        }
+    }
+
+    fn other_store(&self, image: &Image) -> Result<&Store> {
+        let missing = "this broker has no second store; set store.secondary.url on all brokers, and restart them one at a time";
+        Ok(self.parts.streams.stores().other(image).ok_or(missing)?)
+    }
+
+    async fn current_image(&self) -> Result<Arc<Image>> {
+        self.parts.metadata.catch_up(WAIT_LIMIT).await.map_err(|behind| behind.to_string())?;
+        Ok(self.parts.metadata.image())
+    }
+
+    async fn until_confirmed(&self) {
+        self.wait_for(|image| image.unconfirmed_brokers().is_empty()).await;
+    }
+
+    /// Waits for a condition, but not for long. The step that follows reports what is missing.
+    async fn wait_for(&self, condition: impl FnMut(&Arc<Image>) -> bool) {
+        let mut changes = self.parts.metadata.changes();
+        let _ = timeout(WAIT_LIMIT, async { drop(changes.wait_for(condition).await) }).await;
+    }
+
+    fn command(&self, step: StoreStep) -> ChangeStore {
+        let (node, broker_epoch) = self.parts.streams.registration();
+        ChangeStore { node, broker_epoch, step }
+    }
+
+    async fn propose(&self, step: StoreStep) -> Result<()> {
+        Ok(self.parts.metadata.propose(self.command(step)).await.map(drop)?)
+    }
+}

@@ -1,0 +1,168 @@
+//! The journal: one object for each restore point.
+//!
+//! ```text
+//!   cluster-journal/00000000000000004711.full                        the whole image of point 4711
+//!   cluster-journal/00000000000000004802.since-00000000000000004711  what has changed between that image and point 4802
+//! ```
+//!
+//! Every point needs at most two objects, so a replica that receives them in any order can use each point that has arrived.
+
+mod envelope;
+mod writer;
+
+use std::time::Duration;
+
+use aquifer_image::{Image, decode_delta, decode_snapshot};
+use aquifer_objects::{Store, StoreError};
+use aquifer_options::Secret;
+use aquifer_runtime::{Random, blocking};
+use aquifer_stream::JOURNAL_FOLDER;
+use aquifer_types::LogIndex;
+use bytes::Bytes;
+
+pub(crate) use self::writer::Writer;
+use crate::error::Result;
+
+/// Points are kept for this long after a newer one was written, for replicas of the store that lag behind.
+const RETENTION: Duration = Duration::from_secs(600);
+/// Larger points are uploaded in parts of this size, without using the budget of the uploads that producers may wait for.
+const PART_BYTES: usize = 8 << 20;
+
+/// The name of a point's object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Name {
+    pub(crate) point: LogIndex,
+    /// The point whose whole image this one builds on.
+    pub(crate) base: Option<LogIndex>,
+}
+
+impl Name {
+    pub(crate) fn full(point: LogIndex) -> Self {
+        Self { point, base: None }
+    }
+
+    fn key(self) -> String {
+        let kind = self.base.map_or_else(|| "full".to_owned(), |base| format!("since-{:020}", base.get()));
+        format!("{JOURNAL_FOLDER}/{:020}.{kind}", self.point.get())
+    }
+
+    fn parse(key: &str) -> Option<Self> {
+        let (point, kind) = key.rsplit('/').next()?.split_once('.')?;
+        let base = kind.strip_prefix("since-").and_then(|base| base.parse().ok()).map(LogIndex);
+        Some(Self { point: LogIndex(point.parse().ok()?), base }).filter(|name| name.key() == key)
+    }
+}
+
+/// An object of the journal.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Entry {
+    pub(crate) name: Name,
+    /// When it was written, by the store's clock.
+    written_ms: i64,
+}
+
+/// The journal in one store.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Journal<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) secret: Option<&'a Secret>,
+}
+
+impl Journal<'_> {
+    /// All points, oldest first.
+    pub(crate) async fn list(self) -> std::result::Result<Vec<Entry>, StoreError> {
+        let listing = self.store.list(JOURNAL_FOLDER).await?;
+        let entries = listing
+            .iter()
+            .filter_map(|it| Some(Entry { name: Name::parse(&it.key)?, written_ms: it.modified_ms }));
+        Ok(entries.collect())
+    }
+
+    /// The image of a point. `cached` keeps the last whole image, which the next call is likely to need.
+    pub(crate) async fn load(self, name: Name, cached: &mut Option<(LogIndex, Image)>) -> Result<Image> {
+        let full = Name::full(name.base.unwrap_or(name.point));
+        let base = match cached.take().filter(|(point, _)| *point == full.point) {
+            Some((_, image)) => image,
+            None => self.read(full, None).await?,
+        };
+        *cached = Some((full.point, base.clone()));
+        if name == full { Ok(base) } else { self.read(name, Some(base)).await }
+    }
+
+    async fn read(self, name: Name, base: Option<Image>) -> Result<Image> {
+        let (key, secret) = (name.key(), self.secret.cloned());
+        let stored = self.store.get(&key).await?;
+        let decoded = blocking(move || {
+            let image = envelope::open(&stored, &key, secret.as_ref()).and_then(|bytes| {
+                let decoded =
+                    base.map_or_else(|| decode_snapshot(&bytes), |base| decode_delta(&bytes, &base));
+                decoded.map_err(|error| error.to_string())
+            });
+            image.map_err(|reason| format!("'{key}' cannot be read: {reason}"))
+        });
+        Ok(decoded.await??)
+    }
+
+    /// Writes an encoded snapshot or delta.
+    pub(crate) async fn write(self, name: Name, encoded: Vec<u8>, random: &Random) -> Result<()> {
+        let (key, secret, salt) = (name.key(), self.secret.cloned(), random.uuid().into_bytes());
+        let sealing = blocking(move || envelope::seal(encoded, &name.key(), secret.as_ref(), salt));
+        let mut sealed = Bytes::from(sealing.await?);
+        if sealed.len() <= PART_BYTES {
+            return Ok(self.store.put_new(&key, vec![sealed]).await?);
+        }
+        let mut upload = self.store.background_upload(&key, sealed.len() as u64).await?;
+        while !sealed.is_empty() {
+            upload.write(sealed.split_to(sealed.len().min(PART_BYTES))).await?;
+        }
+        Ok(upload.finish().await?)
+    }
+
+    /// Deletes the points that have expired. `entries` is a listing from before the point `newest` was written.
+    async fn prune(self, entries: &[Entry], newest: Name) -> std::result::Result<(), StoreError> {
+        for name in expired(entries, newest) {
+            self.store.delete(&name.key()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The entries that are older than the retention time, and that no remaining point builds on. Later points come first, so that no point
+/// outlives its base.
+fn expired(entries: &[Entry], newest: Name) -> Vec<Name> {
+    let Some(last) = entries.last() else { return Vec::new() };
+    let oldest_ms = last.written_ms.saturating_sub_unsigned(RETENTION.as_millis() as u64);
+    let is_kept = |entry: &&Entry| entry.written_ms >= oldest_ms || entry.name.point >= newest.point;
+    let kept = entries.iter().filter(is_kept).map(|entry| entry.name).chain([newest]);
+    let needed: Vec<_> = kept.flat_map(|name| [Some(name.point), name.base]).flatten().collect();
+    entries.iter().rev().map(|entry| entry.name).filter(|name| !needed.contains(&name.point)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(point: u64, base: Option<u64>) -> Name {
+        Name { point: LogIndex(point), base: base.map(LogIndex) }
+    }
+
+    #[test]
+    fn only_keys_of_the_journal_are_parsed() {
+        for name in [name(7, None), name(u64::MAX, Some(7))] {
+            assert_eq!(Name::parse(&name.key()), Some(name));
+        }
+        for key in ["cluster-journal/7.full", "cluster-journal/00000000000000000007.tmp", "cluster"] {
+            assert_eq!(Name::parse(key), None, "{key}");
+        }
+    }
+
+    #[test]
+    fn an_old_base_is_kept_while_a_retained_point_builds_on_it() {
+        let minutes = [(name(1, None), 0), (name(2, Some(1)), 1), (name(3, None), 2), (name(4, Some(3)), 3)];
+        let recent = [(name(5, Some(3)), 15), (name(6, None), 20)];
+        let entries =
+            minutes.iter().chain(&recent).map(|&(name, at)| Entry { name, written_ms: at * 60_000 });
+        let expired = expired(&entries.collect::<Vec<_>>(), name(7, Some(6)));
+        assert_eq!(expired, [name(4, Some(3)), name(2, Some(1)), name(1, None)]);
+    }
+}

@@ -1,0 +1,217 @@
+//! Takes a restore point at regular intervals, and writes it to the journal. One broker does so for the cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_client::Entries;
+use aquifer_image::{
+    Broker, Command, Image, Level, OpenPoint, Point, PointStep, Stage, TakePoint, encode_delta,
+    encode_snapshot,
+};
+use aquifer_runtime::{Backoff, blocking};
+use aquifer_types::LogIndex;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, info, warn};
+
+use super::{Journal, Name};
+use crate::RecoveryParts;
+use crate::error::Result;
+
+/// The interval at which a broker checks whether a point is due.
+const TICK: Duration = Duration::from_millis(500);
+/// The first pause after a failure. It doubles, because each attempt may pause the coordinators.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+/// How long the brokers may take to upload their parts of a point.
+const UPLOAD_LIMIT: Duration = Duration::from_secs(120);
+/// The log reports failures once they have lasted this long, and then at this interval. A failover always causes some.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// A whole image is written at least this often, so that deleted names and credentials leave the journal.
+const BASE_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The last whole image that this broker has written.
+struct Base {
+    point: LogIndex,
+    image: Image,
+    bytes: usize,
+    written: Instant,
+}
+
+pub(crate) struct Writer<'a> {
+    parts: &'a RecoveryParts,
+    base: Option<Base>,
+    /// The newest published point, and since when this broker knows it.
+    seen: (Option<Point>, Instant),
+}
+
+impl<'a> Writer<'a> {
+    pub(crate) fn new(parts: &'a RecoveryParts) -> Self {
+        Self { parts, base: None, seen: (parts.metadata.image().restore_point(), Instant::now()) }
+    }
+
+    pub(crate) async fn run(mut self) {
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let (mut warn_at, mut has_warned) = (None, false);
+        loop {
+            sleep(TICK).await;
+            if !self.is_due() {
+                warn_at = None;
+                continue;
+            }
+            let Err(error) = Box::pin(self.take()).await else {
+                if std::mem::take(&mut has_warned) {
+                    info!("restore points are being written again");
+                }
+                backoff.reset();
+                continue;
+            };
+            if Instant::now() >= *warn_at.get_or_insert_with(|| Instant::now() + WARNING_INTERVAL) {
+                (warn_at, has_warned) = (None, true);
+                warn!(%error, "could not write a restore point; a restore would lose all writes since the last one");
+            } else {
+                debug!(%error, "could not write a restore point; retrying");
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+
+    fn is_due(&mut self) -> bool {
+        let RecoveryParts { journal, streams_config, metadata, clock, .. } = self.parts;
+        let (image, now_ms) = (metadata.image(), clock.wall_ms());
+        if image.restore_point() != self.seen.0 {
+            self.seen = (image.restore_point(), Instant::now());
+        }
+        if image.level() < Level::RECOVERY || writer_of(&image).map(|it| it.node) != Some(self.parts.node()) {
+            self.base = None;
+            return false;
+        }
+        if !journal.enable {
+            return image.restore_point().is_some() || image.open_point().is_some();
+        }
+        let (interval, known_for) = (journal.interval_with(streams_config.upload_age), self.seen.1.elapsed());
+        let is_outdated = |point: Point| {
+            let age = Duration::from_millis(now_ms.saturating_sub(point.at_ms).try_into().unwrap_or(0));
+            age >= interval || point.id < image.store_switched_at()
+        };
+        let delays_deletions = || {
+            let mut due = image.marked_until(now_ms.saturating_sub(streams_config.removal_delay_ms));
+            known_for >= streams_config.sweep_interval && due.any(|object| image.is_protected(object))
+        };
+        known_for >= interval || image.restore_point().is_some_and(is_outdated) || delays_deletions()
+    }
+
+    async fn take(&mut self) -> Result<()> {
+        let RecoveryParts { journal, streams, metadata, clock, .. } = self.parts;
+        if !journal.enable {
+            return self.propose(PointStep::Disable).await;
+        }
+        let (before, entries) = metadata.follow();
+        if let Some(reason) = streams.outage_reason() {
+            return Err(format!("the object store is unavailable: {reason}").into());
+        }
+        if before.backlog().next().is_some() {
+            return Err("some records are only in the spool".into());
+        }
+        self.propose(PointStep::Begin { now_ms: clock.wall_ms() }).await?;
+        let begun = metadata
+            .image()
+            .open_point()
+            .filter(|open| open.writer == self.parts.node())
+            .map(|it| it.point.id);
+        let id = begun.ok_or(ABANDONED)?;
+        let result = self.complete(id, before, entries).await;
+        if result.is_err() && metadata.image().open_point().is_some_and(|open| open.point.id == id) {
+            // The next point replaces this one in any case.
+            let _ = self.propose(PointStep::Abandon(id)).await;
+        }
+        result
+    }
+
+    async fn complete(&mut self, id: LogIndex, before: Arc<Image>, entries: Entries) -> Result<()> {
+        let RecoveryParts { journal, streams, metadata, random, .. } = self.parts;
+        let journal = Journal { store: streams.stores().current(&before), secret: journal.secret.as_ref() };
+        let late = |_| format!("the brokers did not upload their WALs within {UPLOAD_LIMIT:?}");
+        let (open, log) = timeout(UPLOAD_LIMIT, self.until_uploaded(id, entries)).await.map_err(late)??;
+        if metadata.image().store_switched_at() != before.store_switched_at() {
+            return Err(ABANDONED.into());
+        }
+
+        let listing = journal.list().await?;
+        let is_usable = |base: &&Base| {
+            base.written.elapsed() < BASE_INTERVAL
+                && listing.iter().any(|it| it.name == Name::full(base.point))
+        };
+        let base =
+            self.base.as_ref().filter(is_usable).map(|base| (base.point, base.image.clone(), base.bytes));
+        let encoding = blocking(move || {
+            let image = before.at_point(&open, &log)?;
+            let delta = base.map(|(point, base, bytes)| (point, encode_delta(&image, &base), bytes));
+            let (base, encoded) = match delta {
+                Some((point, delta, bytes)) if delta.len() < bytes / 2 => (Some(point), delta),
+                _ => (None, encode_snapshot(&image)),
+            };
+            Ok::<_, String>((Name { point: id, base }, image, encoded))
+        });
+        let (name, image, encoded) = encoding.await??;
+        let bytes = encoded.len();
+        journal.write(name, encoded, random).await?;
+        if name.base.is_none() {
+            self.base = Some(Base { point: id, image, bytes, written: Instant::now() });
+        }
+
+        // A cluster that a restore has fenced must keep protecting the objects of its earlier points.
+        streams.check_store().await?;
+        self.propose(PointStep::Publish(id)).await?;
+        debug!(point = %id, bytes, is_full = name.base.is_none(), "wrote a restore point");
+        if let Err(error) = journal.prune(&listing, name).await {
+            warn!(%error, "could not delete an expired restore point; retrying after the next one");
+        }
+        Ok(())
+    }
+
+    /// Collects the entries of the metadata log until all brokers have uploaded their parts of the point.
+    async fn until_uploaded(
+        &self,
+        id: LogIndex,
+        mut entries: Entries,
+    ) -> Result<(OpenPoint, Vec<(LogIndex, Arc<Command>)>)> {
+        let (mut changes, mut log) = (self.parts.metadata.changes(), Vec::new());
+        let missed = "this broker fell too far behind the metadata log";
+        let (open, through) = loop {
+            let image = changes.borrow_and_update().clone();
+            let open = image.open_point().filter(|open| open.point.id == id).ok_or(ABANDONED)?;
+            if open.is_complete() {
+                break (open.clone(), image.applied());
+            }
+            for (&node, &(epoch, stage)) in &open.brokers {
+                let is_alive =
+                    image.broker(node).is_some_and(|broker| broker.is_live() && broker.epoch == epoch);
+                if !is_alive && !matches!(stage, Stage::Uploaded(_)) {
+                    return Err(format!("broker {node} stopped before it had uploaded its WAL").into());
+                }
+            }
+            tokio::select! {
+                biased;
+                next = entries.next() => log.extend(next.ok_or(missed)?),
+                changed = changes.changed() => changed.map_err(|_| missed)?,
+            }
+        };
+        while entries.position() < through {
+            log.extend(entries.next().await.ok_or(missed)?);
+        }
+        Ok((open, log))
+    }
+
+    async fn propose(&self, step: PointStep) -> Result<()> {
+        let (node, broker_epoch) = self.parts.streams.registration();
+        Ok(self.parts.metadata.propose(TakePoint { node, broker_epoch, step }).await.map(drop)?)
+    }
+}
+
+const ABANDONED: &str = "the point was abandoned, because a partition was moving or opening, or because a broker or the quorum was too slow";
+
+/// The broker that writes the journal: the first one that serves, preferably one that is healthy and stays.
+fn writer_of(image: &Image) -> Option<&Broker> {
+    let serving = image.brokers().filter(|broker| broker.serves());
+    serving.min_by_key(|broker| (broker.leaving.is_some(), image.degraded(broker.node).is_some()))
+}

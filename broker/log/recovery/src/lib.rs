@@ -1,0 +1,30 @@
+//! Everything that makes the object store alone sufficient: the journal of restore points, the restore of a cluster, the verification of
+//! a store, and the change to another store.
+//!
+//! ```text
+//!   running cluster ── Recovery ──> store:  cluster-journal/  data/ ──> RestorePlan ──> the first image of a new cluster
+//!                         ├── verify
+//!                         └── add, switch, copy, detach ──> another store
+//! ```
+//!
+//! [`Recovery`] runs in every broker. [`RestorePlan`] and [`prepare_survivor`] need only the store. Out of scope: the metadata quorum's
+//! files, Kafka's protocol, and how results are displayed.
+
+mod change;
+mod config;
+mod error;
+mod inventory;
+mod journal;
+mod pace;
+mod restore;
+mod service;
+mod survivor;
+mod verify;
+
+pub use change::{CopyProgress, StoreStatus};
+pub use config::JournalConfig;
+pub use error::RecoveryError;
+pub use restore::{RestoreOptions, RestorePlan, RestoreTarget, SkippedPoint};
+pub use service::{Recovery, RecoveryParts};
+pub use survivor::{generations_behind, prepare_survivor};
+pub use verify::{AffectedRange, BadObject, VerifyOptions, VerifyProgress, VerifyReport};

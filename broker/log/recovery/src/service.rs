@@ -1,0 +1,64 @@
+//! The recovery tasks of a running broker.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use aquifer_client::MetadataClient;
+use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
+use aquifer_stream::{Streams, StreamsConfig};
+use aquifer_types::NodeId;
+use parking_lot::Mutex;
+
+use crate::JournalConfig;
+use crate::journal::Writer;
+
+/// What [`Recovery`] is built from.
+#[derive(Debug)]
+pub struct RecoveryParts {
+    /// The options of the journal.
+    pub journal: JournalConfig,
+    /// The options of `streams`.
+    pub streams_config: StreamsConfig,
+    /// The broker's streams.
+    pub streams: Streams,
+    /// The broker's view of the metadata.
+    pub metadata: MetadataClient,
+    /// The wall clock.
+    pub clock: Clock,
+    /// The source of store ids and salts.
+    pub random: Random,
+}
+
+impl RecoveryParts {
+    pub(crate) fn node(&self) -> NodeId {
+        self.streams.registration().0
+    }
+}
+
+/// A broker's part in the journal and in changes of the store, and the operations that an administrator starts on it. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Recovery {
+    pub(crate) parts: Arc<RecoveryParts>,
+    /// Why this broker's part of a change of the store makes no progress.
+    pub(crate) change_error: Arc<Mutex<Option<String>>>,
+}
+
+impl Recovery {
+    /// Starts the tasks, which end when `tasks` stops.
+    pub fn start(parts: RecoveryParts, tasks: &TaskGroup) -> Self {
+        let recovery = Self { parts: Arc::new(parts), change_error: Arc::default() };
+        let (task, stopping) = (recovery.clone(), tasks.stopping().clone());
+        tasks.spawn("recovery", OnEnd::StopGroup, async move {
+            let (journal, change) =
+                (Box::pin(Writer::new(&task.parts).run()), Box::pin(task.follow_change()));
+            stopping.run_until_cancelled(futures::future::join(journal, change)).await;
+            Ok::<_, Infallible>(())
+        });
+        recovery
+    }
+
+    /// The options of the journal on this broker.
+    pub fn journal_config(&self) -> &JournalConfig {
+        &self.parts.journal
+    }
+}

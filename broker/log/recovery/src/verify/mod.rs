@@ -1,0 +1,193 @@
+//! Checks that the store has every object that the cluster needs, while the cluster is serving.
+
+mod affected;
+mod checksums;
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use aquifer_image::Image;
+use aquifer_objects::Store;
+use aquifer_stream::object_key;
+use aquifer_types::ObjectId;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+pub use self::affected::AffectedRange;
+use crate::Recovery;
+use crate::error::Result;
+use crate::inventory::{self, Found};
+use crate::journal::Journal;
+use crate::pace::Pace;
+
+const READS_IN_FLIGHT: usize = 4;
+/// A report lists at most this many objects, and as many ranges.
+const MAX_LISTED: usize = 10_000;
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
+
+/// What a verification checks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifyOptions {
+    /// Read every object and check its checksums. Otherwise only the existence and the size are checked.
+    pub checksums: bool,
+    /// The limit for the rate of these reads.
+    pub bytes_per_second: Option<u64>,
+}
+
+/// How far a verification is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifyProgress {
+    /// The objects to check.
+    pub objects: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// The objects that have been checked.
+    pub checked_objects: u64,
+    /// Their size.
+    pub checked_bytes: u64,
+    /// The missing or damaged ones among them. The report leaves out those that the cluster has released meanwhile.
+    pub bad_objects: u64,
+}
+
+/// A missing or damaged object.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BadObject {
+    /// Its key in the store.
+    pub key: String,
+    /// What is wrong with it.
+    pub problem: String,
+}
+
+/// The result of a verification.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifyReport {
+    /// The URL of the current store.
+    pub store: String,
+    /// The final counts.
+    pub totals: VerifyProgress,
+    /// Objects that were not checked, because they are still in the spool.
+    pub spooled_objects: u64,
+    /// Objects that only the previous store has, because they have not been copied yet.
+    pub uncopied_objects: u64,
+    /// The first of the missing or damaged objects.
+    pub bad_objects: Vec<BadObject>,
+    /// The first of the ranges that these objects contain.
+    pub affected: Vec<AffectedRange>,
+    /// The number of further affected ranges.
+    pub unlisted_ranges: u64,
+    /// Why the newest restore point cannot be read; `None` if it can, or if the cluster has none.
+    pub restore_point_problem: Option<String>,
+}
+
+impl VerifyReport {
+    /// Whether nothing is missing or damaged.
+    pub fn is_intact(&self) -> bool {
+        self.totals.bad_objects == 0 && self.restore_point_problem.is_none()
+    }
+}
+
+impl Recovery {
+    /// Checks all objects that the cluster needs at the time of the call, and its newest restore point. During a change of the store,
+    /// the previous store counts until the copy is complete.
+    ///
+    /// # Errors
+    /// A store or the metadata quorum is unavailable. Missing and damaged objects are not errors.
+    pub async fn verify(
+        &self,
+        options: VerifyOptions,
+        progress: &watch::Sender<VerifyProgress>,
+    ) -> Result<VerifyReport> {
+        let metadata = &self.parts.metadata;
+        metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
+        let (stores, folders, mut report) = self.survey(progress)?;
+        let pace = Pace::new(options.bytes_per_second.unwrap_or(u64::MAX));
+        let pace = options.checksums.then_some(&pace);
+
+        let mut bad = BTreeMap::new();
+        let mut folders = pin!(inventory::find(&stores, folders));
+        while let Some(folder) = folders.try_next().await? {
+            let is_uncopied =
+                |it: &&Found<'_>| it.listed.is_some_and(|(store, _)| !std::ptr::eq(store, stores[0]));
+            report.uncopied_objects += folder.iter().filter(is_uncopied).count() as u64;
+            let checks: Vec<_> = folder.into_iter().map(|found| self.check(found, pace)).collect();
+            let mut checks = stream::iter(checks).buffer_unordered(READS_IN_FLIGHT);
+            while let Some((object, size, problem)) = checks.try_next().await? {
+                bad.extend(problem.map(|problem| (object, problem)));
+                progress.send_modify(|it| {
+                    (it.checked_objects, it.checked_bytes) =
+                        (it.checked_objects + 1, it.checked_bytes + size);
+                    it.bad_objects = bad.len() as u64;
+                });
+            }
+        }
+
+        // Another broker may have deleted an object before this broker's image showed that it was released.
+        metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
+        let image = metadata.image();
+        bad.retain(|object, _| image.is_stored(*object));
+        report.totals = VerifyProgress { bad_objects: bad.len() as u64, ..*progress.borrow() };
+        report.affected = affected::find(&image, self.parts.streams.stores(), &bad).await?;
+        report.unlisted_ranges = report.affected.len().saturating_sub(MAX_LISTED) as u64;
+        report.affected.truncate(MAX_LISTED);
+        let listed = bad.into_iter().take(MAX_LISTED);
+        report.bad_objects =
+            listed.map(|(object, problem)| BadObject { key: object_key(object), problem }).collect();
+        report.restore_point_problem =
+            self.check_restore_point(&image, stores[0]).await.err().map(|it| it.to_string());
+        Ok(report)
+    }
+
+    /// The stores to ask, the objects to check by folder, and the beginning of the report.
+    fn survey(
+        &self,
+        progress: &watch::Sender<VerifyProgress>,
+    ) -> Result<(Vec<&Store>, Vec<inventory::Folder>, VerifyReport)> {
+        let (image, all) = (self.parts.metadata.image(), self.parts.streams.stores());
+        let mut stores = vec![all.current(&image)];
+        if image.store_copy().is_some_and(|copy| !copy.is_complete()) {
+            stores.push(
+                all.previous(&image)
+                    .ok_or("the previous store does not respond, and the copy is not complete")?,
+            );
+        }
+        let (objects, folders) = aquifer_runtime::in_place(|| {
+            let objects: Vec<_> =
+                image.needed_objects(ObjectId(0)).filter(|(id, _)| image.is_stored(*id)).collect();
+            let folders = inventory::folders(&objects);
+            (objects, folders)
+        });
+        let (objects, bytes) = (objects.len() as u64, objects.iter().map(|(_, size)| size).sum());
+        progress.send_replace(VerifyProgress { objects, bytes, ..VerifyProgress::default() });
+        let (store, spooled_objects) = (stores[0].url().to_owned(), image.backlog().count() as u64);
+        Ok((stores, folders, VerifyReport { store, spooled_objects, ..VerifyReport::default() }))
+    }
+
+    /// Returns the object, its size, and what is wrong with it. With a `pace`, its checksums are checked too.
+    async fn check(&self, found: Found<'_>, pace: Option<&Pace>) -> Result<(ObjectId, u64, Option<String>)> {
+        let Found { object, size, listed } = found;
+        let (is_needed, cluster) = {
+            let image = self.parts.metadata.image();
+            (image.is_stored(object), image.cluster_id().unwrap_or_default())
+        };
+        let problem = match (found.problem(), listed, pace) {
+            _ if !is_needed => None,
+            (None, Some((store, _)), Some(pace)) => {
+                checksums::check(store, cluster, object, size, pace).await?
+            }
+            (problem, ..) => problem,
+        };
+        Ok((object, size, problem))
+    }
+
+    async fn check_restore_point(&self, image: &Image, store: &Store) -> Result<()> {
+        let Some(point) = image.restore_point().filter(|point| point.id > image.store_switched_at()) else {
+            return Ok(());
+        };
+        let journal = Journal { store, secret: self.parts.journal.secret.as_ref() };
+        let entry = journal.list().await?.into_iter().rfind(|entry| entry.name.point >= point.id);
+        let entry = entry.ok_or_else(|| format!("restore point {} is missing", point.id))?;
+        journal.load(entry.name, &mut None).await.map(drop)
+    }
+}

@@ -1,0 +1,93 @@
+//! The grace period of deleted topics.
+
+use std::sync::Arc;
+
+use aquifer_types::{NodeId, TopicId};
+
+use super::registry::check_config;
+use super::topics;
+use crate::{
+    Broker, DeletedTopic, Image, Outcome, Partition, PurgeTopic, Rejection, SoftDeleteTopic, Topic,
+    UndeleteTopic, check_topic_name, is_internal,
+};
+
+pub(super) fn soft_delete(image: &mut Image, command: &SoftDeleteTopic) -> Result<Outcome, Rejection> {
+    let SoftDeleteTopic { id, now_ms, grace_ms } = *command;
+    let (topic, partitions) = topics::unlist(image, id)?;
+    flag_streams(image, &partitions, true);
+    let (deleted_at, purge_ms) = (image.applied, now_ms.saturating_add(grace_ms));
+    let deleted = DeletedTopic { topic, partitions, deleted_at, deleted_ms: now_ms, purge_ms };
+    image.recovery.deleted.insert(id, Arc::new(deleted));
+    Ok(Outcome::Done)
+}
+
+pub(super) fn purge(image: &mut Image, command: &PurgeTopic) -> Result<Outcome, Rejection> {
+    let PurgeTopic { id, deleted_at, now_ms } = *command;
+    let deleted = in_grace(image, id)?;
+    if deleted.deleted_at != deleted_at {
+        return Err(not_in_grace(id));
+    }
+    image.recovery.deleted.remove(&id);
+    topics::remove_streams(image, &deleted.partitions, now_ms);
+    image.changed.topics = image.applied;
+    Ok(Outcome::Done)
+}
+
+pub(super) fn undelete(image: &mut Image, command: &UndeleteTopic) -> Result<Outcome, Rejection> {
+    let UndeleteTopic { id, ref name, ref configs } = *command;
+    if image.undeleted_epoch(id).is_some() && image.topic(id).is_some_and(|topic| *topic.name == **name) {
+        return Ok(Outcome::Done);
+    }
+    let deleted = in_grace(image, id)?;
+    check_topic_name(name)?;
+    topics::check_name_is_free(image, name)?;
+    if is_internal(name) {
+        return Err(Rejection::Precondition { reason: format!("`{name}` is the name of an internal topic") });
+    }
+    configs.iter().try_for_each(|(name, value)| check_config(name, Some(value)))?;
+    image.check_partition_capacity(name, deleted.partitions.len())?;
+    let leaders = leaders(image, &deleted.partitions)?;
+
+    image.recovery.deleted.remove(&id);
+    flag_streams(image, &deleted.partitions, false);
+    let mut topic = Topic { name: name.as_str().into(), ..Topic::clone(&deleted.topic) };
+    topic.configs.extend(configs.iter().cloned());
+    topics::list(image, topic);
+    let leader_epoch = deleted.partitions.iter().map(|it| it.leader_epoch).max().unwrap_or_default().next();
+    let leader_epoch = leader_epoch.max(image.restored().map(|it| it.leader_epoch).unwrap_or_default());
+    for ((index, partition), leader) in (0..).zip(&deleted.partitions).zip(leaders) {
+        let partition = Partition { leader: Some(leader), leader_epoch, moving: None, ..*partition };
+        image.partitions.insert((id, index), partition);
+        image.led.entry(leader).or_default().insert((id, index));
+    }
+    image.recovery.undeleted.insert(id, leader_epoch);
+    image.changed.topics = image.applied;
+    Ok(Outcome::Done)
+}
+
+/// A partition returns to its former leader as long as that broker's WAL may have some of its records.
+fn leaders(image: &Image, partitions: &[Partition]) -> Result<Vec<NodeId>, Rejection> {
+    let may_have_records = |node: &NodeId| image.is_live(*node) || image.segments_of(*node).next().is_some();
+    let others: Vec<&Broker> = image.brokers().filter(|broker| broker.takes_more()).collect();
+    let mut others = others.iter().map(|broker| broker.node).cycle();
+    let leader = |partition: &Partition| partition.leader.filter(may_have_records).or_else(|| others.next());
+    partitions.iter().map(leader).collect::<Option<_>>().ok_or_else(|| Rejection::Precondition {
+        reason: "no broker is in service to lead the topic's partitions".to_owned(),
+    })
+}
+
+fn in_grace(image: &Image, id: TopicId) -> Result<Arc<DeletedTopic>, Rejection> {
+    image.recovery.deleted.get(&id).cloned().ok_or_else(|| not_in_grace(id))
+}
+
+fn not_in_grace(id: TopicId) -> Rejection {
+    Rejection::Precondition {
+        reason: format!("topic id {id} is not that of a deleted topic in its grace period"),
+    }
+}
+
+fn flag_streams(image: &mut Image, partitions: &[Partition], deleted: bool) {
+    for stream in partitions.iter().flat_map(|partition| [partition.data, partition.meta]) {
+        image.streams.get_mut(&stream).expect("a partition has its streams").deleted = deleted;
+    }
+}

@@ -1,0 +1,122 @@
+//! Makes a stopped controller the only voter of its cluster, after a majority of the voters was lost.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use aquifer_image::Image;
+use aquifer_types::{LogIndex, NodeId};
+use openraft::EntryPayload;
+
+use crate::directory::{Directory, io_error, sync_directory};
+use crate::error::StartError;
+use crate::import::create_from_image;
+use crate::log::{LogBackend as _, RaftLog, SledLog};
+use crate::snapshot::{SnapshotFiles, Snapshots};
+use crate::transport::node_id;
+
+/// The subdirectory in which the new files are prepared.
+const STAGED: &str = "forced.unfinished";
+/// The same once they are complete. From then on, they replace the old files even if the process is interrupted.
+pub(crate) const READY: &str = "forced.ready";
+/// The subdirectory that keeps the old files.
+const BACKUP: &str = "before-force";
+const LOG: &str = "log";
+
+/// The `metadata.dir` of a stopped controller. It stays locked while this exists.
+#[derive(Debug)]
+pub struct Survivor {
+    directory: Directory,
+    node: NodeId,
+    /// The metadata after all entries of the log, including those that are not known to be committed.
+    pub image: Image,
+    /// The voters according to the log.
+    pub voters: Vec<NodeId>,
+}
+
+impl Survivor {
+    /// Reads the snapshot and the whole log. Changes nothing. Blocks.
+    ///
+    /// # Errors
+    /// The directory is in use, damaged, empty or another node's.
+    pub fn open(dir: &Path, node: NodeId) -> Result<Self, StartError> {
+        let empty = || {
+            StartError::Formation(format!("metadata.dir {} has no metadata of a controller", dir.display()))
+        };
+        if !dir.is_dir() {
+            return Err(empty());
+        }
+        let directory = Directory::open(dir)?;
+        let log_path = directory.log_path();
+        directory.identity(node, None)?.filter(|_| log_path.exists()).ok_or_else(empty)?;
+        let (_, snapshot) = Snapshots::open(Arc::new(SnapshotFiles::new(dir)), dir)?;
+        let (meta, mut image) = snapshot.unwrap_or_default();
+        let mut voters: Vec<_> = meta.last_membership.voter_ids().map(node_id).collect();
+
+        let backend = Arc::new(SledLog::open(&log_path).map_err(io_error("open the log in", &log_path))?);
+        let after = meta.last_log_id.map(|last| last.index);
+        let replayed = RaftLog::replay(backend.clone(), after, |entry| match entry.payload {
+            EntryPayload::Normal(proposal) => {
+                drop(image.apply(LogIndex(entry.log_id.index), proposal.command()))
+            }
+            EntryPayload::Membership(membership) => voters = membership.voter_ids().map(node_id).collect(),
+            EntryPayload::Blank => {}
+        });
+        backend.close();
+        replayed.map_err(|error| StartError::Damaged { path: log_path, reason: error.to_string() })?;
+        if image.cluster_id().is_none() {
+            return Err(empty());
+        }
+        voters.sort_unstable();
+        Ok(Self { directory, node, image, voters })
+    }
+
+    /// Replaces the log with [`image`](Self::image), after [`Image::survive`], and makes this controller at `address` the only voter.
+    /// Returns the directory that keeps the old files. Blocks.
+    ///
+    /// # Errors
+    /// The directory cannot be written. It then has either the old or the new state.
+    pub fn force(self, address: &str) -> Result<PathBuf, StartError> {
+        let dir = self.directory.path();
+        let (staged, backup) = (dir.join(STAGED), dir.join(BACKUP));
+        for leftover in [&staged, &backup] {
+            if leftover.exists() {
+                fs::remove_dir_all(leftover).map_err(io_error("remove", leftover))?;
+            }
+        }
+        create_from_image(&staged, self.node, address, &self.image)?;
+        let ready = fs::rename(&staged, dir.join(READY)).and_then(|()| sync_directory(dir));
+        ready.and_then(|()| complete_force(dir)).map_err(io_error("replace the metadata in", dir))?;
+        Ok(backup)
+    }
+}
+
+/// Moves the files that [`Survivor::force`] has prepared into place, if there are any. Every step can be repeated.
+pub(crate) fn complete_force(dir: &Path) -> io::Result<()> {
+    let (ready, backup) = (dir.join(READY), dir.join(BACKUP));
+    if !ready.exists() {
+        return Ok(());
+    }
+    // The log moves first. As long as the new log has not moved, all files in `dir` are therefore old ones.
+    if ready.join(LOG).exists() {
+        fs::create_dir_all(&backup)?;
+        move_metadata(dir, &backup)?;
+        fs::rename(ready.join(LOG), dir.join(LOG))?;
+        sync_directory(dir)?;
+    }
+    move_metadata(&ready, dir)?;
+    fs::remove_dir_all(&ready)?;
+    sync_directory(dir)
+}
+
+fn move_metadata(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let name = entry?.file_name();
+        if name == LOG || name == "identity.json" || name.to_string_lossy().ends_with(".aqfsnap") {
+            fs::rename(from.join(&name), to.join(&name))?;
+        }
+    }
+    sync_directory(to)?;
+    sync_directory(from)
+}
