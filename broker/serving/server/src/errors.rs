@@ -79,7 +79,7 @@ impl From<Rejection> for ApiError {
             Rejection::InvalidPartitions { .. } => Code::InvalidPartitions,
             Rejection::InvalidReplicationFactor { .. } => Code::InvalidReplicationFactor,
             Rejection::InvalidConfig { .. } => Code::InvalidConfig,
-            Rejection::OutOfLimits { .. } => Code::InvalidRequest,
+            Rejection::OutOfLimits { .. } | Rejection::Precondition { .. } => Code::InvalidRequest,
             Rejection::LevelTooLow { .. } => Code::UnsupportedVersion,
             Rejection::InvalidFeatureUpdate { .. } => Code::InvalidUpdateVersion,
             Rejection::StaleBrokerEpoch { .. }
