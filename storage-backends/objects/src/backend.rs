@@ -26,6 +26,7 @@ pub(crate) use s3::S3Backend;
 pub(crate) use simulated::SimulatedBackend;
 
 use crate::error::{AttemptError, ErrorKind};
+use crate::options::S3Encryption;
 use crate::store::{ObjectInfo, Priority};
 
 /// A store. Keys and ranges are checked by the caller.
@@ -71,6 +72,16 @@ pub(crate) trait Backend: Debug + Send + Sync {
     /// if this kind of store has no such thing.
     async fn deletes_conditionally(&self, _key: &str) -> Result<Option<bool>, AttemptError> {
         Ok(None)
+    }
+
+    /// The server-side encryption that every upload requests.
+    fn requested_encryption(&self) -> S3Encryption {
+        S3Encryption::None
+    }
+
+    /// For the probe: the server-side encryption that the store reports for an object.
+    async fn reported_encryption(&self, _key: &str) -> Result<S3Encryption, AttemptError> {
+        Ok(S3Encryption::None)
     }
 
     /// Whether deleted objects stay as old versions; None if this kind of store has no versioning.

@@ -38,7 +38,7 @@ pub use download::Download;
 pub use error::{Effect, ErrorKind, OpenError, StoreError};
 pub use metrics::{Operation, OperationSnapshot, StoreSnapshot};
 pub use open::{check_url, open};
-pub use options::{HdfsOptions, RetryLimits, S3Options, StoreOptions};
+pub use options::{HdfsOptions, RetryLimits, S3Encryption, S3Options, StoreOptions};
 pub use probe::{Check, Measurement, Outcome, ProbeReport, probe, try_out};
 pub use simulated::{SimulatedStore, StoreFaults, StoreLatency, StoreTraffic};
 pub use store::{ObjectInfo, Store, Swept, VERSIONING_ADVICE};

@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aquifer_options::{Kind, MILLIS, Secret, options, ours};
+use aquifer_options::{FromValue, Kind, MILLIS, Secret, Value, options, ours};
 
 const MIB: i64 = 1 << 20;
 
@@ -89,6 +89,38 @@ options! {
         /// Whether request signatures omit the SHA-256 hash of the payload. Computing the hash accounts for three quarters of an
         /// upload's CPU time. Objects contain their own checksums in either case.
         pub unsigned_payload: bool = ours("store.s3.unsigned.payload", Kind::Bool).default("false"),
+        /// The server-side encryption that every upload requests. With `sse-s3` the store manages the key, and with `sse-kms` the
+        /// store uses a key in its key management service (KMS). With `none`, the bucket's default applies. Existing objects are
+        /// not encrypted again.
+        pub encryption: S3Encryption =
+            ours("store.s3.encryption", Kind::Choice(&["none", "sse-s3", "sse-kms"])).default("none"),
+        /// The name, id or ARN of the KMS key for `sse-kms`. Default: the store's default KMS key.
+        pub kms_key_id: Option<String> = ours("store.s3.encryption.kms.key.id", Kind::Text),
+        /// Whether uploads with `sse-kms` request an S3 Bucket Key, which reduces the number of requests from Amazon S3 to the KMS.
+        /// If this is false, the bucket's setting applies.
+        pub kms_bucket_key: bool = ours("store.s3.encryption.kms.bucket.key", Kind::Bool).default("false"),
+    }
+}
+
+/// The server-side encryption of an S3 object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum S3Encryption {
+    /// No encryption is requested, or none is reported.
+    None,
+    /// The store manages the key.
+    SseS3,
+    /// The key is in the store's key management service.
+    SseKms,
+}
+
+impl FromValue for S3Encryption {
+    fn from_value(value: Option<Value>) -> Result<Self, String> {
+        match String::from_value(value)?.as_str() {
+            "none" => Ok(Self::None),
+            "sse-s3" => Ok(Self::SseS3),
+            "sse-kms" => Ok(Self::SseKms),
+            _ => Err("one of none, sse-s3, sse-kms".to_owned()),
+        }
     }
 }
 
@@ -117,6 +149,9 @@ options! {
         pub keytab: Option<PathBuf> = ours("store.hdfs.keytab", Kind::Text),
         /// The Kerberos ticket cache for HDFS. All requests fail once its ticket has expired.
         pub ticket_cache: Option<String> = ours("store.hdfs.ticket.cache", Kind::Text),
+        /// The Hadoop KMS for a store in an encryption zone, such as `kms://https@kms1;kms2:9600/kms`. Default:
+        /// `hadoop.security.key.provider.path` in the Hadoop configuration files.
+        pub key_provider: Option<String> = ours("store.hdfs.key.provider", Kind::Text),
     } and {
         /// Hadoop client settings that win over the files, such as `dfs.client.use.datanode.hostname`.
         pub settings: Vec<(String, String)> = Vec::new(),

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use crate::backend::UploadPlan;
 use crate::error::{ErrorKind, StoreError};
 use crate::metrics::StoreSnapshot;
+use crate::options::S3Encryption;
 use crate::store::{Priority, Store, VERSIONING_ADVICE};
 
 /// What the keys of a probe begin with; a random number follows.
@@ -24,6 +25,8 @@ const DELETE: &str = "delete: immediate and idempotent";
 /// Why a store without a conditional PUT is usable.
 const NAMES_ARE_UNIQUE: &str =
     "Aquifer does not rely on it, because it never writes different objects with the same key";
+/// The timeout of the request for an object's encryption.
+const ENCRYPTION_LIMIT: Duration = Duration::from_secs(10);
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 /// What is measured: name, size of an object, how many, how many at once.
@@ -134,6 +137,7 @@ pub async fn probe(store: &Store) -> ProbeReport {
         check(checks, "listing: complete and sorted", probe.listing()).await;
         check(checks, DELETE, probe.delete()).await;
         probe.versioning(checks).await;
+        probe.encryption(checks).await;
         check(checks, "streaming upload: atomic, and does not overwrite", probe.upload()).await;
         check(checks, "incomplete uploads: can be listed", probe.orphans()).await;
         check(checks, "conditional delete (not used)", probe.conditional_delete()).await;
@@ -163,6 +167,9 @@ pub async fn try_out(store: &Store) -> ProbeReport {
         check(checks, ONCE, probe.create_once()).await;
         check(checks, DELETE, probe.delete()).await;
         probe.versioning(checks).await;
+        if store.inner.backend.requested_encryption() != S3Encryption::None {
+            probe.encryption(checks).await;
+        }
     }
     probe.tidy_up(&mut report).await;
     report
@@ -338,6 +345,35 @@ impl<'a> Probe<'a> {
             )),
         };
         checks.push(Check { name: "delete: frees the space", outcome });
+    }
+
+    /// Adds a check if encryption is requested, or if the store reports it. The store's disks cannot be inspected from here.
+    async fn encryption(&self, checks: &mut Vec<Check>) {
+        let (backend, key) = (&self.store.inner.backend, self.key("first"));
+        let requested = backend.requested_encryption();
+        let reported = match tokio::time::timeout(ENCRYPTION_LIMIT, backend.reported_encryption(&key)).await {
+            Ok(reported) => reported.map_err(|failure| failure.detail),
+            Err(_) => Err("the request timed out".to_owned()),
+        };
+        let expected = match (requested, &reported) {
+            (S3Encryption::None, Ok(bucket_default)) => *bucket_default,
+            _ => requested,
+        };
+        let name = match expected {
+            S3Encryption::None => return,
+            S3Encryption::SseS3 => "encryption at rest: the store reports SSE-S3",
+            S3Encryption::SseKms => "encryption at rest: the store reports SSE-KMS",
+        };
+        let outcome = match reported {
+            Ok(reported) if reported == expected => Outcome::Works,
+            Ok(_) => Outcome::Fails(
+                "the store accepted an object, but does not report the requested encryption for it; enable \
+                 server-side encryption in the store, or change store.s3.encryption"
+                    .to_owned(),
+            ),
+            Err(reason) => Outcome::Limited(format!("the encryption could not be checked: {reason}")),
+        };
+        checks.push(Check { name, outcome });
     }
 
     async fn ranges(&self) -> Finding {

@@ -1,5 +1,6 @@
 mod client;
 mod failure;
+mod kms;
 mod replication;
 mod site;
 mod ticket;
@@ -73,6 +74,10 @@ impl HdfsBackend {
         metrics: Arc<Metrics>,
     ) -> Result<Self, (&'static str, String)> {
         let authority = url.authority().rsplit('@').next().unwrap_or_default();
+        if options.key_provider.as_ref().is_some_and(|provider| !provider.starts_with("kms://")) {
+            let reason = "specify kms://https@host:port/kms or kms://http@host:port/kms";
+            return Err(("hdfs.key.provider", reason.to_owned()));
+        }
         let clients = Clients::new(authority, options, time_limit);
         let clients = clients.map_err(|error| ("hdfs", failure(&error).detail))?;
         let files = Files {

@@ -76,6 +76,9 @@ pub(crate) fn http_error(error: &HttpError) -> AttemptError {
 }
 
 fn http_failure(http: &HttpFailure) -> AttemptError {
+    if let Some(failure) = super::s3::encryption::failure(http) {
+        return failure;
+    }
     match (http.status, http.code.as_str()) {
         // MinIO's words for an object with too few drives, or one that is locked: others can be had.
         (503, "SlowDownRead" | "SlowDownWrite" | "RequestTimeout") => {

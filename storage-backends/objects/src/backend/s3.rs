@@ -1,4 +1,5 @@
 mod access;
+pub(super) mod encryption;
 mod http;
 mod unfinished;
 
@@ -16,11 +17,11 @@ use object_store::client::{HttpClient, HttpRequest, HttpRequestBody, HttpRespons
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::{HeaderValue, MultipartId, ObjectStore, PutMode, RetryConfig};
 use parking_lot::Mutex;
-use url::Url;
+use url::{Url, form_urlencoded};
 
 use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, object};
 use crate::error::{AttemptError, ErrorKind};
-use crate::options::S3Options;
+use crate::options::{S3Encryption, S3Options};
 use crate::store::ObjectInfo;
 use access::Access;
 use http::{S3Http, element};
@@ -32,6 +33,10 @@ const PARALLEL_PARTS: usize = 4;
 /// A bucket of any store that speaks S3.
 pub(crate) struct S3Backend {
     bucket: Arc<AmazonS3>,
+    /// The client for the requests that create an object. Only these may have encryption headers, and `object_store` would also
+    /// send them when it aborts an upload.
+    creator: AmazonS3,
+    encryption: S3Encryption,
     /// Put before each key: empty, or ending in a slash.
     prefix: String,
     http: HttpClient,
@@ -79,9 +84,13 @@ impl S3Backend {
             }
             None => format!("https://{bucket}.s3.{}.amazonaws.com", access.region),
         };
-        let bucket = builder.build().map_err(|error| ("url", error.to_string()))?;
+        let build = |builder: AmazonS3Builder| builder.build().map_err(|error| ("url", error.to_string()));
+        let bucket = build(builder.clone())?;
+        let builder = builder.with_credentials(Arc::clone(bucket.credentials()));
         Ok(Self {
             bucket: Arc::new(bucket),
+            creator: build(encryption::request(builder, options)?)?,
+            encryption: options.encryption,
             prefix,
             http: HttpClient::new(http),
             bucket_url,
@@ -151,13 +160,13 @@ impl std::fmt::Debug for S3Backend {
 impl Backend for S3Backend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         let path = object::path(&self.full(key));
-        let put = self.bucket.put_opts(&path, object::payload(parts), PutMode::Create.into());
+        let put = self.creator.put_opts(&path, object::payload(parts), PutMode::Create.into());
         put.await.map(drop).map_err(|error| object::failure(&error))
     }
 
     async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         let path = object::path(&self.full(key));
-        let id = self.bucket.create_multipart(&path).await.map_err(|error| object::failure(&error))?;
+        let id = self.creator.create_multipart(&path).await.map_err(|error| object::failure(&error))?;
         Ok(Arc::new(S3Session { bucket: Arc::clone(&self.bucket), path, id, parts: Mutex::default() }))
     }
 
@@ -221,6 +230,25 @@ impl Backend for S3Backend {
             let page = response.into_body().bytes().await.map_err(|error| object::http_error(&error))?;
             Ok(element(&String::from_utf8_lossy(&page), "Status") == Some("Enabled"))
         }))
+    }
+
+    fn requested_encryption(&self) -> S3Encryption {
+        self.encryption
+    }
+
+    async fn reported_encryption(&self, key: &str) -> Result<S3Encryption, AttemptError> {
+        let mut path = String::new();
+        for segment in object::path(&self.full(key)).as_ref().split('/') {
+            path.push('/');
+            path.extend(form_urlencoded::byte_serialize(segment.as_bytes()));
+        }
+        let mut request = HttpRequest::new(HttpRequestBody::empty());
+        *request.method_mut() = "HEAD".parse().expect("a method");
+        let response = self.send(request, &path, &[]).await?;
+        if !response.status().is_success() {
+            return Err(AttemptError::none(ErrorKind::NotFound, response.status().to_string()));
+        }
+        Ok(encryption::reported(response.headers().get(encryption::HEADER)))
     }
 
     async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, AttemptError> {

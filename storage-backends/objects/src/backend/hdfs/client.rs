@@ -11,7 +11,7 @@ use hdfs_native::{Client, ClientBuilder, HdfsError};
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::site;
+use super::{kms, site};
 use crate::options::HdfsOptions;
 
 /// A NameNode that is silent for this part of an attempt's time limit is given up, so that the attempt says so itself.
@@ -85,6 +85,8 @@ pub(super) struct Connected {
     /// They end with the last owner, and with them all connections.
     _threads: Pool,
     patience: Duration,
+    /// Whether a call that opens or creates a file may also wait for a KMS.
+    has_kms: bool,
     silent: AtomicBool,
 }
 
@@ -98,7 +100,8 @@ impl Connected {
             return answer;
         }
         self.silent.store(true, Ordering::Relaxed);
-        let silence = format!("no NameNode responded within {:.1} s", self.patience.as_secs_f64());
+        let subject = if self.has_kms { "the NameNode or the KMS has not" } else { "no NameNode" };
+        let silence = format!("{subject} responded within {:.1} s", self.patience.as_secs_f64());
         Err(HdfsError::IOError(io::Error::new(io::ErrorKind::TimedOut, silence)))
     }
 }
@@ -112,6 +115,7 @@ fn connect(
     let mut config = site::load(options.config_dir.as_deref()).map_err(HdfsError::InvalidArgument)?;
     config.extend(settings(authority, options, time_limit, order));
     site::check_namenodes(&config, authority).map_err(HdfsError::InvalidArgument)?;
+    let has_kms = kms::prepare(&mut config);
     let threads = Pool::start("aquifer-hdfs-io")?;
     let mut builder = ClientBuilder::new()
         .with_url(format!("hdfs://{authority}"))
@@ -136,6 +140,7 @@ fn connect(
         client: builder.build()?,
         _threads: threads,
         patience: time_limit / NAMENODE_PART,
+        has_kms,
         silent: AtomicBool::new(false),
     })
 }
@@ -156,6 +161,9 @@ fn settings(
     set("dfs.client.failover.sleep.max.millis", FAILOVER_PAUSE.as_millis().to_string());
     if let Some(replication) = options.replication {
         set("dfs.replication", replication.to_string());
+    }
+    if let Some(provider) = &options.key_provider {
+        set(kms::KEY_PROVIDER, provider.clone());
     }
     if authority.contains(':') {
         // There is no other NameNode.

@@ -2,6 +2,7 @@ use std::io;
 
 use hdfs_native::HdfsError;
 
+use super::kms;
 use crate::error::{AttemptError, ErrorKind};
 
 /// GSSAPI's minor status where no KDC could be asked, or found: MIT's KRB5_KDC_UNREACH, KRB5_REALM_UNKNOWN (also when DNS names
@@ -40,6 +41,8 @@ pub(super) fn failure(error: &HdfsError) -> AttemptError {
                 ),
             )
         }
+        HdfsError::OperationFailed(message) => kms::failure(message)
+            .unwrap_or_else(|| AttemptError::unknown(ErrorKind::Unavailable, error.to_string())),
         HdfsError::InvalidPath(_)
         | HdfsError::InvalidArgument(_)
         | HdfsError::UrlParseError(_)
@@ -79,6 +82,11 @@ fn java(class: &str, message: &str) -> AttemptError {
         | "HadoopIllegalArgumentException"
         | "PathIsNotDirectoryException"
         | "PathIsDirectoryException" => AttemptError::none(ErrorKind::Invalid, detail),
+        // Files are renamed from the staging directory, and HDFS does not rename across the boundary of a zone.
+        "IOException" if message.contains("can't be moved") && message.contains("encryption zone") => {
+            let remedy = "the store's whole directory must be inside one encryption zone";
+            AttemptError::none(ErrorKind::Invalid, format!("{remedy}: {detail}"))
+        }
         _ => AttemptError::unknown(ErrorKind::Unavailable, detail),
     }
 }

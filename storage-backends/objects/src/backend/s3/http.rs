@@ -12,6 +12,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
+use super::encryption::is_kms_code;
 use crate::backend::object::HttpFailure;
 
 /// A connection that does not come up within this time will not.
@@ -94,9 +95,12 @@ impl HttpService for S3Http {
         // An error page that cannot be read takes nothing from the status.
         let page = body.bytes().await.unwrap_or_default();
         let page = String::from_utf8_lossy(&page[..page.len().min(MAX_ERROR_BYTES)]);
-        let code = element(&page, "Code").unwrap_or_default();
-        // These two `object_store` gives a type of its own.
-        if status == 412 || (status == 404 && code != "NoSuchBucket") {
+        // The response to a HEAD has no page, so MinIO repeats the code in a header.
+        let kms_code = parts.headers.get("x-minio-error-code").and_then(|code| code.to_str().ok());
+        let code = element(&page, "Code").or(kms_code.filter(|code| is_kms_code(code))).unwrap_or_default();
+        // These two `object_store` gives a type of its own. MinIO also responds with 404 if a KMS key is missing, which must
+        // not be mistaken for a missing object.
+        if status == 412 || (status == 404 && code != "NoSuchBucket" && !is_kms_code(code)) {
             return Ok(HttpResponse::from_parts(parts, Bytes::new().into()));
         }
         let message = element(&page, "Message").map_or_else(|| page.trim().to_owned(), str::to_owned);
