@@ -83,15 +83,15 @@ fn requested_level(request: &UpdateFeaturesRequest, feature: &str) -> Option<i16
         .map(|update| update.max_version_level)
 }
 
-/// An upgrade to a `metadata.version` of Kafka 4.4 includes the `aquifer.version` that its features need. In Kafka too, raising
+/// An upgrade to a `metadata.version` of Kafka 4.4 includes the `aquifer.version` of the release that introduced it. In Kafka too, raising
 /// `metadata.version` is the step after which older releases cannot run.
 fn implied_update(image: &Image, request: &UpdateFeaturesRequest) -> Option<FeatureUpdate> {
     let is_implied = requested_level(request, METADATA_VERSION).is_some_and(|level| level > KAFKA_4_3)
         && requested_level(request, AQUIFER_VERSION).is_none()
-        && image.level() < Level::GROUPS;
+        && image.level() < Level::RECOVERY;
     is_implied.then(|| FeatureUpdate {
         feature: AQUIFER_VERSION.to_owned(),
-        level: Level::GROUPS.0,
+        level: Level::RECOVERY.0,
         change: FeatureChange::Upgrade,
     })
 }
