@@ -2,6 +2,7 @@
 
 mod balancing;
 mod brokers;
+mod deleted;
 mod features;
 mod fixture;
 mod format;
@@ -13,10 +14,13 @@ mod manifests;
 mod merges;
 mod moves;
 mod objects;
+mod points;
+mod restore;
 mod retention;
 mod scale;
 mod security;
 mod segments;
 mod spool;
+mod store_change;
 mod takeover;
 mod topics;

@@ -11,5 +11,6 @@ mod simulated;
 mod single;
 mod stored;
 mod support;
+mod survivor;
 mod transfer;
 mod voters;

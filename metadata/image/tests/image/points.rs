@@ -1,0 +1,141 @@
+//! Restore points: what they contain, and which objects they protect.
+
+use std::sync::Arc;
+
+use aquifer_image::*;
+use aquifer_types::{LogIndex, NodeId};
+
+use crate::fixture::*;
+
+pub(crate) fn step(cluster: &Cluster, node: NodeId, step: PointStep) -> Command {
+    TakePoint { node, broker_epoch: cluster.epoch(node), step }.into()
+}
+
+fn begin(cluster: &mut Cluster) -> LogIndex {
+    cluster.ok(step(cluster, NODE, PointStep::Begin { now_ms: 5 }));
+    cluster.image.applied()
+}
+
+fn reach(cluster: &mut Cluster, id: LogIndex, stage: Stage) {
+    for node in [NODE, OTHER] {
+        cluster.ok(step(cluster, node, PointStep::Reached(id, stage)));
+    }
+}
+
+/// Takes a point while nothing else happens.
+pub(crate) fn publish(cluster: &mut Cluster) -> LogIndex {
+    let id = begin(cluster);
+    reach(cluster, id, Stage::Uploaded(Boundary { trims: id, commits: id }));
+    cluster.ok(step(cluster, NODE, PointStep::Publish(id)));
+    id
+}
+
+/// A cluster that records its entries, as the journal's writer does.
+struct Recorded {
+    cluster: Cluster,
+    log: Vec<(LogIndex, Arc<Command>)>,
+}
+
+impl Recorded {
+    fn ok(&mut self, command: impl Into<Command>) -> LogIndex {
+        let command = command.into();
+        self.cluster.ok(command.clone());
+        self.log.push((self.cluster.image.applied(), Arc::new(command)));
+        self.cluster.image.applied()
+    }
+
+    fn commit(&mut self, first: u64, end: u64) -> LogIndex {
+        let (object, broker_epoch) = (self.cluster.image.next_object(), self.cluster.epoch(NODE));
+        self.ok(PrepareObjects { node: NODE, broker_epoch, count: 1, now_ms: 0, time_limit_ms: 1_000 });
+        self.ok(self.cluster.commit_of(object, vec![range(self.cluster.data(0), first, end)]))
+    }
+}
+
+#[test]
+fn a_point_leaves_out_the_commits_and_trims_after_a_brokers_cut() {
+    let mut cluster = Cluster::new();
+    let stream = cluster.data(0);
+    let oldest = cluster.commit(vec![range(stream, 0, 10)]);
+    let before = cluster.image.clone();
+    let mut recorded = Recorded { cluster, log: Vec::new() };
+    let id = recorded.ok(step(&recorded.cluster, NODE, PointStep::Begin { now_ms: 5 }));
+    let commits = recorded.commit(10, 20);
+    recorded.commit(20, 30);
+    recorded.ok(recorded.cluster.trim(stream, 25));
+    for node in [NODE, OTHER] {
+        let uploaded = Stage::Uploaded(Boundary { trims: id, commits });
+        recorded.ok(step(&recorded.cluster, node, PointStep::Reached(id, uploaded)));
+    }
+
+    let running = &recorded.cluster.image;
+    let open = running.open_point().filter(|open| open.is_complete()).unwrap();
+    let point = before.at_point(open, &recorded.log).unwrap();
+    point.check().unwrap();
+    assert_eq!(point.stream(stream).map(|it| (it.start, it.end)), Some((0, 20)));
+    assert_eq!(point.restore_point(), Some(Point { id, at_ms: 5 }));
+    assert!(point.is_stored(oldest) && recorded.cluster.is_marked(oldest) && running.is_protected(oldest));
+}
+
+#[test]
+fn a_released_object_is_protected_until_a_later_point_is_published() {
+    let mut cluster = Cluster::new();
+    let stream = cluster.data(0);
+    let [first, second, third] = [0, 10, 20].map(|at| cluster.commit(vec![range(stream, at, at + 10)]));
+    cluster.ok(cluster.trim(stream, 10));
+    assert!(!cluster.image.is_protected(first), "no point needs it");
+
+    publish(&mut cluster);
+    cluster.ok(cluster.trim(stream, 20));
+    let abandoned = begin(&mut cluster);
+    cluster.ok(step(&cluster, NODE, PointStep::Publish(abandoned)));
+    cluster.ok(step(&cluster, OTHER, PointStep::Abandon(abandoned)));
+    assert!(cluster.image.is_protected(second), "an incomplete point replaces no other");
+    publish(&mut cluster);
+    assert!(!cluster.image.is_protected(second));
+
+    cluster.ok(cluster.trim(stream, 30));
+    assert_eq!(decode_snapshot(&encode_snapshot(&cluster.image)).unwrap(), cluster.image);
+    assert!(cluster.image.is_protected(third));
+    cluster.ok(step(&cluster, NODE, PointStep::Disable));
+    assert!(!cluster.image.is_protected(third) && cluster.image.restore_point().is_none());
+}
+
+#[test]
+fn a_handover_abandons_a_point_only_until_all_brokers_have_cut() {
+    for (stage, survives) in [(Stage::Held, false), (Stage::Cut, true)] {
+        let mut cluster = Cluster::new();
+        cluster.ok(create_topic("moved", &[NODE]));
+        let topic = cluster.topic("moved");
+        let id = begin(&mut cluster);
+        reach(&mut cluster, id, stage);
+        cluster.ok(MovePartitions {
+            moves: vec![MovePartition { topic, index: 0, to: Some(OTHER), replicas: None }],
+        });
+        let partitions = vec![HandedOver { topic, index: 0, asked_at: cluster.image.applied(), end: 0 }];
+        cluster.ok(HandOver { node: NODE, broker_epoch: cluster.epoch(NODE), partitions });
+        assert_eq!(cluster.image.open_point().is_some(), survives, "{stage:?}");
+    }
+}
+
+#[test]
+fn a_point_needs_every_leader() {
+    let mut cluster = Cluster::new();
+    let id = begin(&mut cluster);
+    cluster.ok(register(NodeId(3), 33));
+    cluster.ok(create_topic("late", &[NodeId(3)]));
+    reach(&mut cluster, id, Stage::Cut);
+    assert!(cluster.image.open_point().is_none(), "nobody has cut the new partition");
+
+    cluster.ok(FenceBroker { node: NodeId(3), broker_epoch: cluster.epoch(NodeId(3)) });
+    let refused = cluster.refused(step(&cluster, NODE, PointStep::Begin { now_ms: 0 }));
+    assert_eq!(refused.to_string(), "there is no serving leader for 1 partition");
+}
+
+#[test]
+fn a_restarted_broker_cannot_complete_the_part_of_its_previous_process() {
+    let mut cluster = Cluster::new();
+    let id = begin(&mut cluster);
+    cluster.ok(register(OTHER, 99));
+    reach(&mut cluster, id, Stage::Uploaded(Boundary::default()));
+    assert!(!cluster.image.open_point().unwrap().is_complete());
+}
