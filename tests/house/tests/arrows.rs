@@ -180,6 +180,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "settings",
         &[
+            "recovery",
             "group-configs",
             "sasl",
             "access",
@@ -207,6 +208,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "daemon",
         &[
+            "recovery",
             "sasl",
             "access",
             "audit",
@@ -249,15 +251,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "controller",
             "daemon",
             "disk",
+            "image",
             "kafka-client",
             "objects",
             "options",
+            "partition",
             "peer",
             "properties",
             "quorum",
             "record",
+            "recovery",
             "runtime",
             "settings",
+            "stream",
             "tls",
             "types",
         ],
@@ -305,6 +311,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "heartbeat",
             "rebalancing",
             "record",
+            "recovery",
             "stream",
             "share-state",
             "transactions",

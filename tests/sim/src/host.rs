@@ -9,9 +9,10 @@ use aquifer_image::{Endpoint, RegisterBroker, SecurityProtocol};
 use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSettings, WalMode};
 use aquifer_objects::Store;
 use aquifer_partition::PartitionsConfig;
+use aquifer_recovery::JournalConfig;
 use aquifer_runtime::Random;
 use aquifer_spool::SpoolConfig;
-use aquifer_stream::{Durability, StreamsConfig};
+use aquifer_stream::{Durability, StoreSet, StreamsConfig};
 use aquifer_transactions::TransactionConfig;
 use aquifer_types::DiskId;
 use aquifer_wal::{MirrorStoreConfig, OpenError, WalConfig};
@@ -25,6 +26,8 @@ use crate::planted::Planted;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// `store.start.wait.ms`
 const STORE_WAIT: Duration = Duration::from_secs(20);
+/// `store.delete.delay.ms`
+pub(crate) const REMOVAL_DELAY_MS: i64 = 2_000;
 
 /// The host of one process.
 pub(crate) struct SimulatedHost<'a> {
@@ -36,8 +39,8 @@ pub(crate) struct SimulatedHost<'a> {
 }
 
 impl Host for SimulatedHost<'_> {
-    async fn open_store(&self) -> Result<Store> {
-        Ok(self.store.clone())
+    async fn open_stores(&self) -> Result<StoreSet> {
+        Ok(self.store.clone().into())
     }
 
     /// A machine keeps its `wal.mode`, and object mode creates neither a mirror nor a spool.
@@ -107,6 +110,11 @@ impl SimulatedHost<'_> {
             mirror: mirror_config(machine),
             spool: has_spool.then_some(spool),
             streams: streams_config(machine),
+            journal: JournalConfig {
+                enable: !self.first_release,
+                interval: Some(machine.journal_interval),
+                secret: None,
+            },
             partitions: PartitionsConfig {
                 retention_interval: Duration::from_secs(5),
                 forget_aborted_after: FORGET_ABORTED_AFTER,
@@ -166,7 +174,7 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         block_cache_bytes: 256 << 10,
         takeover_partitions: 3,
         store_wait: STORE_WAIT,
-        removal_delay_ms: 2_000,
+        removal_delay_ms: REMOVAL_DELAY_MS,
         merged_object_bytes: machine.merged_object_bytes,
         merge_from: 2 + machine.node.0 as usize % 2,
         merge_age: Duration::from_secs(1),

@@ -26,6 +26,7 @@ mod groups;
 mod host;
 mod idle_compaction;
 mod inventory;
+mod journal;
 mod late_epochs;
 mod liveness;
 mod machine;

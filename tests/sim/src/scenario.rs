@@ -191,6 +191,8 @@ pub struct Scenario {
     pub spool_bytes: u64,
     /// How the store is away for most of the run, if it is.
     pub outage: Option<Away>,
+    /// `store.journal.interval.ms`
+    pub journal_interval: Duration,
     /// The longest time that the disks take.
     pub disk_latency_ms: u64,
     /// The longest time that a sync of the quorum's log takes.
@@ -272,6 +274,7 @@ impl Scenario {
             mirror_bytes: among(1, 2) << 21,
             spool_bytes: LARGE_SPOOL_BYTES,
             outage: None,
+            journal_interval: crate::journal::interval(seed),
             disk_latency_ms: among(0, 12),
             log_sync: Duration::from_millis(among(0, 15)),
             clock_skew_ms: among(0, 1) * among(0, 5_000),

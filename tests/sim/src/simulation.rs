@@ -22,6 +22,7 @@ use crate::clients::{
 use crate::event;
 use crate::groups;
 use crate::idle_compaction;
+use crate::journal;
 use crate::liveness;
 use crate::machine::Order;
 use crate::nemesis;
@@ -109,6 +110,7 @@ async fn phases(world: &Arc<World>) {
     event!(world.trace, "enough");
     enough.send_replace(true);
     nemesis::mend(world);
+    let mended_at = journal::position(world);
     if !until(HEALING_LIMIT, || clients.receiver_count() == 0).await {
         return served_not(world, "clients still wait for their last answer");
     }
@@ -157,6 +159,7 @@ async fn phases(world: &Arc<World>) {
     }
     caught_up(world).await;
     collected(world).await;
+    journal::check_progress(world, mended_at).await;
     if !until(HEALING_LIMIT, || agree(world)).await {
         served_not(world, "the nodes do not come to the same metadata, each controller with a vote");
     }

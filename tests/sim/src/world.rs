@@ -23,7 +23,7 @@ use crate::planted::Planted;
 use crate::planted_manifests;
 use crate::process::Process;
 use crate::release::Releases;
-use crate::scenario::Scenario;
+use crate::scenario::{Away, Scenario};
 use crate::spools::Spools;
 use crate::supervisor::Supervisor;
 use crate::tiers::{Tier, Tiers};
@@ -87,8 +87,9 @@ impl World {
         let servers: Vec<String> = first_controllers.map(|machine| machine.address()).collect();
         let tasks = TaskGroup::new();
         let has_share_group = scenario.group.is_some_and(|plan| plan.kind == GroupType::Share);
+        let protects_objects = scenario.outage != Some(Away::Full);
         let world = Arc::new(Self {
-            checkers: Mutex::new(Checkers::new(has_share_group)),
+            checkers: Mutex::new(Checkers::new(has_share_group, protects_objects)),
             roster: Mutex::default(),
             store_reader: Mutex::default(),
             tiers: Mutex::default(),
@@ -266,7 +267,7 @@ async fn mark_hastily(world: Arc<World>) {
     }
 }
 
-/// Objects by the number that ends their key. The marker of the cluster has none.
+/// Objects by the number that ends their key. The marker, the generations and the journal have none.
 pub(crate) fn numbered(stored: &BTreeMap<String, u64>) -> BTreeMap<ObjectId, String> {
     let number = |key: &String| key.rsplit('/').next()?.parse().ok().map(ObjectId);
     stored.keys().filter_map(|key| Some((number(key)?, key.clone()))).collect()

@@ -97,6 +97,7 @@ impl Scenario {
             mirror_bytes: 16 << 20,
             spool_bytes: crate::scenario::LARGE_SPOOL_BYTES,
             outage: None,
+            journal_interval: crate::journal::DEFAULT_INTERVAL,
             upgrade: false,
             group: None,
             ..Self::new(seed, planted)

@@ -20,6 +20,7 @@ mod once;
 mod order;
 mod ownership;
 mod parked;
+mod points;
 mod references;
 mod share_finality;
 mod share_locks;
@@ -176,7 +177,7 @@ pub(crate) trait Checker: Send + fmt::Debug {
 pub(crate) struct Checkers(Vec<Box<dyn Checker>>);
 
 impl Checkers {
-    pub(crate) fn new(has_share_group: bool) -> Self {
+    pub(crate) fn new(has_share_group: bool, protects_objects: bool) -> Self {
         Self(vec![
             Box::<acknowledged::NothingAcknowledgedIsLost>::default(),
             Box::<density::OffsetsAreDense>::default(),
@@ -188,6 +189,7 @@ impl Checkers {
             Box::<growth::MetadataOnlyGrow>::default(),
             Box::<objects::ObjectsExist>::default(),
             Box::<parked::ParkedObjectsAreHeld>::default(),
+            Box::new(points::RestorePointsAreKept::new(protects_objects)),
             Box::<references::ReferencesAreExact>::default(),
             Box::<ownership::GroupOwnershipIsExclusive>::default(),
             Box::<commits::CommittedOffsetsStand>::default(),
@@ -259,7 +261,7 @@ mod tests {
 
     /// The name of the checker that objects to the last observation, and to none before.
     pub(super) fn objector(observations: &[Observation<'_>]) -> Option<&'static str> {
-        let Checkers(mut checkers) = Checkers::new(true);
+        let Checkers(mut checkers) = Checkers::new(true, true);
         let (last, before) = observations.split_last().expect("not empty");
         for checker in &mut checkers {
             before.iter().for_each(|one| checker.observe(one).expect("fine so far"));
