@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use aquifer_deploy::{Hosts, Recap, in_own_namespaces, lint, play};
+use aquifer_deploy::{Host, Hosts, Recap, in_own_namespaces, lint, play};
 use aquifer_harness::{Script, aquifer, kcat};
 use aquifer_services::{Artifact, or_skip};
 
@@ -13,6 +13,7 @@ use aquifer_services::{Artifact, or_skip};
 const LOAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../compat/scripts/moves.py");
 /// For one conversation with the clients' script.
 const LIMIT: Duration = Duration::from_secs(120);
+const METRICS: &str = "python3 -c 'import urllib.request as r; print(r.urlopen(\"http://127.0.0.1:9644/metrics\").read().decode())'";
 const SECRET: &str = r#"a"b\c$d`e'f"#;
 
 /// The program without what a debugger wants: it goes to three hosts.
@@ -31,6 +32,7 @@ fn variables(binary: &Path) -> String {
          aquifer_options:\n  \
            store.url: file:///srv/store/cluster\n  \
            store.offload.interval.ms: 500\n  \
+           store.journal.interval.ms: 1000\n  \
            wal.size: 256MiB\n  \
            wal.mirror.size: 128MiB\n  \
            offsets.topic.num.partitions: 5\n  \
@@ -57,7 +59,7 @@ fn changed(output: &str) -> Vec<u32> {
 
 /// One record through each host, read from the next one.
 async fn each_host_writes_and_the_next_reads(hosts: &Hosts, topic: &str) -> Option<()> {
-    let all: Vec<String> = hosts.iter().map(aquifer_deploy::Host::kafka).collect();
+    let all: Vec<String> = hosts.iter().map(Host::kafka).collect();
     for (index, here) in all.iter().enumerate() {
         let text = format!("through {here}");
         let mut produce = kcat()?;
@@ -87,8 +89,77 @@ fn starts(hosts: &Hosts) -> Vec<u64> {
 
 /// The index of the host that leads the quorum.
 fn leader(hosts: &Hosts) -> usize {
-    let ask = "python3 -c 'import urllib.request as r; print(r.urlopen(\"http://127.0.0.1:9644/metrics\").read().decode())'";
-    hosts.iter().position(|host| host.shell(ask).contains("\naquifer_quorum_leader 1\n")).expect("one leads")
+    hosts
+        .iter()
+        .position(|host| host.shell(METRICS).contains("\naquifer_quorum_leader 1\n"))
+        .expect("one leads")
+}
+
+/// All records of the topic `first` with their partitions and offsets, sorted.
+async fn records(hosts: &Hosts) -> Vec<String> {
+    let mut consume = kcat().expect("kcat was found before");
+    consume.args(["-C", "-e", "-q", "-f", "%p %o %s\n", "-t", "first", "-b", &hosts.bootstrap()]);
+    let output =
+        tokio::time::timeout(LIMIT, consume.output()).await.expect("kcat ends").expect("kcat starts");
+    let mut records: Vec<_> = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
+    records.sort();
+    assert!(!records.is_empty(), "no record was read: {}", String::from_utf8_lossy(&output.stderr));
+    records
+}
+
+/// Waits for a restore point that contains all writes so far.
+async fn until_restore_point(host: &Host) {
+    let began = Instant::now();
+    loop {
+        let (waited, metrics) = (began.elapsed(), host.shell(METRICS));
+        let age = metrics.lines().find_map(|line| line.strip_prefix("aquifer_restore_point_age_seconds "));
+        // The age may be rounded down to whole seconds.
+        if age.is_some_and(|age| age.parse::<f64>().expect("a number") + 1.0 < waited.as_secs_f64()) {
+            return;
+        }
+        assert!(waited < LIMIT, "there is no new restore point; the age is {age:?}");
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+}
+
+/// The number of directories into which the playbooks have moved the old contents of `dir`, on each host.
+fn moved_aside(hosts: &Hosts, dir: &str) -> Vec<usize> {
+    let find = format!("find /var/lib/aquifer -maxdepth 1 -name '{dir}.old-*' -not -empty");
+    hosts.iter().map(|host| host.shell(&find).lines().count()).collect()
+}
+
+/// h2 loses its metadata but keeps its WAL, and h3 is replaced by an empty host.
+async fn a_lost_majority_is_recovered(hosts: &mut Hosts, inventory: &Path) {
+    let before = records(hosts).await;
+    let _ = hosts.host(2).shell(
+        "systemctl stop --no-block aquifer; systemctl kill --signal=KILL aquifer; systemctl stop aquifer \
+         && rm -r /var/lib/aquifer/metadata/*",
+    );
+    hosts.host(3).wipe().await;
+
+    let without_h3 = r#"{"ansible_port": "{{ 1 if inventory_hostname == 'h3' else 22 }}"}"#;
+    let shown = played(inventory, "force_quorum", &["-e", without_h3]);
+    assert!(shown.contains("What may be lost") && shown.contains("Unreachable hosts: h3"), "{shown}");
+    assert_eq!(changed(&shown), [0, 0, 0], "a dry run changes nothing:\n{shown}");
+    let _ = hosts.host(1).shell("test ! -e /var/lib/aquifer/metadata/before-force");
+
+    played(inventory, "force_quorum", &["-e", "aquifer_confirm_force=true"]);
+    assert_eq!(records(hosts).await, before);
+    assert_eq!(moved_aside(hosts, "wal"), [0, 0, 0], "the WALs stay in place");
+}
+
+/// The old cluster still runs, so the playbook has to stop it and to move its data aside.
+async fn the_cluster_is_restored_from_the_store(hosts: &mut Hosts, inventory: &Path) {
+    let (before, began) = (records(hosts).await, starts(hosts));
+    until_restore_point(hosts.host(1)).await;
+    let shown = played(inventory, "restore", &[]);
+    assert!(shown.contains("aquifer_confirm_restore=true") && shown.contains("1,2,3"), "{shown}");
+    assert_eq!(starts(hosts), began, "a dry run stops no node");
+
+    played(inventory, "restore", &["-e", "aquifer_confirm_restore=true"]);
+    assert_eq!(moved_aside(hosts, "wal"), [1, 1, 1]);
+    assert_eq!(records(hosts).await, before);
+    each_host_writes_and_the_next_reads(hosts, "restored").await;
 }
 
 fn nobody_else_reads_the_secrets(hosts: &Hosts) {
@@ -147,6 +218,9 @@ async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
     played(&inventory, "replace", &["-e", "aquifer_host=h3"]);
     assert_eq!(two(&hosts), before, "the others were left alone");
     each_host_writes_and_the_next_reads(&hosts, "first").await;
+
+    a_lost_majority_is_recovered(&mut hosts, &inventory).await;
+    the_cluster_is_restored_from_the_store(&mut hosts, &inventory).await;
 
     let with_data = ["-e", "aquifer_host=h3", "-e", "aquifer_remove_data=true"];
     let spooled = "/var/lib/aquifer/wal/spool/00000000009999999999.object";

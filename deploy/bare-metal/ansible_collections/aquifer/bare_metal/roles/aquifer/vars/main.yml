@@ -52,7 +52,9 @@ aquifer_sasl_options: >-
 aquifer_http_scheme: >-
   {{ 'https' if (aquifer_options | combine(aquifer_host_options))['http.security.protocol'] | default('PLAINTEXT') == 'SSL' else 'http' }}
 aquifer_effective_options: "{{ aquifer_derived_options | combine(aquifer_options, aquifer_host_options) }}"
-aquifer_local_store: "{{ aquifer_effective_options['store.url'] | default('') | regex_search('^file://(.+)', '\\1') | default([''], true) | first }}"
+aquifer_local_stores: >-
+  {{ [aquifer_effective_options['store.url'] | default('', true), aquifer_effective_options['store.secondary.url'] | default('', true)]
+     | select('match', 'file://.') | map('regex_replace', '^file://', '') | list }}
 aquifer_directories: "{{ [aquifer_effective_options['metadata.dir']] + ([aquifer_effective_options['wal.dir']] if aquifer_is_broker else []) }}"
 
 aquifer_node_ids: "{{ groups['aquifer'] | map('extract', hostvars, 'aquifer_node_id') | map('default', 'none') }}"

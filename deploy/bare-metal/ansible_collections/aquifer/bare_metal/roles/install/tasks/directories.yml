@@ -22,7 +22,7 @@
     owner: aquifer
     group: aquifer
     mode: "0750"
-  loop: "{{ aquifer_directories + ([aquifer_local_store] if aquifer_local_store else []) }}"
+  loop: "{{ aquifer_directories + aquifer_local_stores }}"
 
 - name: Create the configuration directory
   ansible.builtin.file:

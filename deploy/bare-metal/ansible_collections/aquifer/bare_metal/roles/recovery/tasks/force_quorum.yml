@@ -1,0 +1,96 @@
+---
+# Runs on the reachable hosts, and needs the results of the role preflight.
+- name: Check the arguments
+  ansible.builtin.assert:
+    that: not ansible_check_mode
+    fail_msg: --check is not supported. Without aquifer_confirm_force=true, this playbook only shows a dry run
+    quiet: true
+
+- name: Check whether Aquifer is installed
+  ansible.builtin.stat:
+    path: "{{ aquifer_dropin_file }}"
+  register: recovery_installed
+
+- name: Set up the replaced hosts
+  ansible.builtin.include_tasks: install.yml
+  when:
+    - not recovery_installed.stat.exists
+    - recovery_force_confirmed or recovery_has_metadata
+
+# A running node locks its metadata, and no node is stopped before the checks have passed.
+- name: Show the dry run for a copy of the metadata
+  block:
+    - name: Create a directory for the copy
+      ansible.builtin.tempfile:
+        state: directory
+        path: /var/tmp
+        prefix: aquifer-metadata.
+      register: recovery_copy
+      changed_when: false
+      when: recovery_has_metadata
+
+    - name: Copy the metadata
+      ansible.builtin.command:
+        argv: [cp, --archive, "{{ aquifer_effective_options['metadata.dir'] }}/.", "{{ recovery_copy.path }}"]
+      changed_when: false
+      when: recovery_has_metadata
+
+    - name: Choose the survivor from the copies
+      ansible.builtin.import_tasks: choose_survivor.yml
+      vars:
+        recovery_metadata_dir: "{{ recovery_copy.path | default('') }}"
+  always:
+    - name: Remove the copy
+      ansible.builtin.file:
+        path: "{{ recovery_copy.path }}"
+        state: absent
+      changed_when: false
+      when: recovery_copy.path is defined
+
+- name: Show how to confirm
+  ansible.builtin.debug:
+    msg: >-
+      The quorum is unchanged. To stop all reachable nodes, make {{ inventory_hostname }} the only voter and move the metadata of the
+      other controllers aside, run this playbook again with -e aquifer_confirm_force=true. Unreachable hosts:
+      {{ recovery_absent_hosts | join(', ') or 'none' }}
+  when: not recovery_force_confirmed and inventory_hostname == recovery_survivor.host
+
+- name: Replace the quorum
+  when: recovery_force_confirmed
+  block:
+    - name: Stop all reachable nodes
+      ansible.builtin.import_tasks: stop.yml
+
+    - name: Choose the survivor from the stopped controllers
+      ansible.builtin.import_tasks: choose_survivor.yml
+      vars:
+        recovery_metadata_dir: "{{ aquifer_effective_options['metadata.dir'] }}"
+
+    - name: Make the survivor the only voter
+      ansible.builtin.command:
+        argv: "{{ recovery_force_command + recovery_force_flags + ['--yes'] }}"
+      changed_when: true
+      when: inventory_hostname == recovery_survivor.host
+
+    # Their WALs stay, because they may hold the only copies of acknowledged records.
+    - name: Empty metadata.dir on the other controllers
+      ansible.builtin.import_tasks: move_aside.yml
+      vars:
+        recovery_emptied: ["{{ aquifer_effective_options['metadata.dir'] }}"]
+      when: "'controller' in aquifer_process_roles and inventory_hostname != recovery_survivor.host"
+
+    - name: Start all reachable nodes
+      ansible.builtin.include_role:
+        name: aquifer.bare_metal.start
+
+    - name: Check the health of the cluster
+      ansible.builtin.include_role:
+        name: aquifer.bare_metal.gate
+      when: inventory_hostname == recovery_survivor.host and recovery_absent_hosts | length == 0
+
+    - name: Show the remaining steps
+      ansible.builtin.debug:
+        msg: >-
+          The reachable nodes are ready. Before {{ recovery_absent_hosts | join(', ') }} start again, move the contents of their
+          metadata.dir away and keep their wal.dir. Then run the playbook site. Decommission the hosts that do not return
+      when: inventory_hostname == recovery_survivor.host and recovery_absent_hosts | length > 0

@@ -1,0 +1,9 @@
+---
+# Empties the directories in recovery_emptied without deleting anything.
+- name: Move the old data aside
+  ansible.builtin.script:
+    cmd: move_aside.sh {{ ([item] + aquifer_directories + aquifer_local_stores) | map('quote') | join(' ') }}
+    executable: sh
+  loop: "{{ recovery_emptied }}"
+  register: recovery_moved
+  changed_when: "'moved to' in recovery_moved.stdout | default('')"

@@ -1,0 +1,64 @@
+---
+# Needs the results of the role preflight.
+- name: Check the arguments
+  ansible.builtin.assert:
+    that:
+      - recovery_restore_host in recovery_controllers.split(',')
+      - recovery_absent_hosts | length == 0
+      - not ansible_check_mode
+    fail_msg: >-
+      aquifer_host must name a controller ({{ recovery_controllers }}), and --limit and --check are not supported. Remove lost hosts
+      from the inventory. Without aquifer_confirm_restore=true, this playbook only shows a dry run
+    quiet: true
+
+# The dry run needs the binary and the configuration on one host.
+- name: Set up the hosts whose node is not running
+  ansible.builtin.include_tasks: install.yml
+  when:
+    - preflight_seen.state != 'active'
+    - recovery_restore_confirmed or inventory_hostname == recovery_restore_host
+
+# No node is stopped unless the store has a usable restore point.
+- name: Show the dry run
+  ansible.builtin.import_tasks: plan_restore.yml
+
+- name: Show how to confirm
+  ansible.builtin.debug:
+    msg: >-
+      Nothing was restored. To stop all nodes, move their metadata and WALs aside and restore this point, run this playbook again with
+      -e aquifer_confirm_restore=true -e aquifer_restore_point={{ recovery_shown_point }}
+  when: not recovery_restore_confirmed and inventory_hostname == recovery_restore_host
+
+- name: Replace the cluster
+  when: recovery_restore_confirmed
+  block:
+    - name: Stop all nodes
+      ansible.builtin.import_tasks: stop.yml
+
+    - name: Set up the hosts whose node was running
+      ansible.builtin.include_tasks: install.yml
+      when: preflight_seen.state == 'active'
+
+    # The nodes may have written a newer point before they stopped, and the configuration may have changed.
+    - name: Show the final dry run
+      ansible.builtin.import_tasks: plan_restore.yml
+
+    - name: Empty metadata.dir and wal.dir
+      ansible.builtin.import_tasks: move_aside.yml
+      vars:
+        recovery_emptied: "{{ aquifer_directories }}"
+
+    - name: Restore the point that the dry run showed
+      ansible.builtin.command:
+        argv: "{{ recovery_restore_command + ['--yes', '--point=' ~ recovery_shown_point] }}"
+      changed_when: true
+      when: inventory_hostname == recovery_restore_host
+
+    - name: Start all nodes
+      ansible.builtin.include_role:
+        name: aquifer.bare_metal.start
+
+    - name: Check the health of the cluster
+      ansible.builtin.include_role:
+        name: aquifer.bare_metal.gate
+      when: inventory_hostname == recovery_restore_host

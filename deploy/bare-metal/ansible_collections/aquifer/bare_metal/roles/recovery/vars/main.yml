@@ -1,0 +1,50 @@
+---
+# Runs `aquifer` as the node's user, with the secrets that systemd passes to the node.
+recovery_aquifer:
+  - systemd-run
+  - --quiet
+  - --wait
+  - --pipe
+  - --collect
+  - --uid=aquifer
+  - --gid=aquifer
+  - "--property=EnvironmentFile={{ aquifer_secrets_file }}"
+  - /usr/bin/aquifer
+
+# hostvars does not contain role defaults, so the default roles are repeated here.
+recovery_controllers: >-
+  {%- for host in groups['aquifer'] if 'controller' in hostvars[host].aquifer_process_roles | default('broker,controller') -%}
+  {{- ',' if not loop.first else '' -}}{{- host -}}
+  {%- endfor -%}
+recovery_broker_ids: >-
+  {%- for host in groups['aquifer'] if 'broker' in hostvars[host].aquifer_process_roles | default('broker,controller') -%}
+  {{- ',' if not loop.first else '' -}}{{- hostvars[host].aquifer_node_id -}}
+  {%- endfor -%}
+recovery_absent_hosts: "{{ groups['aquifer'] | reject('in', ansible_play_hosts) | list }}"
+
+# For `aquifer restore`.
+recovery_restore_confirmed: "{{ aquifer_confirm_restore | default(false) | bool }}"
+recovery_restore_host: "{{ aquifer_host | default(recovery_controllers.split(',') | first) }}"
+recovery_restore_command: >-
+  {{ recovery_aquifer
+     + ['restore', '--config', aquifer_config_file, '--brokers=' ~ recovery_broker_ids,
+        '--offset-gap=' ~ (aquifer_offset_gap | default(0))]
+     + (['--check-all'] if aquifer_check_all | default(false) | bool else [])
+     + (['--accept-missing'] if aquifer_accept_missing | default(false) | bool else []) }}
+# The dry run ends with the command that restores exactly its point.
+recovery_shown_point: >-
+  {{ hostvars[recovery_restore_host].recovery_plan.stdout | regex_findall('aquifer restore --point ([0-9]+)') | last }}
+
+# For `aquifer quorum force`.
+recovery_force_confirmed: "{{ aquifer_confirm_force | default(false) | bool }}"
+recovery_force_command: "{{ recovery_aquifer + ['quorum', 'force', '--config', aquifer_config_file] }}"
+recovery_force_flags: >-
+  {{ (['--accept-loss'] if aquifer_accept_loss | default(false) | bool else [])
+     + (['--without-store'] if aquifer_without_store | default(false) | bool else []) }}
+recovery_has_metadata: "{{ 'controller' in aquifer_process_roles and preflight_seen.metadata_exists == 'yes' }}"
+# The reports of the controllers whose metadata can be read, the newest first.
+recovery_survivors: >-
+  {{ ansible_play_hosts | map('extract', hostvars, 'recovery_report') | selectattr('last_entry', 'defined')
+     | sort(attribute='last_entry', reverse=true) | list }}
+recovery_candidates: >-
+  {{ recovery_survivors | selectattr('host', 'eq', aquifer_host) | list if aquifer_host is defined else recovery_survivors }}
