@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use aquifer_cli::{OutputFormat, acl, cluster, config, consume, group, produce, quota, topic, user};
+use aquifer_cli::{OutputFormat, acl, cluster, config, consume, group, produce, quota, user};
 use aquifer_settings::Format;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
@@ -30,7 +30,7 @@ pub(crate) enum Command {
     /// Check the health of a cluster.
     Cluster(cluster::ClusterArguments),
     /// List, describe, create, alter and delete topics.
-    Topic(topic::TopicArguments),
+    Topic(crate::deleted_topics::TopicCommand),
     /// Produce records to a topic, one per input line.
     Produce(produce::Produce),
     /// Consume records from a topic and print them.
@@ -71,12 +71,22 @@ pub(crate) enum Command {
     ///
     /// Exits with 3 while the takeover is blocked.
     Recover(Recover),
+    /// Restore a cluster from its object store, after the loss of all controllers.
+    ///
+    /// Run it on one stopped controller whose `metadata.dir` and `wal.dir` are empty. It prints the restore point and asks for
+    /// confirmation. The other nodes then start with empty directories and join. See docs/recovery.md.
+    Restore(crate::restore::Restore),
+    /// Recover the metadata quorum after the loss of a majority of the controllers.
+    #[command(subcommand)]
+    Quorum(crate::restore::QuorumCommand),
     /// Create a CA and TLS certificates for internal ports and client listeners.
     Certs(Certs),
     /// Manage users and ACLs declaratively, through a node's admin socket.
     #[command(subcommand)]
     Access(AccessCommand),
-    /// Test an object store.
+    /// Test an object store, or inspect, verify and change the cluster's store.
+    ///
+    /// All commands except `probe` use the admin socket of a running broker on this host.
     #[command(subcommand)]
     Store(StoreCommand),
     /// Print a shell completion script.
@@ -254,6 +264,8 @@ pub(crate) enum StoreCommand {
         #[command(flatten)]
         overrides: ConfigOverrides,
     },
+    #[command(flatten)]
+    Admin(crate::store::StoreAdminCommand),
 }
 
 #[derive(Debug, Subcommand)]

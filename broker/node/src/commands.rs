@@ -10,7 +10,10 @@ use clap::CommandFactory as _;
 
 use crate::arguments::{Certs, Cli, Command, DemoCommand, StoreCommand};
 use crate::certs::{self, HostKeystore};
-use crate::{access_commands, balance, bundle, doctor, manual, node_commands, probe, quickstart, serve};
+use crate::deleted_topics::{self, TopicCommand};
+use crate::{
+    access_commands, balance, bundle, doctor, manual, node_commands, probe, quickstart, serve, store,
+};
 
 /// Runs a subcommand to its end; what the process exits with.
 pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
@@ -40,8 +43,11 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Node(command) => return node_commands::run(&command),
         Command::Balance(command) => return balance::run(&command),
         Command::Recover(recover) => return node_commands::recover(&recover),
+        Command::Restore(arguments) => crate::restore::run(&arguments),
+        Command::Quorum(command) => crate::restore::quorum(&command),
         Command::Cluster(arguments) => return ask(cluster::run(&arguments)),
-        Command::Topic(arguments) => ask(topic::run(&arguments)),
+        Command::Topic(TopicCommand::Kafka(arguments)) => ask(topic::run(&arguments)),
+        Command::Topic(TopicCommand::Deleted(command)) => ask(deleted_topics::run(&command)),
         Command::Group(arguments) => ask(group::run(&arguments)),
         Command::Config(arguments) => ask(config::run(&arguments)),
         Command::Acl(arguments) => ask(acl::run(&arguments)),
@@ -52,6 +58,7 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Store(StoreCommand::Probe { url, config, overrides }) => {
             probe::run(&url, config.as_deref(), &overrides)
         }
+        Command::Store(StoreCommand::Admin(command)) => return ask(store::run(&command)),
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "aquifer", &mut script);

@@ -6,10 +6,12 @@
 mod access_commands;
 mod arguments;
 mod balance;
+mod broker_admin;
 mod bundle;
 mod certs;
 mod commands;
 mod configuration;
+mod deleted_topics;
 mod doctor;
 mod installed;
 mod manual;
@@ -17,7 +19,9 @@ mod node_commands;
 mod options_file;
 mod probe;
 mod quickstart;
+mod restore;
 mod serve;
+mod store;
 mod version;
 
 use std::process::ExitCode;

@@ -45,6 +45,20 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 2h, exp_samples: [{labels: '{}', value: 0}]}
 
+  - name: the age of a restore point is judged by the interval of the journal
+    interval: 1m
+    input_series:
+      - {series: 'up{job="aquifer", instance="n1"}', values: 1x30}
+      - {series: 'aquifer_restore_point_age_seconds{job="aquifer", instance="n1"}', values: 0+60x30}
+      - {series: 'aquifer_restore_point_interval_seconds{job="aquifer", instance="n1"}', values: 30x30}
+      - {series: 'aquifer_restore_point_age_seconds{job="aquifer", instance="n2"}', values: 0+60x30}
+      - {series: 'aquifer_restore_point_interval_seconds{job="aquifer", instance="n2"}', values: 3600x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="AquiferRestorePointOld", alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: 'count by (alertname, instance) (ALERTS{alertname="AquiferRestorePointOld", alertstate="firing"})'
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="AquiferRestorePointOld", instance="n1"}', value: 1}]
+
   - name: all nodes hang during startup
     interval: 1m
     input_series:

@@ -89,6 +89,14 @@ groups:
           summary: "Requests from {{ $labels.instance }} to the object store fail or time out."
           action: "Read the reason in the node's log."
 
+      - alert: AquiferRestorePointOld
+        expr: aquifer_restore_point_age_seconds > 3 * aquifer_restore_point_interval_seconds
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest restore point that {{ $labels.instance }} knows is {{ $value | humanizeDuration }} old. A restore would lose all later writes."
+          action: "Run `aquifer store status` and `aquifer cluster health`, and read the reason in the brokers' logs. A restore point needs the object store and a leader for every partition."
+
       - alert: AquiferObjectDamaged
         expr: increase(aquifer_objects_damaged_total[1h]) > 0
         labels: {severity: critical}

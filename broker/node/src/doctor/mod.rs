@@ -22,7 +22,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_objects::{ErrorKind, Outcome};
+use aquifer_objects::{ErrorKind, Outcome, Store, StoreOptions};
 use aquifer_runtime::{Clock, Random};
 use hyper::Method;
 use serde::Serialize;
@@ -36,7 +36,7 @@ use aquifer_daemon::keys;
 use aquifer_daemon::logging;
 use aquifer_daemon::process_use;
 use aquifer_daemon::runtime;
-use aquifer_settings::{Problems, RawConfig, Settings, StorageSettings, fit_memory};
+use aquifer_settings::{Problems, RawConfig, SecondaryStore, Settings, StorageSettings, fit_memory};
 
 use disk::DataDir;
 pub(crate) use finding::{Finding, Findings, State};
@@ -204,6 +204,9 @@ async fn user_dependent_checks(settings: &Settings, runs: bool, skip_store: bool
     network::look(settings, runs, findings).await;
     if let Some(storage) = settings.storage.as_ref().filter(|_| !skip_store) {
         store(storage, runs, findings).await;
+        if let Some(secondary) = &storage.secondary {
+            secondary_store(secondary, findings).await;
+        }
     }
 }
 
@@ -279,19 +282,7 @@ async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
             ),
         };
     }
-    let mut options = storage.store.clone();
-    options.retry.within = options.retry.within.min(STORE_RETRIES);
-    let opened = aquifer_objects::open(&storage.url, &options, Clock::system(), Random::from_os()).await;
-    let store = match opened {
-        Ok(store) => store,
-        Err(error) => {
-            return findings.problem(
-                STORE,
-                error,
-                "see docs/stores.md for the requirements of each object store",
-            );
-        }
-    };
+    let Some(store) = open_store(&storage.url, &storage.store, findings).await else { return };
     if was_used && store.head_once(MARKER).await.is_err_and(|error| error.kind == ErrorKind::NotFound) {
         let found = format!("{} has no '{MARKER}' object: it is empty or not mounted", store.url());
         if runs {
@@ -300,12 +291,38 @@ async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
         // The node's first start may have failed before it marked the store.
         findings.warn(STORE, found, format!("if this cluster has ever served clients, {RESTORE}"));
     }
-    let report = aquifer_objects::try_out(&store).await;
+    let unchecked = match was_used && !runs {
+        true => ". Not checked: whether it matches the metadata, which the node verifies at its start",
+        false => "",
+    };
+    test_store(&store, unchecked, findings).await;
+}
+
+/// The second store has no marker before `aquifer store add`, so only the access to it is tested.
+async fn secondary_store(SecondaryStore { url, store }: &SecondaryStore, findings: &mut Findings) {
+    if let Some(directory) = url.strip_prefix("file://").filter(|path| !Path::new(path).exists()) {
+        return findings.warn(
+            STORE,
+            format!("not checked: {directory} (store.secondary.url) does not exist"),
+            "mount the shared directory at this path, and allow the node's user and its systemd unit to write to it",
+        );
+    }
+    if let Some(store) = open_store(url, store, findings).await {
+        test_store(&store, "", findings).await;
+    }
+}
+
+async fn open_store(url: &str, options: &StoreOptions, findings: &mut Findings) -> Option<Store> {
+    let mut options = options.clone();
+    options.retry.within = options.retry.within.min(STORE_RETRIES);
+    let opened = aquifer_objects::open(url, &options, Clock::system(), Random::from_os()).await;
+    let remedy = "see docs/stores.md for the requirements of each object store";
+    opened.map_err(|error| findings.problem(STORE, error, remedy)).ok()
+}
+
+async fn test_store(store: &Store, unchecked: &str, findings: &mut Findings) {
+    let report = aquifer_objects::try_out(store).await;
     if report.checks.iter().all(|check| check.outcome == Outcome::Works) {
-        let unchecked = match was_used && !runs {
-            true => ". Not checked: whether it matches the metadata, which the node verifies at its start",
-            false => "",
-        };
         return findings.fine(STORE, format!("{} passed the write and read test{unchecked}", report.url));
     }
     for check in report.checks {

@@ -22,12 +22,13 @@ pub fn create_private() {
 /// A warning for each data directory that holds files which every user of the machine can read.
 pub fn warnings(settings: &Settings) -> Vec<String> {
     let storage = settings.storage.as_ref();
-    let store =
-        storage.and_then(|storage| Url::parse(&storage.url).ok()).filter(|url| url.scheme() == "file");
-    let directories: [(&str, Option<PathBuf>); 3] = [
+    let directory =
+        |url: &str| Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok();
+    let directories: [(&str, Option<PathBuf>); 4] = [
         ("metadata.dir", Some(settings.metadata_dir.clone())),
         ("wal.dir", storage.map(|storage| storage.wal_dir.clone())),
-        ("store.url", store.and_then(|url| url.to_file_path().ok())),
+        ("store.url", storage.and_then(|storage| directory(&storage.url))),
+        ("store.secondary.url", storage.and_then(|storage| directory(&storage.secondary.as_ref()?.url))),
     ];
     let exposed = directories.into_iter().filter_map(|(option, directory)| {
         let directory = directory?.canonicalize().ok().filter(|directory| is_exposed(directory))?;

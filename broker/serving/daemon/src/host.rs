@@ -1,4 +1,4 @@
-//! The real machine of a broker: the directories below `wal.dir`, and the object store that `store.url` names.
+//! The real machine of a broker: the directories below `wal.dir`, and the object stores that the settings name.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use aquifer_disk::{Disk, DiskOptions};
 use aquifer_image::{Endpoint, Image};
 use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSettings};
 use aquifer_mirror::{PeerCopies, Takeovers};
-use aquifer_objects::Store;
 use aquifer_runtime::{Clock, Random};
 use aquifer_settings::{Settings, StorageSettings};
 use aquifer_shares::SharesConfig;
+use aquifer_stream::StoreSet;
 use aquifer_types::DiskId;
 use aquifer_wal::{MirrorStoreConfig, OpenError};
 use tokio::sync::watch;
@@ -21,6 +21,36 @@ use crate::disk_id;
 
 /// The directory below `wal.dir` in which a damaged mirror is kept for inspection.
 const DAMAGED_MIRROR: &str = "mirror.damaged";
+
+/// Opens the stores of `store.url` and `store.secondary.url`, without waiting for them to respond.
+///
+/// # Errors
+/// The URL or the options of a store cannot be used.
+pub async fn open_stores(
+    storage: &StorageSettings,
+    clock: Clock,
+    random: Random,
+) -> std::result::Result<StoreSet, aquifer_objects::OpenError> {
+    let first = aquifer_objects::open(&storage.url, &storage.store, clock.clone(), random.clone()).await?;
+    let Some(secondary) = &storage.secondary else { return Ok(first.into()) };
+    let opened = aquifer_objects::open(&secondary.url, &secondary.store, clock, random).await;
+    Ok(StoreSet::new(first, Some(opened.map_err(with_secondary_names)?)))
+}
+
+/// The store's client names its options as those of the first store.
+fn with_secondary_names(error: aquifer_objects::OpenError) -> aquifer_objects::OpenError {
+    use aquifer_objects::OpenError::{Option, Unusable};
+    let (url, reason) = match error {
+        Option { url, option, reason } => {
+            (url, format!("option store.{}: {reason}", option.trim_start_matches("store.")))
+        }
+        Unusable { url, reason } => (url, reason),
+        other => return other,
+    };
+    let reason =
+        reason.replace("store.s3.", "store.secondary.s3.").replace("store.hdfs.", "store.secondary.hdfs.");
+    Unusable { url, reason }
+}
 
 pub(crate) struct Machine<'a> {
     pub(crate) settings: &'a Settings,
@@ -49,6 +79,7 @@ impl Machine<'_> {
             mirror: MirrorStoreConfig { wal: storage.mirror.clone(), ..MirrorStoreConfig::default() },
             spool: Some(SpoolSettings { files, min_copies: storage.min_copies }),
             streams: storage.streams.clone(),
+            journal: storage.journal.clone(),
             partitions: settings.partitions.clone(),
             groups: settings.groups.clone(),
             shares: SharesConfig {
@@ -87,9 +118,8 @@ impl Machine<'_> {
 }
 
 impl Host for Machine<'_> {
-    async fn open_store(&self) -> Result<Store> {
-        let StorageSettings { url, store, .. } = self.storage;
-        Ok(aquifer_objects::open(url, store, self.clock.clone(), self.random.clone()).await?)
+    async fn open_stores(&self) -> Result<StoreSet> {
+        Ok(open_stores(self.storage, self.clock.clone(), self.random.clone()).await?)
     }
 
     fn exists(&self, directory: Directory) -> bool {
@@ -119,7 +149,7 @@ impl Host for Machine<'_> {
                 self.warn_of_missing_users(&metadata.image());
                 self.open.metadata.set(metadata.clone());
             }
-            Opened::Store(store) => self.open.store.set(store.clone()),
+            Opened::Stores(stores) => self.open.store.set(stores.clone(), self.open.metadata.clone()),
             Opened::Takeovers(takeovers) => _ = self.takeovers.send_replace(Some(takeovers.clone())),
             Opened::Streams(streams) => self.open.store.set_streams(streams.clone()),
         }

@@ -19,6 +19,7 @@ mod host;
 mod http;
 pub mod huge_pages;
 mod internal_certificate;
+mod journal;
 pub mod keys;
 mod lag;
 mod listeners;
@@ -37,6 +38,7 @@ mod self_check;
 
 pub use aquifer_lifecycle::Stop;
 pub use build_info::BuildInfo;
+pub use host::open_stores;
 pub use log_levels::LogLevels;
 pub use node::Node;
 pub use process::runtime;

@@ -15,10 +15,11 @@ use aquifer_share_apis::{SHARE_APIS, ShareSessions};
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::admin::{self, NodeOperations, OpenLayers};
+use crate::admin::{self, NodeOperations, OpenBroker, OpenLayers, ServingBroker};
 use crate::console::ConsoleHost;
 use crate::health::{BrokerHealth, NodeHealth, StartedLayers, watch_readiness};
 use crate::host::Machine;
+use crate::journal::JournalMonitor;
 use crate::listeners::{Bound, bind_http};
 use crate::log_levels::LogLevels;
 use crate::metrics::{BrokerLayers, Certificate, Page};
@@ -102,6 +103,7 @@ impl Node {
             audit: audit.clone(),
             health: Some(health.clone()),
             balancer: balancer.clone(),
+            broker: OpenBroker::new(settings.storage.is_some()),
             ..OpenLayers::default()
         };
         let (dir, copies) = (&settings.metadata_dir, settings.min_copies);
@@ -175,9 +177,16 @@ async fn start_broker(
     server: ServerDeps,
 ) -> Result<(Broker, BrokerLayers)> {
     let (settings, serving) = (machine.settings, &deps.tasks.serving);
+    let journal = JournalMonitor::new(machine.storage, deps.clock.clone());
     let open = open_broker(deps, machine).await?;
     let listeners = clients.listen(serving)?;
     let broker = open.announce().await?;
+    machine.open.broker.set(ServingBroker {
+        recovery: broker.recovery.clone(),
+        metadata: broker.metadata.clone(),
+        journal: journal.clone(),
+        clock: deps.clock.clone(),
+    });
     let services = Services {
         clock: deps.clock.clone(),
         random: deps.random.clone(),
@@ -200,7 +209,7 @@ async fn start_broker(
     if let Some(port) = &deps.port {
         forwarding::serve(port, server.clone());
     }
-    let measured = measured_layers(&broker, server, share_sessions);
+    let measured = measured_layers(&broker, server, share_sessions, journal);
     Ok((broker, measured))
 }
 
@@ -212,7 +221,12 @@ fn authorizer(settings: &Settings, metadata: &MetadataClient) -> Arc<dyn Authori
 }
 
 /// The layers that the metrics page reads.
-fn measured_layers(broker: &Broker, server: Server, share_sessions: ShareSessions) -> BrokerLayers {
+fn measured_layers(
+    broker: &Broker,
+    server: Server,
+    share_sessions: ShareSessions,
+    journal: JournalMonitor,
+) -> BrokerLayers {
     BrokerLayers {
         metadata: broker.metadata.clone(),
         server,
@@ -220,7 +234,7 @@ fn measured_layers(broker: &Broker, server: Server, share_sessions: ShareSession
         streams: broker.streams.clone(),
         partitions: broker.partitions.clone(),
         transactions: broker.transactions.clone(),
-        store: broker.store.clone(),
+        journal,
         takeovers: broker.takeovers.clone(),
     }
 }

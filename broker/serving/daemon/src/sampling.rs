@@ -15,7 +15,7 @@ impl BrokerLayers {
         let mut answers = self.server.metrics().answer_times();
         let stats = self.streams.stats();
         let [_, copies] = self.streams.wal_write_times();
-        let store = self.store.metrics();
+        let store = self.current_store().metrics();
         let operation = |operation: Operation| &store.operations[operation as usize];
         let (puts, parts) = (operation(Operation::PutNew), operation(Operation::UploadPart));
         let failures = store.operations.iter().flat_map(|operation| &operation.failures);

@@ -12,6 +12,7 @@ use aquifer_options::{Kind, Options, Scope, Spec, kafka};
 use aquifer_partition::config::broker_defaults;
 use aquifer_partition::{CompactionConfig, PartitionsConfig, ProducerConfig};
 use aquifer_properties::{PROVIDERS, ProviderOption};
+use aquifer_recovery::JournalConfig;
 use aquifer_server::{ConnectionLimits, Limits, LoginLimits, QuotaWindows, ServerConfig, TokenOptions};
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::StreamsConfig;
@@ -43,6 +44,12 @@ const PROVIDER_LIST: Spec = kafka(PROVIDERS, Kind::List).default("").doc(
 /// Stands for the options of each provider, whose names the operator chooses.
 const OF_PROVIDER: Spec =
     kafka("config.providers.NAME", Kind::Text).doc("An option of a provider in `config.providers`.");
+
+/// Each of these options has a counterpart for the second store.
+const STORE_CLIENT: Section = Section {
+    title: "Object store client",
+    parts: &[StoreOptions::OPTIONS, S3Options::OPTIONS, HdfsOptions::OPTIONS],
+};
 
 pub(super) const SECTIONS: &[Section] = &[
     Section {
@@ -87,10 +94,8 @@ pub(super) const SECTIONS: &[Section] = &[
         title: "Object store and write-ahead log",
         parts: &[StorageOptions::OPTIONS, StreamsConfig::OPTIONS, WalConfig::OPTIONS, SpoolConfig::OPTIONS],
     },
-    Section {
-        title: "Object store client",
-        parts: &[StoreOptions::OPTIONS, S3Options::OPTIONS, HdfsOptions::OPTIONS],
-    },
+    Section { title: "Restore points", parts: &[JournalConfig::OPTIONS] },
+    STORE_CLIENT,
 ];
 
 impl Section {
@@ -105,9 +110,21 @@ pub(super) fn all() -> impl Iterator<Item = Spec> + Clone {
     SECTIONS.iter().flat_map(Section::options).chain(broker_defaults()).chain(idle::options())
 }
 
-/// The option that `name` means, with or without a listener's prefix.
+/// The option that `name` means, with or without the prefix of a listener or of the second store.
 pub(super) fn find(name: &str) -> Option<Spec> {
-    aquifer_options::find(all(), name).or_else(|| ProviderOption::of(name).map(|_| OF_PROVIDER))
+    aquifer_options::find(all(), name)
+        .or_else(|| STORE_CLIENT.options().find(|spec| secondary_name(spec.name) == name))
+        .or_else(|| ProviderOption::of(name).map(|_| OF_PROVIDER))
+}
+
+/// The name that the option `store.X` has for the second store.
+pub(super) fn secondary_name(name: &str) -> String {
+    format!("store.secondary.{}", name.strip_prefix("store.").unwrap_or(name))
+}
+
+/// The names of all client options of the second store.
+pub(super) fn secondary_names() -> impl Iterator<Item = String> {
+    STORE_CLIENT.options().map(|spec| secondary_name(spec.name))
 }
 
 /// The option that `name` means if it has a prefix that the option does not take.

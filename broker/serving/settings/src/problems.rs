@@ -55,7 +55,11 @@ fn nearest(name: &str) -> String {
     let segments: &[usize] = if name.starts_with("listener.name.") { &[2, 3] } else { &[] };
     let ends = segments.iter().filter_map(|&segment| Some(name.match_indices('.').nth(segment)?.0 + 1));
     let splits = ends.chain([0]).map(|end| name.split_at(end));
-    let known = known::all().map(|spec| spec.name).chain(foreign::IGNORED.iter().map(|(name, _)| *name));
+    let secondary: Vec<_> = known::secondary_names().collect();
+    let mut known: Vec<&str> = known::all().map(|spec| spec.name).collect();
+    known.extend(foreign::IGNORED.iter().map(|(name, _)| *name));
+    known.extend(secondary.iter().map(String::as_str));
+    let known = known.iter().copied();
     splits
         .flat_map(|(prefix, rest)| {
             known.clone().map(move |candidate| (strsim::damerau_levenshtein(rest, candidate), candidate, prefix))

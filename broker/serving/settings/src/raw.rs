@@ -13,7 +13,7 @@ use super::{foreign, idle, known};
 const ENVIRONMENT_PREFIX: &str = "AQUIFER_CONFIG_";
 
 /// Options that name the directories with the node's data.
-const DATA_PATHS: [&str; 3] = ["metadata.dir", "wal.dir", "store.url"];
+const DATA_PATHS: [&str; 4] = ["metadata.dir", "wal.dir", "store.url", "store.secondary.url"];
 
 /// Where an option was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +103,11 @@ impl RawConfig {
     /// Gives an option another default than the table's.
     pub(super) fn fit(&mut self, name: &'static str, value: String) {
         self.fitted.insert(name, value);
+    }
+
+    /// The default of an option on this machine, if it differs from the table's.
+    pub(super) fn fitted(&self, name: &str) -> Option<&str> {
+        self.fitted.get(name).map(String::as_str)
     }
 
     /// Treats an option as not given.

@@ -26,6 +26,7 @@ pub mod user;
 
 pub use http::HttpClient;
 pub use output::{Outcome, OutputFormat, report, show};
+pub use progress::Progress;
 pub use table::{Table, cell};
 pub use text_input::without_bom;
 

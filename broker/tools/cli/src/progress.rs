@@ -1,7 +1,7 @@
 use indicatif::{ProgressBar, ProgressStyle};
 
 /// A bar on standard error for what takes long. Nothing is drawn unless a person looks.
-pub(crate) struct Progress(ProgressBar);
+pub struct Progress(ProgressBar);
 
 impl Progress {
     /// Draws nothing.
@@ -10,7 +10,7 @@ impl Progress {
     }
 
     /// Counts bytes, of which there may be a known number.
-    pub(crate) fn bytes(what: &'static str, total: Option<u64>) -> Self {
+    pub fn bytes(what: &'static str, total: Option<u64>) -> Self {
         let counted = "{bytes}  {bytes_per_sec}";
         Self::with(what, total, &format!("  {{msg}}  {{bar:40}}  {counted}  {{eta}} left"), counted)
     }
@@ -34,8 +34,24 @@ impl Progress {
         self.0.inc(by);
     }
 
+    /// Shows the progress of work that another process performs.
+    pub fn set(&self, done: u64, total: u64) {
+        let is_first = self.0.length() == Some(0);
+        self.0.set_length(total);
+        self.0.set_position(done);
+        // The work that was done before the bar appeared must not count towards the rate.
+        if is_first {
+            self.0.reset_eta();
+        }
+    }
+
+    /// Hides the bar while `print` writes to the terminal.
+    pub fn suspend(&self, print: impl FnOnce()) {
+        self.0.suspend(print);
+    }
+
     /// Takes the bar away.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         self.0.finish_and_clear();
     }
 }

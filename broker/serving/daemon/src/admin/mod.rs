@@ -14,14 +14,18 @@ mod access_audit;
 mod balance;
 mod balance_relay;
 mod client;
+mod deleted_topics;
+mod jobs;
 mod legacy_clients;
 mod nodes;
+mod open_broker;
 mod recovery;
 mod relay;
 mod request;
 mod router;
 mod socket;
 mod storage;
+mod store_change;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +38,10 @@ pub use aquifer_controller::{
 use aquifer_heartbeat::Port;
 pub use aquifer_image::{DEFAULT_WEIGHT, Symptom};
 use aquifer_rebalancing::BalancerHandle;
-use aquifer_runtime::TaskGroup;
+pub use aquifer_recovery::{
+    AffectedRange, BadObject, CopyProgress, StoreStatus, VerifyOptions, VerifyProgress, VerifyReport,
+};
+use aquifer_runtime::{Random, TaskGroup};
 use aquifer_server::Decommissioner;
 use aquifer_types::NodeId;
 use futures::future::BoxFuture;
@@ -48,8 +55,12 @@ pub use self::balance::{PauseReport, UnpinReport};
 pub use self::balance_relay::Queried;
 pub(crate) use self::balance_relay::{BALANCE, BalanceOperations};
 pub use self::client::AdminClient;
+pub use self::deleted_topics::{DeletedTopicReport, PurgeRequest, UndeleteRequest};
+pub use self::jobs::JobState;
+use self::jobs::Jobs;
 pub(crate) use self::legacy_clients::{LEGACY_CLIENTS, LegacyClientQuery};
 pub(crate) use self::nodes::NodeAdmin;
+pub(crate) use self::open_broker::{OpenBroker, ServingBroker};
 pub(crate) use self::recovery::TakeoverWatch;
 pub use self::recovery::{Gap, LossReport, Recovery, ResumeOffset};
 pub(crate) use self::relay::{ADMIN, Relay};
@@ -60,6 +71,7 @@ pub(crate) use self::socket::SocketError;
 pub use self::socket::{MAX_BODY_BYTES, SOCKET};
 pub use self::storage::MARKER;
 pub(crate) use self::storage::OpenStore;
+pub use self::store_change::{ChangeStep, RestorePointReport, StoreReport};
 use crate::http::Health;
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
@@ -68,6 +80,7 @@ use crate::self_check::{CHECK_LIMIT, SelfCheck};
 pub(crate) struct OpenLayers {
     pub(crate) store: OpenStore,
     pub(crate) metadata: OpenMetadata,
+    pub(crate) broker: OpenBroker,
     /// Hears of what operators change.
     pub(crate) audit: Audit,
     /// What the HTTP port tells, for whom it does not let in.
@@ -170,13 +183,19 @@ pub(crate) fn start(
         check: check.clone(),
     };
     let audit = open.audit.clone();
-    socket::serve(&dir.join(SOCKET), routes(&operations, takeover_watch, open), audit, tasks)?;
+    let jobs = Jobs::new(Random::from_os(), tasks.clone());
+    socket::serve(&dir.join(SOCKET), routes(&operations, takeover_watch, open, jobs), audit, tasks)?;
     Ok(operations)
 }
 
 /// All that the socket answers.
-fn routes(operations: &NodeOperations, takeover_watch: TakeoverWatch, open: OpenLayers) -> Router {
-    let OpenLayers { metadata, health, audit, .. } = open;
+fn routes(
+    operations: &NodeOperations,
+    takeover_watch: TakeoverWatch,
+    open: OpenLayers,
+    jobs: Jobs,
+) -> Router {
+    let OpenLayers { metadata, health, audit, broker, .. } = open;
     let ask = |action: Action| {
         let operations = operations.clone();
         move |call: Call| {
@@ -229,7 +248,8 @@ fn routes(operations: &NodeOperations, takeover_watch: TakeoverWatch, open: Open
         let query = query.clone();
         async move { Reply::from(query.run().await) }
     };
-    balance_relay::routes(Router::default(), &operations.balance)
+    let router = store_change::routes(Router::default(), &broker, jobs, &audit);
+    balance_relay::routes(deleted_topics::routes(router, &broker), &operations.balance)
         .route(Method::GET, "/v1/state", state)
         .route(Method::GET, "/v1/legacy-clients", legacy_clients)
         .route(Method::POST, "/v1/access", access(false))

@@ -8,6 +8,7 @@ use aquifer_types::NodeId;
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 /// A request, as its handler sees it.
@@ -43,6 +44,11 @@ impl Call {
     /// What came with the request. It may be secret.
     pub(crate) fn body(&self) -> &[u8] {
         &self.body
+    }
+
+    /// The body, decoded from JSON.
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, String> {
+        serde_json::from_slice(&self.body).map_err(|error| format!("cannot parse the request: {error}"))
     }
 
     /// The path's part `{node}`.

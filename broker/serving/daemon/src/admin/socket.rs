@@ -13,7 +13,7 @@ use std::time::Duration;
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Collected, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::CONTENT_TYPE;
 use hyper::service::service_fn;
@@ -21,9 +21,10 @@ use hyper::{Method, Request, Response, StatusCode};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::router::{Reply, Router};
+use super::store_change::JOBS;
 use crate::http::serve_connection;
 
 /// The socket's name in `metadata.dir`.
@@ -166,13 +167,19 @@ fn is_ours(stream: &UnixStream) -> bool {
 
 async fn respond(router: &Router, audit: &Audit, actor: Actor, request: Request<Incoming>) -> Reply {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let reply = match Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await {
-        Ok(body) => router.answer(&method, &path, body.to_bytes(), actor.clone()).await,
+    let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await.map(Collected::to_bytes);
+    let body = body.map_err(|error| error.to_string());
+    let reply = match &body {
+        Ok(body) => router.answer(&method, &path, body.clone(), actor.clone()).await,
         Err(error) => Reply::error(StatusCode::BAD_REQUEST, format!("cannot read the request: {error}")),
     };
-    info!(%method, path, status = reply.status.as_u16(), "admin request");
-    if method != Method::GET && !path.ends_with("/preview") {
-        audit.record(|| changed(actor, &path, &reply));
+    // A command may poll for days.
+    match path.ends_with("/progress") {
+        true => debug!(%method, path, status = reply.status.as_u16(), "admin request"),
+        false => info!(%method, path, status = reply.status.as_u16(), "admin request"),
+    }
+    if method != Method::GET && !path.ends_with("/preview") && !path.starts_with(JOBS) {
+        audit.record(|| changed(actor, &path, &body.unwrap_or_default(), &reply));
     }
     reply
 }
@@ -185,7 +192,7 @@ fn encoded(reply: &Reply) -> Response<Full<Bytes>> {
 }
 
 /// What the audit log is told of an operator's command, whose path is like `/v1/nodes/7/drain`.
-fn changed(actor: Actor, path: &str, reply: &Reply) -> Event {
+fn changed(actor: Actor, path: &str, request: &[u8], reply: &Reply) -> Event {
     let (resource, action) = path.trim_start_matches("/v1/").rsplit_once('/').unwrap_or(("cluster", path));
     let error = reply.body["error"].as_str().filter(|_| !reply.status.is_success());
     Event {
@@ -193,11 +200,13 @@ fn changed(actor: Actor, path: &str, reply: &Reply) -> Event {
         actor,
         action: action.to_owned(),
         resource: resource.replace("nodes/", "node:").replace("topics/", "topic:"),
-        details: reply
-            .body
-            .get("unpinned")
-            .map(|indexes| format!("partitions {indexes}"))
-            .unwrap_or_default(),
+        details: match action {
+            // These requests identify the topic, and contain no secret.
+            "undelete" | "purge" => String::from_utf8_lossy(request).into_owned(),
+            _ => {
+                reply.body.get("unpinned").map(|indexes| format!("partitions {indexes}")).unwrap_or_default()
+            }
+        },
         error: error.map(str::to_owned),
     }
 }
@@ -226,6 +235,15 @@ mod tests {
         let gone = client.ask::<String>(Method::GET, "/hello/world").await.expect_err("nobody serves");
         assert!(gone.to_string().contains("cannot reach the admin socket"), "{gone}");
         answer
+    }
+
+    #[test]
+    fn only_requests_without_secrets_appear_in_audit_events() {
+        let reply = Reply::from(Ok::<_, String>(()));
+        let event = |path| changed(Actor::default(), path, b"body", &reply);
+        let Event { action, resource, details, .. } = event("/v1/topics/orders/purge");
+        assert_eq!([action, resource, details], ["purge", "topic:orders", "body"]);
+        assert_eq!(event("/v1/access").details, "");
     }
 
     #[tokio::test]

@@ -4,9 +4,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_objects::{ErrorKind, Store};
-use aquifer_stream::Streams;
+use aquifer_stream::{StoreSet, Streams};
 use tokio::time::timeout;
 
+use super::OpenMetadata;
 use super::request::{Answer, Backlog, NodeReport, SpoolReport, Verdict};
 
 /// How long the store may take to answer.
@@ -17,15 +18,20 @@ pub const MARKER: &str = "cluster";
 /// The storage of this node, as far as it is open; a controller that is no broker has none.
 #[derive(Clone, Default)]
 pub(crate) struct OpenStore {
-    store: Arc<OnceLock<Store>>,
+    stores: Arc<OnceLock<(StoreSet, OpenMetadata)>>,
     streams: Arc<OnceLock<Streams>>,
 }
 
 impl OpenStore {
-    /// From now on it is asked.
-    pub(crate) fn set(&self, store: Store) {
-        // A node opens its store once.
-        let _ = self.store.set(store);
+    /// From now on, the store that is current according to `metadata` is queried.
+    pub(crate) fn set(&self, stores: StoreSet, metadata: OpenMetadata) {
+        // A node opens its stores once.
+        let _ = self.stores.set((stores, metadata));
+    }
+
+    fn current(&self) -> Option<&Store> {
+        let (stores, metadata) = self.stores.get()?;
+        Some(stores.current(&*metadata.image()?))
     }
 
     /// The same for the streams, which come later.
@@ -39,7 +45,7 @@ impl OpenStore {
 
     /// Checks within `limit` that the store answers, has its marker, and accepted the last write. An idle broker would not notice an outage.
     pub(crate) async fn probe(&self, limit: Duration) -> Result<(), String> {
-        let store = self.store.get().ok_or("the object store is not open yet")?;
+        let store = self.current().ok_or("the object store is not open yet")?;
         let url = store.url();
         // A single failure says little.
         let marker = async {
@@ -75,7 +81,7 @@ impl OpenStore {
         {
             return verdict;
         }
-        let Some(store) = self.store.get() else { return verdict };
+        let Some(store) = self.current() else { return verdict };
         let Some(reason) = trouble(store).await else { return verdict };
         let reasons = verdict.reasons.into_iter().chain([reason]).collect();
         Verdict { node: verdict.node, safe: false, reasons }

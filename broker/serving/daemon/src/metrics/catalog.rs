@@ -180,6 +180,16 @@ catalog! {
         STORE_DOWNLOAD_IN_FLIGHT: Gauge "aquifer_store_download_in_flight_bytes" "Bytes of downloads in progress.";
     }
 
+    "Restore points and deleted topics", "Brokers export these metrics. They describe the whole cluster, so do not add them up." {
+        RESTORE_POINT_AGE: Gauge "aquifer_restore_point_age_seconds"
+            "Age of the newest restore point: a restore would lose the writes of this period. Before the first restore point, the time \
+             since the broker started. Absent if `store.journal.enable` is `false` or `aquifer.version` is below 10.";
+        RESTORE_POINT_INTERVAL: Gauge "aquifer_restore_point_interval_seconds"
+            "The configured interval between two restore points. Present together with their age.";
+        DELETED_TOPICS: Gauge "aquifer_deleted_topics" "Deleted topics in their grace period, which can be undeleted.";
+        DELETED_TOPIC_BYTES: Gauge "aquifer_deleted_topic_bytes" "Bytes that the records of those topics occupy in the object store.";
+    }
+
     "Spool", "Brokers that have a spool export these metrics. The spool holds objects on the brokers' disks during an \
               [object store outage](outages.md)." {
         STORE_AWAY: Gauge "aquifer_store_away_seconds"

@@ -5,6 +5,7 @@ mod catalog;
 mod encoder;
 mod groups;
 mod kafka;
+mod recovery;
 #[cfg(test)]
 mod reference;
 mod shares;
@@ -33,6 +34,7 @@ use tokio::sync::watch;
 use self::encoder::{Encoder, Metric};
 use self::topics::Topics;
 use crate::BuildInfo;
+use crate::journal::JournalMonitor;
 use crate::lag::Lags;
 use crate::process_use::ProcessUse;
 
@@ -75,7 +77,7 @@ pub(crate) struct BrokerLayers {
     pub(crate) streams: Streams,
     pub(crate) partitions: Partitions,
     pub(crate) transactions: Transactions,
-    pub(crate) store: Store,
+    pub(crate) journal: JournalMonitor,
     /// Present in a cluster.
     pub(crate) takeovers: Option<Takeovers<PeerCopies>>,
 }
@@ -103,7 +105,8 @@ impl Page {
             broker.write_compaction(out)?;
             shares::write(out, &broker.share_sessions)?;
             spool::write(out, &broker.streams)?;
-            store::write(out, &broker.store)?;
+            store::write(out, broker.current_store())?;
+            recovery::write(out, &broker.journal, &broker.metadata.image())?;
             balance::write_recorded(out, &broker.metadata.image())?;
         }
         if let Some(balancer) = &self.balancer {
@@ -147,6 +150,11 @@ impl Page {
 }
 
 impl BrokerLayers {
+    /// The store that new objects are written to.
+    pub(crate) fn current_store(&self) -> &Store {
+        self.streams.stores().current(&self.metadata.image())
+    }
+
     fn write_server(&self, out: &mut Encoder<'_>) -> Result {
         for sample in self.server.metrics().samples() {
             out.single(Metric::from(&sample), sample.value)?;

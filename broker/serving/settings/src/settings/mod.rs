@@ -1,6 +1,7 @@
 //! Validates the raw options and converts them to the settings of each layer.
 
 mod cluster;
+mod deletion;
 mod effect;
 mod http;
 mod jaas;
@@ -8,6 +9,7 @@ mod limits;
 mod listeners;
 mod node;
 mod sasl;
+mod secondary;
 mod security;
 mod storage;
 
@@ -35,6 +37,7 @@ pub(crate) use self::node::NodeOptions;
 pub use self::node::{Roles, metadata_dir};
 pub(crate) use self::sasl::SaslOptions;
 pub use self::sasl::{GSSAPI, OAUTHBEARER, SaslSettings};
+pub use self::secondary::SecondaryStore;
 pub(crate) use self::security::{AccessOptions, FoundingOptions};
 pub(crate) use self::storage::StorageOptions;
 pub use self::storage::StorageSettings;
@@ -95,6 +98,7 @@ impl Settings {
         // What is not even well formed counts as not given, so that the rest can be looked at in the same run.
         let mut validated = raw.validated(&mut problems);
         limits::size_request_memory(&mut validated);
+        deletion::choose_default_grace(&mut validated);
         match check(&validated, &mut problems) {
             Some(settings) if problems.is_empty() => Ok(settings),
             _ => Err(problems),

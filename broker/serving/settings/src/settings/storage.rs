@@ -3,14 +3,16 @@ use std::time::Duration;
 
 use aquifer_disk::Engine;
 use aquifer_lifecycle::WalMode;
-use aquifer_objects::{S3Options, StoreOptions};
-use aquifer_options::{Kind, options, ours};
+use aquifer_objects::{HdfsOptions, S3Options, StoreOptions};
+use aquifer_options::{Invalid, Kind, Options, Texts, options, ours};
+use aquifer_recovery::JournalConfig;
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::{Durability, StreamsConfig};
 use aquifer_wal::WalConfig;
 
 use super::cluster::ClusterSettings;
 use super::read;
+use super::secondary::{self, SecondaryStore};
 use crate::problems::{OptionError, Problems};
 use crate::raw::RawConfig;
 
@@ -20,6 +22,11 @@ options! {
         /// URL of the object store: `s3://bucket/prefix`, `hdfs://nameservice/path`, `file:///path` (a directory that all
         /// nodes share) or `memory://` (for tests only: the data is lost when the process exits).
         store_url: Option<String> = ours("store.url", Kind::Text),
+        /// URL of a second object store, for a change of the store with `aquifer store add`, `switch`, `copy` and `detach`. Each option
+        /// `store.X` of the section "Object store client" has a counterpart `store.secondary.X` for this store, such as
+        /// `store.secondary.s3.endpoint`. The second store inherits no option from the first, but the environment variables that
+        /// provide defaults, such as `AWS_ACCESS_KEY_ID`, apply to both stores.
+        secondary_url: Option<String> = ours("store.secondary.url", Kind::Text),
         /// Directory of the write-ahead log (WAL). Use a local NVMe disk with a file system that supports O_DIRECT (ext4, XFS).
         wal_dir: Option<PathBuf> = ours("wal.dir", Kind::Text),
         /// When a record is acknowledged. `local`: when it is synced to this broker's disk. `mirror`: when it is synced on this broker
@@ -56,6 +63,10 @@ pub struct StorageSettings {
     pub url: String,
     /// How the object store is accessed.
     pub store: StoreOptions,
+    /// The second store, during a change of the store.
+    pub secondary: Option<SecondaryStore>,
+    /// Restore points.
+    pub journal: JournalConfig,
     /// `wal.dir`
     pub wal_dir: PathBuf,
     /// `wal.mode`
@@ -119,6 +130,9 @@ fn settings(
     let engine = options.engine.parse().map_err(|expected| raw.invalid("wal.io.engine", expected));
     let engine = problems.keep(engine);
     let store = store_options(raw, problems);
+    let first = url.as_ref().zip(store.as_ref());
+    let mut secondary = secondary::check(raw, options.secondary_url.as_deref(), first, problems);
+    let journal = read::<JournalConfig>(raw, problems);
     let (wal, streams) = (read::<WalConfig>(raw, problems), read::<StreamsConfig>(raw, problems));
     let spool = read::<SpoolConfig>(raw, problems);
     let mirror = mode.and_then(|mode| problems.keep(mirror_bytes(raw, options, mode)));
@@ -137,11 +151,15 @@ fn settings(
     let (mut store, spool) = (store?, spool?);
     // Spool copies are deleted as soon as the store has an object, and waiting in the spool is safer than a single replica.
     if mode != WalMode::Object && spool.size_bytes != Some(0) {
-        store.hdfs.least_replication = Some(2);
+        for store in std::iter::once(&mut store).chain(secondary.as_mut().map(|it| &mut it.store)) {
+            store.hdfs.least_replication = Some(2);
+        }
     }
     Some(StorageSettings {
         url: url?,
         store,
+        secondary,
+        journal: journal?,
         wal_dir: wal_dir?,
         mode,
         min_copies: options.min_copies,
@@ -212,15 +230,29 @@ fn mirror_bytes(raw: &RawConfig, options: &StorageOptions, mode: WalMode) -> Res
 
 /// How the store is reached.
 pub(super) fn store_options(raw: &RawConfig, problems: &mut Problems) -> Option<StoreOptions> {
-    let store: Option<StoreOptions> = read(raw, problems);
-    let (s3, hdfs) = (read::<S3Options>(raw, problems), read(raw, problems));
+    client_options(raw, raw, str::to_owned, problems)
+}
+
+/// The client options of one store. `named` maps the name of an option in `texts` to its name in the configuration.
+pub(super) fn client_options(
+    raw: &RawConfig,
+    texts: &dyn Texts,
+    named: fn(&str) -> String,
+    problems: &mut Problems,
+) -> Option<StoreOptions> {
+    let invalid = |invalid: Invalid| raw.invalid(&named(invalid.name), invalid.expected);
+    let store = problems.keep(StoreOptions::read(texts).map_err(invalid));
+    let s3 = problems.keep(S3Options::read(texts).map_err(invalid));
+    let hdfs = problems.keep(HdfsOptions::read(texts).map_err(invalid));
+    let endpoint = named("store.s3.endpoint");
     let is_url = |url: &String| url.starts_with("http://") || url.starts_with("https://");
     if s3.as_ref().and_then(|s3| s3.endpoint.as_ref()).is_some_and(|url| !is_url(url)) {
-        problems.add(raw.invalid("store.s3.endpoint", "http://host:port or https://host:port".to_owned()));
+        problems.add(raw.invalid(&endpoint, "http://host:port or https://host:port".to_owned()));
     }
     if s3.as_ref().and_then(|s3| s3.endpoint.as_ref()).is_some_and(|url| url.contains('@')) {
-        let expected = "an address without credentials; set 'store.s3.access.key' and 'store.s3.secret.key'";
-        problems.add(raw.invalid("store.s3.endpoint", expected.to_owned()));
+        let (access, secret) = (named("store.s3.access.key"), named("store.s3.secret.key"));
+        let expected = format!("an address without credentials; set '{access}' and '{secret}'");
+        problems.add(raw.invalid(&endpoint, expected));
     }
     Some(StoreOptions { s3: s3?, hdfs: hdfs?, ..store? })
 }

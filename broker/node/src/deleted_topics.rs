@@ -1,0 +1,272 @@
+//! `aquifer topic deleted`, `undelete` and `purge`, which use the admin socket of a running broker.
+
+use std::path::PathBuf;
+
+use aquifer_cli::topic::TopicArguments;
+use aquifer_cli::{Outcome, Table};
+use aquifer_daemon::admin::{AdminClient, DeletedTopicReport, PurgeRequest, UndeleteRequest};
+use aquifer_types::Counted;
+use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use hyper::Method;
+use indicatif::BinaryBytes;
+use serde_json::json;
+
+use crate::balance::topic_name;
+use crate::broker_admin::{BrokerArgs, confirm, note, timestamp};
+
+/// The subcommands of `aquifer topic`: those of `aquifer-cli`, and those of this module.
+#[derive(Debug)]
+pub(crate) enum TopicCommand {
+    Kafka(TopicArguments),
+    Deleted(DeletedCommand),
+}
+
+impl Args for TopicCommand {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        DeletedCommand::augment_subcommands(TopicArguments::augment_args(command))
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for TopicCommand {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        match matches.subcommand_name().is_some_and(DeletedCommand::has_subcommand) {
+            true => DeletedCommand::from_arg_matches(matches).map(Self::Deleted),
+            false => TopicArguments::from_arg_matches(matches).map(Self::Kafka),
+        }
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DeletedCommand {
+    /// List the deleted topics that can still be undeleted. Run it on the host of a broker.
+    Deleted(LocalArgs),
+    /// Bring back a deleted topic with its records and its groups' offsets. Run it on the host of a broker.
+    ///
+    /// The topic's retention applies again immediately, so records that have expired since the deletion are removed. Use
+    /// --retention-ms to keep them.
+    Undelete(Undelete),
+    /// End the grace period of a deleted topic, so that its records are erased. Run it on the host of a broker.
+    Purge(Purge),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LocalArgs {
+    #[command(flatten)]
+    broker: BrokerArgs,
+    // These two replace the global flags of `aquifer topic`, so that the help omits them and `client` can reject them.
+    #[arg(long, short = 'b', hide = true)]
+    bootstrap_server: Vec<String>,
+    #[arg(long, hide = true)]
+    command_config: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+struct Selection {
+    /// The name that the topic had when it was deleted.
+    #[arg(value_name = "TOPIC", value_parser = topic_name)]
+    topic: String,
+    /// The topic id, as `aquifer topic deleted` lists it. Required if several deleted topics have this name.
+    #[arg(long, allow_hyphen_values = true)]
+    id: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Undelete {
+    #[command(flatten)]
+    selection: Selection,
+    /// Give the topic another name, for example because a new topic has its former name.
+    #[arg(long = "as", value_name = "NEW-NAME", value_parser = topic_name)]
+    new_name: Option<String>,
+    /// Set the topic's `retention.ms` in the same step. -1 means no time limit.
+    #[arg(long, value_name = "MS", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
+    retention_ms: Option<i64>,
+    #[command(flatten)]
+    local: LocalArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Purge {
+    #[command(flatten)]
+    selection: Selection,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    local: LocalArgs,
+}
+
+impl LocalArgs {
+    /// An operator who names another cluster must not change the local one.
+    fn client(&self) -> Result<AdminClient, Box<dyn std::error::Error>> {
+        if !self.bootstrap_server.is_empty() || self.command_config.is_some() {
+            let reason = "this command uses the admin socket of a broker on this host, and not the Kafka protocol; \
+                          remove --bootstrap-server and --command-config, and select the broker with --config";
+            return Err(reason.into());
+        }
+        self.broker.client()
+    }
+}
+
+/// Runs one of the subcommands.
+pub(crate) async fn run(command: &DeletedCommand) -> Outcome {
+    match command {
+        DeletedCommand::Deleted(local) => {
+            let topics = list(&local.client()?).await?;
+            let text = match topics.is_empty() {
+                true => "no deleted topic is in its grace period".to_owned(),
+                false => table(&topics),
+            };
+            local.broker.print(&topics, &text);
+            Ok(())
+        }
+        DeletedCommand::Undelete(arguments) => undelete(arguments).await,
+        DeletedCommand::Purge(arguments) => purge(arguments).await,
+    }
+}
+
+async fn list(client: &AdminClient) -> Result<Vec<DeletedTopicReport>, Box<dyn std::error::Error>> {
+    Ok(client.ask(Method::GET, "/v1/deleted-topics").await?)
+}
+
+async fn undelete(Undelete { selection, new_name, retention_ms, local }: &Undelete) -> Outcome {
+    let client = local.client()?;
+    let DeletedTopicReport { topic, id, .. } = selection.find(list(&client).await?)?;
+    let name = new_name.as_ref().unwrap_or(&topic);
+    let request = UndeleteRequest { id: id.clone(), name: name.clone(), retention_ms: *retention_ms };
+    let (path, body) = (format!("/v1/topics/{topic}/undelete"), serde_json::to_vec(&request)?);
+    let DeletedTopicReport { partitions, bytes, .. } = client.send(Method::POST, &path, body).await?;
+    if retention_ms.is_none() {
+        note(
+            "aquifer: warning: the topic's retention.ms applies again immediately, and removes the records that have \
+             expired since the deletion; --retention-ms sets another retention in the same step",
+        );
+    }
+    let renamed = if *name == topic { String::new() } else { format!(" as '{name}'") };
+    let text = format!(
+        "undeleted topic '{topic}'{renamed}: {}, {}\nnext: check it with `aquifer topic describe {name}`",
+        Counted(partitions, "partition"),
+        BinaryBytes(bytes)
+    );
+    local.broker.print(&json!({ "topic": name, "id": id, "partitions": partitions, "bytes": bytes }), &text);
+    Ok(())
+}
+
+async fn purge(Purge { selection, yes, local }: &Purge) -> Outcome {
+    let client = local.client()?;
+    let DeletedTopicReport { topic, id, bytes, deleted_ms, .. } = selection.find(list(&client).await?)?;
+    let size = BinaryBytes(bytes);
+    if !yes {
+        let deleted = timestamp(deleted_ms);
+        confirm(&format!("purging erases topic '{topic}' ({size}, deleted at {deleted}) permanently"))?;
+    }
+    let (path, body) =
+        (format!("/v1/topics/{topic}/purge"), serde_json::to_vec(&PurgeRequest { id, deleted_ms })?);
+    let purged: DeletedTopicReport = client.send(Method::POST, &path, body).await?;
+    let text = format!(
+        "purged topic '{topic}' ({size}); the brokers remove its records from the store in the background"
+    );
+    local.broker.print(&purged, &text);
+    Ok(())
+}
+
+impl Selection {
+    fn find(&self, mut topics: Vec<DeletedTopicReport>) -> Result<DeletedTopicReport, String> {
+        let name = &self.topic;
+        topics.retain(|deleted| deleted.topic == *name);
+        match (&self.id, &topics[..]) {
+            (_, []) => Err(format!(
+                "no deleted topic '{name}' is in its grace period (delete.topic.grace.ms); `aquifer topic deleted` lists those that are"
+            )),
+            (None, [only]) => Ok(only.clone()),
+            (None, _) => Err(format!(
+                "several deleted topics are named '{name}'; select one with --id:\n{}",
+                table(&topics)
+            )),
+            (Some(id), _) => topics.iter().find(|deleted| deleted.id == *id).cloned().ok_or_else(|| {
+                format!("no deleted topic '{name}' has the id {id}; select one of these:\n{}", table(&topics))
+            }),
+        }
+    }
+}
+
+fn table(topics: &[DeletedTopicReport]) -> String {
+    let mut table =
+        Table::new(["TOPIC", "ID", "PARTITIONS", "SIZE", "DELETED", "GRACE PERIOD ENDS"]).with_units();
+    for deleted in topics {
+        table.row([
+            deleted.topic.clone(),
+            deleted.id.clone(),
+            deleted.partitions.to_string(),
+            BinaryBytes(deleted.bytes).to_string(),
+            timestamp(deleted.deleted_ms),
+            timestamp(deleted.purge_ms),
+        ]);
+    }
+    table.to_string().trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{CommandFactory as _, Parser as _};
+
+    use super::*;
+    use crate::arguments::{Cli, Command};
+
+    fn parse(line: &str) -> TopicCommand {
+        match Cli::try_parse_from(line.split(' ')).expect(line).command {
+            Command::Topic(command) => command,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn both_kinds_of_subcommands_are_parsed() {
+        Cli::command().debug_assert();
+        assert!(matches!(parse("aquifer topic ls -b host:1 --format json"), TopicCommand::Kafka(_)));
+        let line = "aquifer topic undelete a --id -AB --as b --retention-ms -1 --json";
+        let TopicCommand::Deleted(DeletedCommand::Undelete(undelete)) = parse(line) else { panic!("{line}") };
+        assert_eq!((undelete.selection.id.as_deref(), undelete.retention_ms), (Some("-AB"), Some(-1)));
+    }
+
+    #[test]
+    fn a_bootstrap_server_is_rejected_in_any_position() {
+        for line in
+            ["aquifer topic -b host:1 purge a --socket s", "aquifer topic purge a -b host:1 --socket s"]
+        {
+            let TopicCommand::Deleted(DeletedCommand::Purge(purge)) = parse(line) else { panic!("{line}") };
+            assert!(
+                purge.local.client().is_err_and(|error| error.to_string().contains("--bootstrap-server"))
+            );
+        }
+    }
+
+    #[test]
+    fn a_shared_name_requires_the_id() {
+        let deleted = |topic: &str, id: &str| DeletedTopicReport {
+            topic: topic.to_owned(),
+            id: id.to_owned(),
+            partitions: 1,
+            bytes: 0,
+            deleted_ms: 0,
+            purge_ms: 0,
+        };
+        let find = |topic: &str, id: Option<&str>| {
+            let all = vec![deleted("a", "first"), deleted("a", "second"), deleted("b", "third")];
+            Selection { topic: topic.to_owned(), id: id.map(str::to_owned) }.find(all).map(|found| found.id)
+        };
+        assert_eq!(find("b", None), Ok("third".to_owned()));
+        assert_eq!(find("a", Some("second")), Ok("second".to_owned()));
+        let error = find("a", None).expect_err("ambiguous");
+        assert!(["--id", "first", "second"].iter().all(|word| error.contains(word)), "{error}");
+        assert!(find("a", Some("third")).is_err() && find("c", None).is_err());
+    }
+}

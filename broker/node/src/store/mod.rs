@@ -1,0 +1,238 @@
+//! `aquifer store …`: inspects, verifies and changes the cluster's store through the admin socket of a running broker.
+
+mod text;
+
+use std::error::Error;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use aquifer_cli::Progress;
+use aquifer_daemon::admin::{
+    AdminClient, ChangeStep, JobState, StoreReport, VerifyOptions, VerifyProgress, VerifyReport,
+};
+use aquifer_options::{Kind, Value};
+use clap::{Args, Subcommand};
+use hyper::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+
+use crate::broker_admin::{BrokerArgs, confirm, note};
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The cost of a status grows with the number of objects, so the pause after it is this many times its duration.
+const STATUS_PAUSE_FACTOR: u32 = 10;
+const MAX_STATUS_PAUSE: Duration = Duration::from_secs(10);
+/// How long `copy` waits for a broker that does not respond.
+const RESTART_LIMIT: Duration = Duration::from_secs(600);
+const DEFAULT_COPY_RATE: u64 = 100 << 20;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum StoreAdminCommand {
+    /// Show the cluster's stores, the newest restore point, and the next step of a change of the store.
+    Status(BrokerArgs),
+    /// Check that the store has every object that the cluster needs, while the cluster is serving.
+    ///
+    /// Exits with 1 if an object or the newest restore point is missing or damaged. Interrupting the command cancels the
+    /// verification.
+    Verify(Verify),
+    /// Change the store, step 1: add the store of `store.secondary.url` to the cluster.
+    Add(BrokerArgs),
+    /// Change the store, step 2: write all new objects to the added store.
+    Switch {
+        /// Return to the store of `store.url`. This is possible until that store is detached.
+        #[arg(long)]
+        back: bool,
+        #[command(flatten)]
+        broker: BrokerArgs,
+    },
+    /// Change the store, step 3: copy the older objects to the current store.
+    ///
+    /// The brokers perform the copy. It continues if this command is interrupted, and resumes after a restart of any broker.
+    Copy(CopyArgs),
+    /// Change the store, last step: stop using the store that is not the current one. No object in it is deleted.
+    Detach {
+        /// Detach the store even if it has the only copy of some objects. Their records are lost.
+        #[arg(long)]
+        accept_loss: bool,
+        /// Do not ask for confirmation of --accept-loss.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        broker: BrokerArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Verify {
+    /// Read every object and check its checksums. By default, only the existence and the size are checked.
+    #[arg(long)]
+    checksums: bool,
+    /// Limit the reads of --checksums to this many bytes per second, such as 50MiB. Default: no limit.
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    rate: Option<u64>,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CopyArgs {
+    /// Limit the copy to this many bytes per second in the whole cluster. Default: the rate of the running copy, otherwise 100MiB.
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    rate: Option<u64>,
+    /// Start from the first object again, for example after `aquifer store verify` has found missing objects.
+    #[arg(long)]
+    again: bool,
+    /// Pause the copy until this command is run without --pause.
+    #[arg(long, conflicts_with_all = ["rate", "again"])]
+    pause: bool,
+    /// Return when the copy has started.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    broker: BrokerArgs,
+}
+
+fn rate(text: &str) -> std::result::Result<u64, String> {
+    let kind = Kind::Bytes { min: 1, max: i64::MAX };
+    match kind.parse(text.strip_suffix("/s").unwrap_or(text)) {
+        Ok(Value::Int(bytes)) => Ok(bytes.unsigned_abs()),
+        _ => Err("expected a positive number of bytes per second, such as 1048576 or 100MiB".to_owned()),
+    }
+}
+
+/// Runs one of the subcommands.
+pub(crate) async fn run(command: &StoreAdminCommand) -> Result<ExitCode> {
+    let (broker, report) = match command {
+        StoreAdminCommand::Verify(arguments) => return verify(arguments).await,
+        StoreAdminCommand::Status(broker) => (broker, broker.client()?.ask(Method::GET, "/v1/store").await?),
+        StoreAdminCommand::Add(broker) => (broker, step(&broker.client()?, ChangeStep::Add).await?),
+        StoreAdminCommand::Switch { back, broker } => {
+            (broker, step(&broker.client()?, ChangeStep::Switch { back: *back }).await?)
+        }
+        StoreAdminCommand::Copy(arguments) => (&arguments.broker, copy(arguments).await?),
+        StoreAdminCommand::Detach { accept_loss, yes, broker } => {
+            let client = broker.client()?;
+            if *accept_loss && !yes {
+                confirm(&text::loss(&status(&client).await?.status))?;
+            }
+            let report = step(&client, ChangeStep::Detach { accept_loss: *accept_loss }).await?;
+            broker.print(&report, &text::detached(&report));
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    broker.print(&report, &text::status(&report));
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn status(client: &AdminClient) -> Result<StoreReport> {
+    Ok(client.ask(Method::GET, "/v1/store/progress").await?)
+}
+
+async fn step(client: &AdminClient, step: ChangeStep) -> Result<StoreReport> {
+    job(client, "step", &step, |_| {}).await
+}
+
+/// Starts a job in the broker, and polls it until it has a result.
+async fn job<T: DeserializeOwned>(
+    client: &AdminClient,
+    kind: &str,
+    request: &impl Serialize,
+    on_progress: impl Fn(VerifyProgress),
+) -> Result<T> {
+    let (path, body) = (format!("/v1/store/jobs/{kind}"), serde_json::to_vec(request)?);
+    let id: String = client.send(Method::POST, &path, body).await?;
+    let path = format!("/v1/store/jobs/{id}/progress");
+    loop {
+        match client.ask(Method::GET, &path).await? {
+            JobState::Running(progress) => progress.into_iter().for_each(&on_progress),
+            JobState::Done(result) => return Ok(serde_json::from_value(result)?),
+            JobState::Failed(reason) => return Err(reason.into()),
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn verify(Verify { checksums, rate, broker }: &Verify) -> Result<ExitCode> {
+    let client = broker.client()?;
+    let options = VerifyOptions { checksums: *checksums, bytes_per_second: *rate };
+    let bar = Progress::bytes("verifying", Some(0));
+    let report = job(&client, "verify", &options, |it| bar.set(it.checked_bytes, it.bytes)).await;
+    bar.end();
+    let report: VerifyReport = report?;
+    // The report matters even if the broker has stopped since, and the status only selects the advice.
+    let status = status(&client).await.ok().map(|report| report.status);
+    broker.print(&report, &text::verified(&report, *checksums, status.as_ref()));
+    Ok(if report.is_intact() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn copy(arguments: &CopyArgs) -> Result<StoreReport> {
+    let client = arguments.broker.client()?;
+    let running =
+        status(&client).await?.status.copy.map(|copy| copy.bytes_per_second).filter(|rate| *rate > 0);
+    let rate = arguments.rate.or(running).unwrap_or(DEFAULT_COPY_RATE);
+    let bytes_per_second = if arguments.pause { 0 } else { rate };
+    let started = step(&client, ChangeStep::Copy { bytes_per_second, again: arguments.again }).await?;
+    if arguments.pause || arguments.no_wait {
+        return Ok(started);
+    }
+    note("the brokers are copying; if you interrupt this command, the copy continues");
+    let bar = Progress::bytes("copying", Some(0));
+    let finished = follow_copy(&client, started, &bar).await;
+    bar.end();
+    finished
+}
+
+/// Waits until the copy is complete, also across a restart of the broker.
+async fn follow_copy(client: &AdminClient, mut report: StoreReport, bar: &Progress) -> Result<StoreReport> {
+    let target = report.status.current.clone();
+    let (mut responded_at, mut pause, mut shown) = (Instant::now(), POLL_INTERVAL, None);
+    loop {
+        let copy = report.status.copy.filter(|_| report.status.current == target);
+        let copy =
+            copy.ok_or("another command has switched or detached a store; see `aquifer store status`")?;
+        if copy.is_complete {
+            return Ok(report);
+        }
+        if copy.bytes_per_second == 0 {
+            return Err("another command has paused the copy; `aquifer store copy` resumes it".into());
+        }
+        bar.set(copy.copied_bytes, copy.bytes);
+        sleep(pause).await;
+        let asked_at = Instant::now();
+        let problem = match status(client).await {
+            Ok(newer) => {
+                (report, responded_at) = (newer, Instant::now());
+                pause = (asked_at.elapsed() * STATUS_PAUSE_FACTOR).clamp(POLL_INTERVAL, MAX_STATUS_PAUSE);
+                report
+                    .status
+                    .error
+                    .as_ref()
+                    .map(|error| format!("this broker retries after an error: {error}"))
+            }
+            Err(error) if responded_at.elapsed() < RESTART_LIMIT => {
+                Some(format!("waiting for the broker: {error}"))
+            }
+            Err(error) => return Err(format!("{error}. The other brokers continue the copy").into()),
+        };
+        if let Some(problem) = problem.as_ref().filter(|_| problem != shown) {
+            bar.suspend(|| note(problem));
+        }
+        shown = problem;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_is_positive_and_may_have_a_unit() {
+        assert_eq!(rate("4096"), Ok(4096));
+        assert_eq!(rate("100MiB"), Ok(100 << 20));
+        assert_eq!(rate("1GiB/s"), Ok(1 << 30));
+        assert!(["0", "-1", "fast", ""].into_iter().all(|text| rate(text).is_err()));
+    }
+}

@@ -1,0 +1,256 @@
+//! The text output of `aquifer store …`.
+
+use std::time::Duration;
+
+use aquifer_daemon::admin::{AffectedRange, CopyProgress, StoreReport, StoreStatus, VerifyReport};
+use aquifer_types::Counted;
+use indicatif::BinaryBytes;
+
+use crate::broker_admin::timestamp;
+
+/// The text lists this many objects and as many ranges. The JSON output has more.
+const MAX_LISTED: usize = 50;
+
+const ADOPT_SECONDARY: &str = "on all brokers, replace store.url and the store.* options with the values of \
+                               store.secondary.*, remove store.secondary.*, and restart the brokers one at a time";
+
+/// The stores, the newest restore point and the next step.
+pub(super) fn status(report: &StoreReport) -> String {
+    with_next_step(report, next_step(&report.status))
+}
+
+/// The result of `detach`. The status alone does not distinguish a detached store from one that has yet to be added.
+pub(super) fn detached(report: &StoreReport) -> String {
+    let next = match report.status.is_secondary_current {
+        true => ADOPT_SECONDARY,
+        false => "remove the store.secondary.* options on all brokers, and restart the brokers one at a time",
+    };
+    with_next_step(report, report.status.other.as_ref().map(|_| next.to_owned()))
+}
+
+fn with_next_step(report: &StoreReport, next: Option<String>) -> String {
+    let status = &report.status;
+    let (own, others) = match status.is_secondary_current {
+        true => ("store.secondary.url", "store.url"),
+        false => ("store.url", "store.secondary.url"),
+    };
+    let attached = if status.is_attached { "attached" } else { "not attached" };
+    let lines = [
+        Some(format!("current store: {} ({own})", status.current)),
+        status.other.as_ref().map(|other| format!("other store: {other} ({others}), {attached}")),
+        status.copy.map(copy),
+        status.error.as_ref().map(|error| format!("error on this broker: {error}")),
+        Some(restore_point(report)),
+        next.map(|next| format!("next: {next}")),
+    ];
+    lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn copy(copy: CopyProgress) -> String {
+    let state = match (copy.is_complete, copy.bytes_per_second) {
+        (true, _) => "complete".to_owned(),
+        (false, 0) => "not running".to_owned(),
+        (false, rate) => format!("running at up to {}/s", BinaryBytes(rate)),
+    };
+    let (copied, total) = (BinaryBytes(copy.copied_bytes), BinaryBytes(copy.bytes));
+    format!("copy: {state}; {} of {}, {copied} of {total}", copy.copied_objects, objects(copy.objects))
+}
+
+fn restore_point(report: &StoreReport) -> String {
+    let point = report.restore_point.map(|point| {
+        let age = humantime::format_duration(Duration::from_secs(point.age_ms.unsigned_abs() / 1000));
+        format!("{} of {}, {age} old", point.id, timestamp(point.time_ms))
+    });
+    match (point, &report.journal_inactive) {
+        (Some(point), None) => format!("restore point: {point}"),
+        (Some(point), Some(reason)) => format!("restore point: {point}; {reason}"),
+        (None, Some(reason)) => format!("restore point: none; {reason}"),
+        (None, None) => "restore point: none yet; if none appears within store.journal.interval.ms, check the brokers' logs".to_owned(),
+    }
+}
+
+fn next_step(status: &StoreStatus) -> Option<String> {
+    let next = match (status.is_attached, status.copy) {
+        (false, _) if status.other.is_none() => return None,
+        (false, _) if status.is_secondary_current => ADOPT_SECONDARY,
+        (false, _) => {
+            "to change to the other store, run `aquifer store add`; otherwise remove the store.secondary.* options"
+        }
+        (true, _) if status.other.is_none() => {
+            "the cluster has a second store that this broker lacks; set store.secondary.url, and restart this broker"
+        }
+        (true, None) if !status.unconfirmed_brokers.is_empty() => {
+            let brokers: Vec<_> = status.unconfirmed_brokers.iter().map(ToString::to_string).collect();
+            return Some(format!(
+                "these brokers have not confirmed that they can write to the other store: {}. Run `aquifer store status` on \
+                 them and check their store.secondary.* options, then run `aquifer store switch`",
+                brokers.join(", ")
+            ));
+        }
+        (true, None) if status.is_secondary_current => {
+            "run `aquifer store switch --back` to write new objects to the other store"
+        }
+        (true, None) => "run `aquifer store switch` to write new objects to the other store",
+        (true, Some(copy)) if copy.is_complete => {
+            "run `aquifer store verify --checksums`, and then `aquifer store detach`"
+        }
+        (true, Some(copy)) if copy.bytes_per_second == 0 => {
+            "run `aquifer store copy` to copy the older objects"
+        }
+        (true, Some(_)) => "wait until the copy is complete; `aquifer store copy` shows its progress",
+    };
+    Some(next.to_owned())
+}
+
+/// The consequence of `detach --accept-loss`.
+pub(super) fn loss(status: &StoreStatus) -> String {
+    let other = status.other.as_deref().unwrap_or("the other store");
+    let uncopied = status.copy.filter(|copy| !copy.is_complete).map(|copy| {
+        let (count, size) =
+            (objects(copy.objects - copy.copied_objects), BinaryBytes(copy.bytes - copy.copied_bytes));
+        format!("; the copy still lacks {count} ({size})")
+    });
+    format!(
+        "with --accept-loss, all records that only {other} contains are lost{}",
+        uncopied.unwrap_or_default()
+    )
+}
+
+/// The result of a verification, and what to do about it.
+pub(super) fn verified(report: &VerifyReport, checksums: bool, status: Option<&StoreStatus>) -> String {
+    let (totals, store) = (report.totals, &report.store);
+    let checked = if checksums { "existence, size and checksums" } else { "existence and size" };
+    let (count, size) = (objects(totals.checked_objects), BinaryBytes(totals.checked_bytes));
+    let mut lines = vec![format!("checked the {checked} of {count} ({size}) in {store}")];
+    if report.spooled_objects > 0 {
+        lines.push(format!("not checked: {} in the spool", objects(report.spooled_objects)));
+    }
+    if report.uncopied_objects > 0 {
+        lines.push(format!("not copied yet: {} in the previous store", objects(report.uncopied_objects)));
+    }
+    if report.is_intact() {
+        lines.push("the store is intact".to_owned());
+        lines.extend(status.filter(|status| status.is_attached).and_then(|status| match status.copy {
+            Some(copy) if copy.is_complete => Some("next: run `aquifer store detach`".to_owned()),
+            _ => next_step(status).map(|next| format!("next: {next}")),
+        }));
+    }
+    if totals.bad_objects > 0 {
+        lines.push(format!("missing or damaged: {}", objects(totals.bad_objects)));
+        let bad = report.bad_objects.iter().map(|bad| format!("{}: {}", bad.key, bad.problem));
+        push_list(&mut lines, bad, totals.bad_objects);
+        if !report.affected.is_empty() {
+            lines.push("affected partitions:".to_owned());
+            let total = report.affected.len() as u64 + report.unlisted_ranges;
+            push_list(&mut lines, report.affected.iter().map(affected), total);
+        }
+        let remedy = match status.is_some_and(|status| status.copy.is_some()) {
+            true => {
+                "do not detach the other store. Delete any damaged object from the current store, run `aquifer store copy --again`"
+            }
+            false => "restore these objects under the same keys from a backup or a replica of the store",
+        };
+        lines.push(format!("next: {remedy}, and verify again"));
+    }
+    if let Some(problem) = &report.restore_point_problem {
+        lines.push(format!("the newest restore point cannot be read: {problem}"));
+        lines.push("next: check that all brokers have the same store.journal.secret, and verify again after the next restore point".to_owned());
+    }
+    lines.join("\n")
+}
+
+fn push_list(lines: &mut Vec<String>, items: impl Iterator<Item = String>, total: u64) {
+    lines.extend(items.take(MAX_LISTED).map(|item| format!("  {item}")));
+    if total > MAX_LISTED as u64 {
+        lines.push(format!("  and {} more; --json lists more of them", total - MAX_LISTED as u64));
+    }
+}
+
+fn affected(AffectedRange { topic, is_deleted, partition, offsets }: &AffectedRange) -> String {
+    let deleted = if *is_deleted { " (deleted topic)" } else { "" };
+    match offsets {
+        Some((first, last)) => format!("{topic}-{partition}{deleted}: offsets {first} to {last}"),
+        None => format!(
+            "{topic}-{partition}{deleted}: the checkpoint, without which the partition cannot be opened"
+        ),
+    }
+}
+
+fn objects(count: u64) -> String {
+    Counted(count as usize, "object").to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_daemon::admin::{BadObject, RestorePointReport};
+    use aquifer_types::NodeId;
+
+    use super::*;
+
+    fn added() -> StoreStatus {
+        StoreStatus {
+            current: "s3://old".to_owned(),
+            is_secondary_current: false,
+            other: Some("s3://new".to_owned()),
+            is_attached: true,
+            unconfirmed_brokers: Vec::new(),
+            copy: None,
+            error: None,
+        }
+    }
+
+    fn copying(bytes_per_second: u64, is_complete: bool) -> StoreStatus {
+        let copy = CopyProgress { bytes_per_second, is_complete, ..CopyProgress::default() };
+        StoreStatus { copy: Some(copy), is_secondary_current: true, ..added() }
+    }
+
+    #[test]
+    fn each_state_of_a_change_names_the_next_step() {
+        assert_eq!(next_step(&StoreStatus { other: None, is_attached: false, ..added() }), None);
+        for (status, expected) in [
+            (StoreStatus { is_attached: false, ..added() }, "`aquifer store add`"),
+            (StoreStatus { unconfirmed_brokers: vec![NodeId(2), NodeId(3)], ..added() }, "store: 2, 3."),
+            (added(), "`aquifer store switch`"),
+            (copying(0, false), "run `aquifer store copy`"),
+            (copying(1, false), "wait until"),
+            (copying(1, true), "`aquifer store detach`"),
+            (StoreStatus { is_attached: false, is_secondary_current: true, ..added() }, "replace store.url"),
+        ] {
+            assert!(next_step(&status).is_some_and(|next| next.contains(expected)), "{expected}");
+        }
+    }
+
+    #[test]
+    fn the_status_shows_the_restore_point_or_why_there_is_none() {
+        let mut report = StoreReport { status: added(), restore_point: None, journal_inactive: None };
+        assert!(status(&report).contains("restore point: none yet"));
+        report.journal_inactive = Some("disabled".to_owned());
+        assert_eq!(restore_point(&report), "restore point: none; disabled");
+        report.journal_inactive = None;
+        report.restore_point = Some(RestorePointReport { id: 1 << 40, time_ms: 0, age_ms: 61_500 });
+        assert_eq!(restore_point(&report), "restore point: 1099511627776 of 1970-01-01T00:00:00Z, 1m 1s old");
+        let json = serde_json::to_value(&report).expect("it encodes");
+        assert_eq!(json["current"], "s3://old");
+        assert_eq!(serde_json::from_value::<StoreReport>(json).expect("it decodes"), report);
+    }
+
+    #[test]
+    fn a_failed_verification_names_objects_offsets_and_the_remedy() {
+        let mut report = VerifyReport::default();
+        assert!(verified(&report, false, None).ends_with("the store is intact"));
+        report.totals.bad_objects = 1;
+        report.bad_objects.push(BadObject { key: "data/7".to_owned(), problem: "missing".to_owned() });
+        report.affected.push(AffectedRange {
+            topic: "t".to_owned(),
+            is_deleted: false,
+            partition: 2,
+            offsets: Some((5, 9)),
+        });
+        let text = verified(&report, false, None);
+        assert!(
+            ["data/7: missing", "t-2: offsets 5 to 9", "backup"].iter().all(|it| text.contains(it)),
+            "{text}"
+        );
+        assert!(verified(&report, false, Some(&copying(1, true))).contains("`aquifer store copy --again`"));
+    }
+}

@@ -1,0 +1,157 @@
+//! `aquifer topic deleted`, `undelete` and `purge`: deleted topics in their grace period.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_client::ProposeError;
+use aquifer_image::{DeletedTopic, Image, PurgeTopic, Rejection, UndeleteTopic};
+use aquifer_types::TopicId;
+use hyper::Method;
+use serde::{Deserialize, Serialize};
+
+use super::open_broker::{OpenBroker, ServingBroker};
+use super::{Call, Reply, Router};
+
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
+const RETENTION: &str = "retention.ms";
+
+/// A deleted topic that can be undeleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedTopicReport {
+    /// Its name at its deletion.
+    pub topic: String,
+    /// Its topic id.
+    pub id: String,
+    /// The number of its partitions.
+    pub partitions: usize,
+    /// The size of its records in the store.
+    pub bytes: u64,
+    /// When it was deleted.
+    pub deleted_ms: i64,
+    /// When its grace period ends.
+    pub purge_ms: i64,
+}
+
+/// The body of an undelete request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndeleteRequest {
+    /// The topic id.
+    pub id: String,
+    /// The topic's name from now on.
+    pub name: String,
+    /// The topic's `retention.ms` from now on; `None` keeps it.
+    pub retention_ms: Option<i64>,
+}
+
+/// The body of a purge request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PurgeRequest {
+    /// The topic id.
+    pub id: String,
+    /// The deletion that the operator has confirmed. The topic may have been undeleted and deleted again since then.
+    pub deleted_ms: i64,
+}
+
+/// Adds the routes of deleted topics.
+pub(super) fn routes(router: Router, broker: &OpenBroker) -> Router {
+    let (listing, undeleting, purging) = (broker.clone(), broker.clone(), broker.clone());
+    router
+        .route(Method::GET, "/v1/deleted-topics", move |_| {
+            let broker = listing.clone();
+            async move { Reply::from(list(&broker).await) }
+        })
+        .route(Method::POST, "/v1/topics/{topic}/undelete", move |call| {
+            let broker = undeleting.clone();
+            async move { Reply::from(Box::pin(undelete(&broker, call)).await) }
+        })
+        .route(Method::POST, "/v1/topics/{topic}/purge", move |call| {
+            let broker = purging.clone();
+            async move { Reply::from(Box::pin(purge(&broker, call)).await) }
+        })
+}
+
+/// The deleted topics by name and, within a name, in the order of their deletion.
+async fn list(broker: &OpenBroker) -> Result<Vec<DeletedTopicReport>, String> {
+    let image = current_image(&*broker.get()?).await?;
+    let mut topics: Vec<_> = image.deleted_topics().collect();
+    topics.sort_by_key(|deleted| (deleted.topic.name.clone(), deleted.deleted_at));
+    Ok(topics.into_iter().map(|deleted| report(&image, deleted)).collect())
+}
+
+async fn undelete(broker: &OpenBroker, call: Call) -> Result<DeletedTopicReport, String> {
+    let (UndeleteRequest { id, name, retention_ms }, broker) = (call.json()?, broker.get()?);
+    if retention_ms.is_some_and(|ms| ms < -1) {
+        return Err(format!("{RETENTION} must be at least -1, which means no limit"));
+    }
+    let image = current_image(&broker).await?;
+    let deleted = find(&image, &call, &id)?;
+    let configs = retention_ms.map(|ms| (RETENTION.to_owned(), ms.to_string())).into_iter().collect();
+    let command = UndeleteTopic { id: deleted.topic.id, name, configs };
+    broker.metadata.propose(command).await.map_err(undelete_error)?;
+    Ok(report(&image, deleted))
+}
+
+fn undelete_error(error: ProposeError) -> String {
+    match &error {
+        ProposeError::Rejected(Rejection::TopicExists { .. } | Rejection::TopicNameCollides { .. }) => {
+            format!("{error}; undelete the topic under another name with --as NEW-NAME")
+        }
+        _ => error.to_string(),
+    }
+}
+
+async fn purge(broker: &OpenBroker, call: Call) -> Result<DeletedTopicReport, String> {
+    let (PurgeRequest { id, deleted_ms }, broker) = (call.json()?, broker.get()?);
+    let image = current_image(&broker).await?;
+    let deleted = find(&image, &call, &id)?;
+    if deleted.deleted_ms != deleted_ms {
+        return Err(
+            "the topic has been undeleted and deleted again; check `aquifer topic deleted`".to_owned()
+        );
+    }
+    let command =
+        PurgeTopic { id: deleted.topic.id, deleted_at: deleted.deleted_at, now_ms: broker.clock.wall_ms() };
+    broker.metadata.propose(command).await.map_err(|error| error.to_string())?;
+    Ok(report(&image, deleted))
+}
+
+/// The name in the path must match, because the audit log records it.
+fn find<'a>(image: &'a Image, call: &Call, id: &str) -> Result<&'a DeletedTopic, String> {
+    let name = call.parameter("topic").unwrap_or_default();
+    let deleted = id.parse::<TopicId>().ok().and_then(|id| image.deleted_topic(id));
+    deleted.filter(|deleted| *deleted.topic.name == *name).ok_or_else(|| {
+        format!(
+            "no deleted topic '{name}' with id {id} is in its grace period; check `aquifer topic deleted`"
+        )
+    })
+}
+
+/// Another broker may have deleted the topic a moment ago.
+async fn current_image(broker: &ServingBroker) -> Result<Arc<Image>, String> {
+    broker.metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
+    Ok(broker.metadata.image())
+}
+
+fn report(image: &Image, deleted: &DeletedTopic) -> DeletedTopicReport {
+    DeletedTopicReport {
+        topic: deleted.topic.name.to_string(),
+        id: deleted.topic.id.to_string(),
+        partitions: deleted.partitions.len(),
+        bytes: image.deleted_bytes(deleted),
+        deleted_ms: deleted.deleted_ms,
+        purge_ms: deleted.purge_ms,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_conflict_suggests_another_name() {
+        let taken = Rejection::TopicExists { name: "orders".to_owned(), id: TopicId::ZERO };
+        assert!(undelete_error(taken.into()).ends_with("--as NEW-NAME"));
+        let unavailable = ProposeError::Unavailable { reason: "no leader".to_owned() };
+        assert!(!undelete_error(unavailable).contains("--as"));
+    }
+}

@@ -1,0 +1,59 @@
+//! The broker's layers that the store commands and the commands for deleted topics use.
+
+use std::sync::{Arc, OnceLock};
+
+use aquifer_client::MetadataClient;
+use aquifer_recovery::Recovery;
+use aquifer_runtime::Clock;
+
+use crate::journal::JournalMonitor;
+
+/// A broker that has started.
+pub(crate) struct ServingBroker {
+    pub(crate) recovery: Recovery,
+    pub(crate) metadata: MetadataClient,
+    pub(crate) journal: JournalMonitor,
+    pub(crate) clock: Clock,
+}
+
+/// This node's broker, if it has one and that has started. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct OpenBroker {
+    has_role: bool,
+    broker: Arc<OnceLock<Arc<ServingBroker>>>,
+}
+
+impl OpenBroker {
+    pub(crate) fn new(has_role: bool) -> Self {
+        Self { has_role, broker: Arc::default() }
+    }
+
+    pub(crate) fn set(&self, broker: ServingBroker) {
+        // A node starts its broker once.
+        let _ = self.broker.set(Arc::new(broker));
+    }
+
+    /// The error is a message for the operator.
+    pub(super) fn get(&self) -> Result<Arc<ServingBroker>, String> {
+        self.broker.get().cloned().ok_or_else(|| {
+            let reason = match self.has_role {
+                true => "this broker is still starting; wait until it is ready, or run the command on another broker",
+                false => "this node is a dedicated controller; run the command on a broker",
+            };
+            reason.to_owned()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_controller_and_a_starting_broker_give_different_advice() {
+        assert!(
+            OpenBroker::new(false).get().is_err_and(|error| error.ends_with("run the command on a broker"))
+        );
+        assert!(OpenBroker::new(true).get().is_err_and(|error| error.contains("still starting")));
+    }
+}

@@ -1,0 +1,169 @@
+//! `aquifer store …`: the status and the verification of the store, and the steps of a change to another store.
+
+use std::sync::Arc;
+
+use aquifer_audit::{Audit, Event, Kind};
+use aquifer_recovery::{StoreStatus, VerifyOptions};
+use hyper::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::sync::watch;
+
+use super::jobs::Jobs;
+use super::open_broker::{OpenBroker, ServingBroker};
+use super::{Call, Reply, Router};
+
+/// Requests below this path start jobs. A job that changes the cluster records its own audit event, when its result is known.
+pub(super) const JOBS: &str = "/v1/store/jobs/";
+
+/// A step of a change of the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "step", rename_all = "kebab-case")]
+pub enum ChangeStep {
+    /// `aquifer store add`
+    Add,
+    /// `aquifer store switch`
+    Switch {
+        /// Whether the store of `store.url` becomes the current one.
+        back: bool,
+    },
+    /// `aquifer store copy`
+    Copy {
+        /// The rate limit of the whole cluster. A rate of 0 pauses the copy.
+        bytes_per_second: u64,
+        /// Whether the copy starts from the first object.
+        again: bool,
+    },
+    /// `aquifer store detach`
+    Detach {
+        /// Whether to detach a store that may have the only copy of some objects.
+        accept_loss: bool,
+    },
+}
+
+impl ChangeStep {
+    /// The action and the details of its audit event.
+    fn audited(self) -> (&'static str, String) {
+        match self {
+            Self::Add => ("add", String::new()),
+            Self::Switch { back } => ("switch", format!("back={back}")),
+            Self::Copy { bytes_per_second, again } => {
+                ("copy", format!("rate={bytes_per_second} again={again}"))
+            }
+            Self::Detach { accept_loss } => ("detach", format!("accept-loss={accept_loss}")),
+        }
+    }
+}
+
+/// The response to `aquifer store status`, and the result of each [`ChangeStep`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreReport {
+    /// The cluster's stores.
+    #[serde(flatten)]
+    pub status: StoreStatus,
+    /// The newest restore point.
+    pub restore_point: Option<RestorePointReport>,
+    /// Why the cluster writes no restore points; `None` if it writes them.
+    pub journal_inactive: Option<String>,
+}
+
+/// A restore point in the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestorePointReport {
+    /// Its id, for `aquifer restore --point`.
+    pub id: u64,
+    /// It contains all writes that were acknowledged before this time.
+    pub time_ms: i64,
+    /// Its age by the broker's clock.
+    pub age_ms: i64,
+}
+
+/// Adds the routes below `/v1/store`.
+pub(super) fn routes(router: Router, broker: &OpenBroker, jobs: Jobs, audit: &Audit) -> Router {
+    let admin = Arc::new(StoreAdmin { broker: broker.clone(), jobs, audit: audit.clone() });
+    let (querying, polling, stepping) = (admin.clone(), admin.clone(), admin.clone());
+    let status = move |_: Call| {
+        let broker = querying.broker.get();
+        async move { Reply::from(broker.map(|broker| report(&broker, broker.recovery.store_status()))) }
+    };
+    let poll = move |call: Call| {
+        std::future::ready(Reply::from(polling.jobs.poll(call.parameter("job").unwrap_or_default())))
+    };
+    let step = move |call: Call| std::future::ready(Reply::from(stepping.start_step(call)));
+    let verify = move |call: Call| {
+        let admin = admin.clone();
+        async move { Reply::from(admin.start_verification(call).await) }
+    };
+    router
+        .route(Method::GET, "/v1/store", status.clone())
+        .route(Method::GET, "/v1/store/progress", status)
+        .route(Method::POST, "/v1/store/jobs/step", step)
+        .route(Method::POST, "/v1/store/jobs/verify", verify)
+        .route(Method::GET, "/v1/store/jobs/{job}/progress", poll)
+}
+
+struct StoreAdmin {
+    broker: OpenBroker,
+    jobs: Jobs,
+    audit: Audit,
+}
+
+impl StoreAdmin {
+    fn start_step(&self, call: Call) -> Result<String, String> {
+        let (step, broker, audit): (ChangeStep, _, _) = (call.json()?, self.broker.get(), self.audit.clone());
+        self.jobs.start(Box::pin(async move {
+            let result = async { perform(&*broker?, step).await }.await;
+            let (action, details) = step.audited();
+            audit.record(|| Event {
+                kind: Kind::Change,
+                actor: call.actor,
+                action: action.to_owned(),
+                resource: "store".to_owned(),
+                details,
+                error: result.as_ref().err().cloned(),
+            });
+            result
+        }))
+    }
+
+    async fn start_verification(&self, call: Call) -> Result<String, String> {
+        let (options, broker): (VerifyOptions, _) = (call.json()?, self.broker.get()?);
+        if options.bytes_per_second == Some(0) {
+            return Err("the rate of a verification must be above 0".to_owned());
+        }
+        let (progress, polled) = watch::channel(Default::default());
+        let work = async move {
+            let verified = Box::pin(broker.recovery.verify(options, &progress)).await;
+            encoded(&verified.map_err(|error| error.to_string())?)
+        };
+        self.jobs.start_verification(polled, Box::pin(work)).await
+    }
+}
+
+async fn perform(broker: &ServingBroker, step: ChangeStep) -> Result<Value, String> {
+    let recovery = &broker.recovery;
+    let status = match step {
+        ChangeStep::Add => Box::pin(recovery.add_store()).await,
+        ChangeStep::Switch { back } => Box::pin(recovery.switch_store(back)).await,
+        ChangeStep::Copy { bytes_per_second, again } => {
+            Box::pin(recovery.copy_store(bytes_per_second, again)).await
+        }
+        ChangeStep::Detach { accept_loss } => Box::pin(recovery.detach_store(accept_loss)).await,
+    };
+    encoded(&report(broker, status.map_err(|error| error.to_string())?))
+}
+
+fn report(broker: &ServingBroker, status: StoreStatus) -> StoreReport {
+    let (image, now_ms) = (broker.metadata.image(), broker.clock.wall_ms());
+    let restore_point = image.restore_point().map(|point| RestorePointReport {
+        id: point.id.get(),
+        time_ms: point.at_ms,
+        age_ms: now_ms.saturating_sub(point.at_ms).max(0),
+    });
+    let journal_inactive = broker.journal.inactive_reason(image.level()).map(str::to_owned);
+    StoreReport { status, restore_point, journal_inactive }
+}
+
+fn encoded(result: &impl Serialize) -> Result<Value, String> {
+    serde_json::to_value(result).map_err(|error| error.to_string())
+}

@@ -1,0 +1,19 @@
+//! Metrics of restore points and deleted topics.
+
+use std::fmt::Result;
+
+use aquifer_image::Image;
+
+use super::catalog;
+use super::encoder::Encoder;
+use crate::journal::JournalMonitor;
+
+pub(super) fn write(out: &mut Encoder<'_>, journal: &JournalMonitor, image: &Image) -> Result {
+    if let Some(age) = journal.age(image) {
+        out.single(catalog::RESTORE_POINT_AGE, age.as_secs())?;
+        out.single(catalog::RESTORE_POINT_INTERVAL, journal.interval.as_secs_f64())?;
+    }
+    let bytes: u64 = image.deleted_topics().map(|deleted| image.deleted_bytes(deleted)).sum();
+    out.single(catalog::DELETED_TOPICS, image.deleted_topics().count())?;
+    out.single(catalog::DELETED_TOPIC_BYTES, bytes)
+}
