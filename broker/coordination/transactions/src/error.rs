@@ -47,6 +47,9 @@ pub enum TransactionError {
         "the transaction has too many partitions: its state record exceeds max.message.bytes of __transaction_state"
     )]
     RecordTooLarge,
+    /// The cluster may have lost records of this producer's transaction. (UNKNOWN_PRODUCER_ID)
+    #[error("the producer id was assigned before the cluster was restored; abort the transaction")]
+    FromBeforeRestore,
 }
 
 impl From<Refusal> for TransactionError {

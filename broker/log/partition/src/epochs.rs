@@ -51,6 +51,11 @@ impl Epochs {
         Some(self.0[after.checked_sub(1)?].epoch)
     }
 
+    /// Whether `offset` was appended before `epoch` began, or has been deleted.
+    pub(crate) fn is_before(&self, offset: i64, epoch: i32) -> bool {
+        self.at(offset).is_none_or(|own| own < epoch)
+    }
+
     /// Where `epoch` ended: the largest known epoch up to it, and the offset behind its last record (`end` for the
     /// newest). An epoch older than all known ends where the first known begins; a newer one is unknown.
     pub(crate) fn end_of(&self, epoch: i32, end: i64) -> Option<(i32, i64)> {

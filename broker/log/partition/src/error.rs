@@ -110,6 +110,12 @@ pub enum AppendError {
         /// The producer.
         producer_id: i64,
     },
+    /// The cluster may have lost earlier records of the batch's transaction. (INVALID_TXN_STATE)
+    #[error("producer id {producer_id} was assigned before the cluster was restored; abort the transaction")]
+    FromBeforeRestore {
+        /// The producer.
+        producer_id: i64,
+    },
     /// A marker of a transaction coordinator that was replaced. (TRANSACTION_COORDINATOR_FENCED)
     #[error(
         "coordinator epoch {epoch} for producer {producer_id} is smaller than the last seen epoch {current}"
@@ -186,6 +192,7 @@ impl AppendError {
             | Self::LevelTooLow { .. }
             | Self::OutsideTransaction { .. }
             | Self::NotInTransaction { .. }
+            | Self::FromBeforeRestore { .. }
             | Self::CoordinatorFenced { .. } => false,
         }
     }
@@ -271,6 +278,9 @@ pub enum OpenError {
     /// The metadata has moved on: it is opened by what they say now, or not at all.
     #[error("the metadata changed while the partition was being opened")]
     Stale,
+    /// The topic was undeleted, and the opening has to wait for an upload.
+    #[error("the records from before the topic's deletion are still being uploaded")]
+    Retiring,
     /// The checkpoint cannot be read from the store.
     #[error("could not load the partition's checkpoint: {0}")]
     Load(String),
@@ -288,4 +298,13 @@ pub enum OpenError {
         /// What is wrong.
         reason: String,
     },
+}
+
+impl From<aquifer_stream::OpenError> for OpenError {
+    fn from(error: aquifer_stream::OpenError) -> Self {
+        match error {
+            aquifer_stream::OpenError::Retiring(_) => Self::Retiring,
+            error => Self::Stream(error.to_string()),
+        }
+    }
 }

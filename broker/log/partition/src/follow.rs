@@ -15,8 +15,9 @@ use tracing::{info, warn};
 
 use crate::config::ConfigSources;
 use crate::error::OpenError;
+use crate::fresh::is_fresh;
 use crate::partition::{Partition, stream_offset};
-use crate::partitions::{Inner, ProducerConfig, is_fresh};
+use crate::partitions::{Inner, ProducerConfig};
 use crate::replay::ReplayInput;
 
 /// First and longest pause before a failed opening is retried.
@@ -123,15 +124,20 @@ fn topic_defaults_changed(node: NodeId, old: &Image, new: &Image) -> bool {
 fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_>) {
     let key = (change.topic, change.index);
     let Some(partition) = change.new else {
-        inner.close(key);
         if let Some(deleted) = change.old {
-            inner.streams.remove(deleted.data);
+            inner.close(key, deleted.data);
         }
         return;
     };
     if partition.leader != Some(inner.config.node) {
         inner.release(key, partition);
         return;
+    }
+    let undeleted = image.undeleted_epoch(change.topic);
+    if undeleted.is_some_and(|epoch| inner.opened(key).is_some_and(|open| open.leader_epoch() < epoch.get()))
+    {
+        // The topic was deleted and undeleted between two images. It may have another name, and may have missed transaction markers.
+        inner.close(key, partition.data);
     }
     if let Some(open) = inner.opened(key) {
         if !was_elsewhere(image, partition, &open) {
@@ -196,15 +202,17 @@ fn spawn_opening(inner: &Arc<Inner>, key: (TopicId, i32)) {
 async fn open_until_done(weak: Weak<Inner>, key: (TopicId, i32)) {
     let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
     loop {
-        let pause = backoff.next_delay();
         let Some(inner) = weak.upgrade().filter(|inner| inner.still_opening(key)) else { return };
-        match open(&inner, key).await {
+        let pause = match open(&inner, key).await {
             Ok(()) => return,
+            Err(OpenError::Retiring) => MIN_RETRY_PAUSE,
             Err(error) => {
+                let pause = backoff.next_delay();
                 warn!(topic = %key.0, partition = key.1, %error, retry_ms = pause.as_millis(), "could not open the partition");
                 inner.opening_failed(key, error.to_string());
+                pause
             }
-        }
+        };
         drop(inner);
         tokio::time::sleep(pause).await;
     }
@@ -217,8 +225,8 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
     if metadata.leader != Some(inner.config.node) {
         return Err(OpenError::Stale);
     }
-    let stream = inner.streams.stream(metadata.data, metadata.meta);
-    let stream = stream.map_err(|error| OpenError::Stream(error.to_string()))?;
+    let stream = inner.streams.stream(metadata.data, metadata.meta)?;
+    let loaded_end = stream.offloaded_end();
     let mut loading = pin!(ReplayInput::load(&stream, &inner.shared));
     let replay = match timeout(OPENING_TURN, &mut loading).await {
         Ok(replay) => replay?,
@@ -234,6 +242,12 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
         return Ok(());
     };
     if metadata.leader == Some(inner.config.node) && inner.still_opening(key) {
+        // A deletion during the load has uploaded batches that `replay` lacks.
+        if image.undeleted_epoch(key.0).is_some()
+            && inner.streams.stream(metadata.data, metadata.meta)?.offloaded_end() != loaded_end
+        {
+            return Err(OpenError::Retiring);
+        }
         let partition = inner.open_now(&image, topic, key.1, metadata, replay)?;
         info!(
             topic = %topic.name, partition = key.1, leader_epoch = metadata.leader_epoch.get(),

@@ -11,7 +11,7 @@ use aquifer_options::{Kind, MILLIS, POSITIVE, Update, kafka, options, ours};
 use aquifer_record::Decompressors;
 use aquifer_runtime::{Clock, TaskGroup};
 use aquifer_stream::{Reservation, Streams};
-use aquifer_types::{NodeId, TopicId};
+use aquifer_types::{NodeId, StreamId, TopicId};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
@@ -21,8 +21,10 @@ use crate::config::{BrokerOptions, ConfigSources, TopicConfig};
 use crate::error::{LookupError, OpenError};
 use crate::expiry::ExpirySchedule;
 use crate::first_batch::DeletedTopics;
+use crate::fresh::is_fresh;
 use crate::handover_barrier::HandoverBarrier;
 use crate::handover_listener::HandoverListener;
+use crate::interruptions::Interruptions;
 use crate::lead::LeadershipCheck;
 use crate::partition::{Partition, PartitionId};
 use crate::recent_rejections::RecentRejections;
@@ -396,7 +398,7 @@ impl Inner {
             return Err(LookupError::Opening);
         }
         self.open_now(&image, found, index, partition, ReplayInput::default()).map_err(|error| match error {
-            OpenError::Stale => LookupError::Opening,
+            OpenError::Stale | OpenError::Retiring => LookupError::Opening,
             error => LookupError::Failed { reason: error.to_string() },
         })
     }
@@ -420,8 +422,7 @@ impl Inner {
         if now.partition(topic.id, index).is_none_or(|now| now.leader_epoch != metadata.leader_epoch) {
             return Err(OpenError::Stale);
         }
-        let stream = self.streams.stream(metadata.data, metadata.meta);
-        let stream = stream.map_err(|error| OpenError::Stream(error.to_string()))?;
+        let stream = self.streams.stream(metadata.data, metadata.meta)?;
         let id = PartitionId { topic: topic.name.clone(), topic_id: topic.id, index };
         let epoch = metadata.leader_epoch.get();
         let partition = Partition::open(id, self.shared.clone(), epoch, stream, replay, config)?;
@@ -431,6 +432,7 @@ impl Inner {
         }
         let continuing_below = self.deleted_topics().continuing_below(&topic.name);
         partition.state().allow_continuing(continuing_below, Instant::now());
+        partition.resume_after(Interruptions::of(image, topic.id, metadata), &self.tasks);
         self.set(&mut slots, key, Some(Slot::Open(partition.clone())));
         drop(slots);
         self.tick();
@@ -476,12 +478,15 @@ impl Inner {
         }
     }
 
-    /// Closes a partition that was deleted.
-    pub(crate) fn close(&self, key: Key) {
-        let removed = self.set(&mut self.slots_mut(), key, None);
+    /// Closes a partition that was deleted, and removes its stream. The lock keeps an undeleted partition from opening on that stream.
+    pub(crate) fn close(&self, key: Key, data: StreamId) {
+        let mut slots = self.slots_mut();
+        let removed = self.set(&mut slots, key, None);
         if let Some(Slot::Open(partition)) = &removed {
             partition.close();
         }
+        self.streams.remove(data);
+        drop(slots);
         if removed.is_some() {
             self.tick();
         }
@@ -522,74 +527,5 @@ impl Inner {
             &topic.name,
             &ConfigSources::new(image, self.config.node, &self.config.options, own),
         )
-    }
-}
-
-/// Whether a partition has nothing in the store, so that nothing has to be read to open it. Without a checkpoint it may have
-/// records there all the same: a takeover commits a tail without one.
-pub(crate) fn is_fresh(image: &Image, partition: &PartitionMetadata) -> bool {
-    let offloaded = |id| image.stream(id).is_some_and(|stream| stream.end > 0);
-    !offloaded(partition.meta) && !offloaded(partition.data)
-}
-
-#[cfg(test)]
-mod tests {
-    use aquifer_image::{
-        Bootstrap, Command, CommitObject, CreateTopic, Endpoint, PrepareObjects, RegisterBroker,
-        SecurityProtocol, StreamRange,
-    };
-    use aquifer_runtime::Random;
-    use aquifer_types::{BrokerEpoch, ClusterId, ObjectId};
-
-    use super::*;
-
-    const NODE: NodeId = NodeId(1);
-
-    fn apply(image: &mut Image, command: impl Into<Command>) {
-        image.apply(image.applied().next(), &command.into()).expect("the test's commands are valid");
-    }
-
-    /// One partition without records.
-    fn image() -> (Image, TopicId, BrokerEpoch) {
-        let (mut image, random) = (Image::new(), Random::seeded(1));
-        let topic = TopicId(random.uuid());
-        apply(&mut image, Bootstrap::new(ClusterId(random.uuid())));
-        let endpoint = Endpoint {
-            listener: "PLAINTEXT".to_owned(),
-            host: "localhost".to_owned(),
-            port: 9092,
-            security: SecurityProtocol::Plaintext,
-        };
-        let (incarnation, endpoints) = (random.uuid(), vec![endpoint]);
-        apply(&mut image, RegisterBroker::new(NODE, incarnation, endpoints, None));
-        let (name, configs, leaders) = ("t".to_owned(), Vec::new(), vec![NODE]);
-        apply(&mut image, CreateTopic { name, id: topic, replication_factor: 1, configs, leaders });
-        let epoch = image.broker_epoch(NODE).expect("just registered");
-        (image, topic, epoch)
-    }
-
-    #[test]
-    fn a_partition_whose_records_were_committed_without_a_checkpoint_is_not_fresh() {
-        let (mut image, topic, broker_epoch) = image();
-        let partition = *image.partition(topic, 0).expect("just created");
-        assert!(is_fresh(&image, &partition));
-        let (node, now_ms) = (NODE, 1_000);
-        apply(&mut image, PrepareObjects { node, broker_epoch, count: 1, now_ms, time_limit_ms: 1_000 });
-        let range = StreamRange {
-            stream: partition.data,
-            first: 0,
-            end: 3,
-            records: 3,
-            bytes: 100,
-            max_timestamp_ms: 7,
-            replaces_older: false,
-        };
-        let object = ObjectId(image.next_object().get() - 1);
-        let (size_bytes, ranges) = (200, vec![range]);
-        apply(
-            &mut image,
-            CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes: 0 },
-        );
-        assert!(!is_fresh(&image, &partition), "its producers are to be read from what is in the store");
     }
 }

@@ -69,6 +69,18 @@ impl Producer {
         }
     }
 
+    /// Offset of its last record, as far as that is known.
+    pub(crate) fn last_offset(&self) -> Option<i64> {
+        self.batches.last().map(|last| last.last_offset).or(self.transaction)
+    }
+
+    /// Whether a batch comes after all known ones, possibly with a gap.
+    pub(crate) fn is_followed_by(&self, header: &BatchHeader) -> bool {
+        let is_later = |last: &BatchMetadata| is_later(header.base_sequence, last.last_sequence);
+        header.producer_epoch > self.epoch
+            || (header.producer_epoch == self.epoch && self.batches.last().is_none_or(is_later))
+    }
+
     /// Goes on with this epoch, which begins at sequence 0 if it is another one.
     fn enter(&mut self, epoch: i16, now_ms: i64) {
         if self.epoch != epoch {
@@ -287,6 +299,10 @@ impl Producers {
         self.by_id
             .values()
             .any(|producer| producer.transaction.is_some() || producer.coordinator_epoch.is_some())
+    }
+
+    pub(crate) fn get(&self, producer_id: i64) -> Option<&Producer> {
+        self.by_id.get(&producer_id)
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -11,6 +11,7 @@ use crate::checkpoint::{Budget, Checkpoint};
 use crate::epochs::Epochs;
 use crate::error::{AppendError, OpenError};
 use crate::first_batch::RefusedBatches;
+use crate::interruptions::Interruptions;
 use crate::partition::AppendRequest;
 use crate::producers::{BatchMetadata, MAX_PRODUCERS, Producers, Verdict};
 use crate::progress::TransactionStep;
@@ -43,6 +44,9 @@ pub(crate) struct State {
     not_admitted: RefusedBatches,
     /// Producers with lower ids may have written to a deleted topic of the same name.
     continuing_below: i64,
+    interruptions: Interruptions,
+    /// Producers whose transactions were open when the topic was deleted, until their abort markers are appended.
+    orphaned: BTreeSet<i64>,
 }
 
 /// The action that an append requires.
@@ -86,6 +90,8 @@ impl State {
             refused_at: None,
             not_admitted: RefusedBatches::default(),
             continuing_below: 0,
+            interruptions: Interruptions::default(),
+            orphaned: BTreeSet::new(),
         };
         state.epochs.trim(log_start);
         state
@@ -149,6 +155,7 @@ impl State {
         };
         let Some(first_offset) = self.producers.end(&marker, at, now_ms) else { return };
         self.open.remove(&first_offset);
+        self.orphaned.remove(&marker.producer_id);
         if !marker.commit {
             let (producer_id, last_offset) = (marker.producer_id, header.base_offset);
             self.aborted.push(AbortedTransaction { producer_id, first_offset, last_offset });
@@ -174,6 +181,13 @@ impl State {
     ) -> Result<AppendPlan, AppendError> {
         let origin = request.origin;
         self.check_open()?;
+        if header.is_transactional() {
+            let producer_id = header.producer_id;
+            if origin == Origin::Client && self.interruptions.is_stale(producer_id) {
+                return Err(AppendError::FromBeforeRestore { producer_id });
+            }
+            self.check_not_orphaned(producer_id)?;
+        }
         match self.producers.check(header, origin) {
             Ok(Verdict::Duplicate(old)) => return Ok(AppendPlan::Duplicate(old)),
             // A coordinator's batches have no sequence.
@@ -185,6 +199,8 @@ impl State {
             }
             Ok(Verdict::Fresh) => {}
             Err(AppendError::OutOfOrderSequence { .. }) if behind_refused => return Err(behind(header)),
+            Err(AppendError::OutOfOrderSequence { .. })
+                if self.interruptions.explain_gap(header, &self.producers, &self.epochs) => {}
             Err(error) => return Err(error),
         }
         let begins = header.is_transactional() && self.producers.transaction(header.producer_id).is_none();
@@ -202,6 +218,9 @@ impl State {
         transaction_version: i16,
     ) -> Result<BatchPosition, AppendError> {
         self.check_open()?;
+        if marker.commit {
+            self.check_not_orphaned(marker.producer_id)?;
+        }
         self.producers.check_end(marker, transaction_version)?;
         Ok(self.next(
             self.producers
@@ -216,6 +235,25 @@ impl State {
 
     fn check_open(&self) -> Result<(), AppendError> {
         if self.closed || self.held { Err(AppendError::NotLeader) } else { Ok(()) }
+    }
+
+    /// A later transaction of the producer must not continue or commit an orphaned one. The caller retries.
+    fn check_not_orphaned(&self, producer_id: i64) -> Result<(), AppendError> {
+        if self.orphaned.contains(&producer_id) { Err(AppendError::NotLeader) } else { Ok(()) }
+    }
+
+    /// Applies the rules of [`crate::interruptions`] from now on.
+    pub(crate) fn resume_after(&mut self, interruptions: Interruptions) {
+        self.orphaned = interruptions.orphaned(&self.producers, &self.epochs);
+        self.interruptions = interruptions;
+    }
+
+    /// The abort marker of the next orphaned transaction. It raises no epoch, so it fences neither the producer nor its coordinator.
+    pub(crate) fn next_orphan(&self) -> Option<EndMarker> {
+        let producer_id = *self.orphaned.first()?;
+        let known = self.producers.get(producer_id)?;
+        let coordinator_epoch = known.coordinator_epoch.unwrap_or(0);
+        Some(EndMarker { producer_id, producer_epoch: known.epoch, coordinator_epoch, commit: false })
     }
 
     /// Applies the rules of [`crate::first_batch`] to a producer's first batch, whose sequence is above 0.

@@ -9,7 +9,7 @@ use aquifer_messages::apis::txn_offset_commit_response::{
 use aquifer_messages::apis::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use aquifer_partition::VerificationGuard;
 use aquifer_server::handler::{Answer, ApiError, Call, VerifyOptions, owned};
-use aquifer_transactions::{Partitions, Producer};
+use aquifer_transactions::{Partitions, Producer, TransactionError};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::TopicName;
 
@@ -105,6 +105,11 @@ async fn verify(
     group_id: &str,
     options: VerifyOptions,
 ) -> Result<VerificationGuard, ApiError> {
+    if call.image().is_producer_from_before_restore(producer.id) {
+        // Older clients treat INVALID_TXN_STATE as fatal in this API, but abort after UNKNOWN_MEMBER_ID.
+        let code = if options.knows_abortable { Code::TransactionAbortable } else { Code::UnknownMemberId };
+        return Err(ApiError::new(code, TransactionError::FromBeforeRestore.to_string()));
+    }
     let local = &call.services().partitions;
     let noted = local.verification_guard();
     let Some(index) = groups.partition_of(group_id) else {

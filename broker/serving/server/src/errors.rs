@@ -164,9 +164,9 @@ impl From<&AppendError> for ApiError {
             AppendError::OutOfOrderSequence { .. } => Code::OutOfOrderSequenceNumber,
             AppendError::InvalidProducerEpoch { .. } => Code::InvalidProducerEpoch,
             AppendError::LevelTooLow { .. } => Code::UnsupportedVersion,
-            AppendError::OutsideTransaction { .. } | AppendError::NotInTransaction { .. } => {
-                Code::InvalidTxnState
-            }
+            AppendError::OutsideTransaction { .. }
+            | AppendError::NotInTransaction { .. }
+            | AppendError::FromBeforeRestore { .. } => Code::InvalidTxnState,
             AppendError::CoordinatorFenced { .. } => Code::TransactionCoordinatorFenced,
             AppendError::NotEnoughReplicas { .. } => Code::NotEnoughReplicas,
             AppendError::NotLeader | AppendError::BehindRefused { .. } => Code::NotLeaderOrFollower,
@@ -233,6 +233,8 @@ pub(crate) fn transaction_code(error: TransactionError) -> i16 {
         TransactionError::LoadInProgress => Code::CoordinatorLoadInProgress,
         TransactionError::NotAvailable => Code::CoordinatorNotAvailable,
         TransactionError::RecordTooLarge => Code::UnknownServerError,
+        // Unlike TRANSACTION_ABORTABLE, this makes a client of the first protocol send InitProducerId after its abort.
+        TransactionError::FromBeforeRestore => Code::UnknownProducerId,
     };
     code.code()
 }

@@ -1,5 +1,6 @@
 //! The pure state of one partition of `__transaction_state`: its transactional ids.
 
+mod restored;
 mod waiting;
 
 use std::{
@@ -15,7 +16,7 @@ use crate::{
     TransactionConfig, TransactionError,
     event::{After, Effect, Ending, ListedTransaction, ProducerOutcome, Query, Request, Response, View},
     schema,
-    transaction::{Next, Phase, Protocol, Transaction},
+    transaction::{Next, Phase, Producer, Protocol, Transaction},
 };
 
 use waiting::WaitingRequests;
@@ -36,6 +37,8 @@ pub(crate) struct TransactionShard {
     written: VecDeque<(i64, String)>,
     /// How the coordinator itself ends transactions: by the level of `transaction.version` in force.
     protocol: Protocol,
+    /// Lower producer ids were assigned before the last restore of the cluster.
+    first_producer: i64,
     /// Transactional ids whose partitions are to be told of an end, and were not handed out yet.
     endings: VecDeque<String>,
     /// Who waits for them.
@@ -70,7 +73,7 @@ impl Shard for TransactionShard {
         self.next_expiry_ms = now.timer_ms.saturating_add(self.config.expiry_interval_ms);
         let ending = self.transactions.iter().filter(|(_, transaction)| transaction.phase.is_ending());
         self.endings = ending.map(|(id, _)| id.clone()).collect();
-        Vec::new()
+        self.abort_where(|known| self.is_stale(known.producer), now)
     }
 
     fn topics_changed(&mut self, _before: &Arc<Image>, topics: &Arc<Image>, _now: Now) -> Vec<Effect> {
@@ -93,7 +96,8 @@ impl Shard for TransactionShard {
                 // Most are on the disk already: the others wait for it.
                 let is_written =
                     !self.written.iter().any(|(end, written)| *end > now.durable && *written == id);
-                let verify = || self.find(&id).and_then(|known| known.verify(producer, &partitions));
+                let verify =
+                    || self.find(&id, producer).and_then(|known| known.verify(producer, &partitions));
                 View::Verify(is_written.then(verify))
             }
             Query::Describe(id) => {
@@ -154,7 +158,9 @@ impl Shard for TransactionShard {
         let mut effects = Vec::new();
         if now.timer_ms >= self.next_abort_ms {
             self.next_abort_ms = now.timer_ms.saturating_add(self.config.abort_interval_ms.max(1));
-            effects.extend(self.abort_overdue(now));
+            // The log may have refused the abort of a stale transaction at the load.
+            let is_due = |known: &Transaction| known.is_overdue(now.wall_ms) || self.is_stale(known.producer);
+            effects.extend(self.abort_where(is_due, now));
         }
         if now.timer_ms >= self.next_expiry_ms {
             self.next_expiry_ms = now.timer_ms.saturating_add(self.config.expiry_interval_ms.max(1));
@@ -192,6 +198,7 @@ impl TransactionShard {
             ongoing: BTreeSet::new(),
             written: VecDeque::new(),
             protocol: Protocol::One,
+            first_producer: 0,
             endings: VecDeque::new(),
             marker_sender: None,
             waiting: WaitingRequests::default(),
@@ -203,21 +210,30 @@ impl TransactionShard {
     /// Decides on a request. None but the first of its effects may write: each decision rests on the one before.
     fn decide(&mut self, request: Request, reply: ReplyId, now: Now) -> Vec<Effect> {
         match request {
+            Request::Init { id, expected, timeout_ms, new_id } if self.needs_renewal(&id, expected) => {
+                self.renew((id, reply), expected, timeout_ms, new_id, now, Response::Init)
+            }
+            Request::End { id, producer, commit: false, protocol, new_id } if self.is_stale(producer) => {
+                self.abort_stale((id, reply), producer, protocol, new_id, now)
+            }
+            Request::End { id, producer, .. } if self.is_stale(producer) => {
+                vec![Effect::Reply { to: reply, response: Response::End(self.commit_stale(&id, producer)) }]
+            }
             Request::Init { id, expected, timeout_ms, new_id } => {
                 self.init((id, reply), expected, timeout_ms, new_id, now)
             }
             Request::Join { id, producer, partitions, protocol } => {
                 let joined = self
-                    .find(&id)
+                    .find(&id, producer)
                     .and_then(|known| known.joined(producer, partitions, protocol, now.wall_ms));
                 change(id, reply, joined, |next| Response::Join(next.map(drop)))
             }
             Request::Verify { id, producer, partitions } => {
-                let verified = self.find(&id).and_then(|known| known.verify(producer, &partitions));
+                let verified = self.find(&id, producer).and_then(|known| known.verify(producer, &partitions));
                 vec![Effect::Reply { to: reply, response: Response::Verify(verified) }]
             }
             Request::End { id, producer, commit, protocol, new_id } => {
-                let ended = self.find(&id).and_then(|known| {
+                let ended = self.find(&id, producer).and_then(|known| {
                     let next = known.ended(producer, commit, protocol, new_id, now.wall_ms)?;
                     Ok((known.producer, next))
                 });
@@ -265,16 +281,21 @@ impl TransactionShard {
 
     fn follow(&mut self, image: &Image) {
         self.protocol = Protocol::of_level(image.feature(TRANSACTION_VERSION));
+        self.first_producer = image.restored().map_or(0, |restored| restored.first_producer.get());
     }
 
-    fn find(&self, id: &str) -> Result<&Transaction, TransactionError> {
+    /// The state of the transactional id in a request of `producer`.
+    fn find(&self, id: &str, producer: Producer) -> Result<&Transaction, TransactionError> {
+        if self.is_stale(producer) {
+            return Err(TransactionError::FromBeforeRestore);
+        }
         self.transactions.get(id).ok_or(TransactionError::InvalidProducerIdMapping)
     }
 
     fn init(
         &mut self,
         (id, reply): (String, ReplyId),
-        expected: Option<crate::Producer>,
+        expected: Option<Producer>,
         timeout_ms: i32,
         new_id: Option<i64>,
         now: Now,
@@ -353,19 +374,20 @@ impl TransactionShard {
         self.transactions.remove(id);
     }
 
-    fn abort_overdue(&self, now: Now) -> Vec<Effect> {
+    /// Aborts the ongoing transactions that `is_due` selects.
+    fn abort_where(&self, is_due: impl Fn(&Transaction) -> bool, now: Now) -> Vec<Effect> {
         let ongoing = self.ongoing.iter().map(|id| (id, &self.transactions[id]));
-        let overdue = ongoing.filter(|(_, known)| known.is_overdue(now.wall_ms));
+        let due = ongoing.filter(|(_, known)| is_due(known));
         let abort = |(id, known): (&String, &Transaction)| {
-            tracing::info!(
-                id,
-                producer = known.producer.id,
-                timeout_ms = known.timeout_ms,
-                "aborting a transaction that exceeded its timeout"
-            );
+            let (producer, timeout_ms) = (known.producer.id, known.timeout_ms);
+            if self.is_stale(known.producer) {
+                tracing::info!(id, producer, "aborting a transaction that was open at the restore point");
+            } else {
+                tracing::info!(id, producer, timeout_ms, "aborting a transaction that exceeded its timeout");
+            }
             write(id.clone(), known.fenced(self.protocol, now.wall_ms), None)
         };
-        overdue.map(abort).collect()
+        due.map(abort).collect()
     }
 
     fn expire(&self, now: Now) -> Vec<Effect> {
@@ -380,6 +402,8 @@ impl TransactionShard {
     }
 }
 
+#[cfg(test)]
+mod after_restore;
 #[cfg(test)]
 mod last_epoch;
 #[cfg(test)]

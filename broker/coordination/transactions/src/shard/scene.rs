@@ -6,7 +6,8 @@ use std::{
 };
 
 use aquifer_coordinator::{Event, LogRecord, Now, Refusal, Replayed, ReplyId, Shard};
-use aquifer_image::Image;
+use aquifer_image::{Bootstrap, Generation, Image, Restore};
+use aquifer_types::{ClusterId, NodeId};
 use uuid::Uuid;
 
 use super::{TransactionShard, waiting::LIMIT_MS};
@@ -25,6 +26,7 @@ pub(super) struct Scene {
     pub(super) refuse_writes: bool,
     /// How much of the log is on the disk: all, if nothing is said.
     pub(super) durable: i64,
+    image: Arc<Image>,
     log: Vec<LogRecord>,
     now_ms: i64,
     next_reply: u64,
@@ -43,6 +45,7 @@ impl Scene {
             protocol,
             refuse_writes: false,
             durable: i64::MAX,
+            image: Arc::new(Image::new()),
             log: Vec::new(),
             now_ms: 0,
             next_reply: 0,
@@ -64,10 +67,27 @@ impl Scene {
         for record in &self.log {
             assert_eq!(self.shard.replay(record, now), Ok(Replayed::Known));
         }
-        let effects = self.shard.loaded(&Arc::new(Image::new()), now);
+        let effects = self.shard.loaded(&self.image, now);
         self.shard.protocol = self.protocol;
         self.perform(effects);
         self.answers.clear();
+    }
+
+    /// The cluster is restored to the present log.
+    pub(super) fn restore(&mut self) {
+        let mut image = Image::new();
+        let bootstrap = Bootstrap::new(ClusterId(Uuid::from_u128(1)));
+        image.apply(image.applied().next(), &bootstrap.into()).expect("the first command");
+        image.restore(Restore {
+            newest: &self.image,
+            brokers: &[NodeId(1)].into(),
+            generation: Generation { number: 1, token: Uuid::nil() },
+            keeps_other_store: false,
+            now_ms: START_MS,
+        });
+        self.next_id = image.next_producer().get();
+        self.image = Arc::new(image);
+        self.restart();
     }
 
     /// Posts a request; the answer may come later.

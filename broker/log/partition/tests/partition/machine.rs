@@ -6,8 +6,8 @@ use std::time::Duration;
 use aquifer_client::{ClientConfig, MetadataClient};
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_image::{
-    AlterConfigs, ConfigResource, CreateTopic, DeleteTopic, Endpoint, OfferMirror, Outcome, RegisterBroker,
-    SecurityProtocol,
+    AlterConfigs, ConfigResource, CreateTopic, DeleteTopic, Endpoint, Generation, Image, OfferMirror,
+    Outcome, RegisterBroker, Restore, SecurityProtocol,
 };
 use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
 use aquifer_partition::{Partition, Partitions, PartitionsConfig, describe};
@@ -176,6 +176,23 @@ impl Machine {
     pub(crate) async fn kill(&self, node: Node) {
         self.disk.kill();
         node.end().await;
+    }
+
+    /// Ends a process, and replaces the machine by a new one that is restored to what the store has.
+    pub(crate) async fn restore(&mut self, node: Node) {
+        let newest = node.metadata.image();
+        self.kill(node).await;
+        let mut image = Image::clone(&newest);
+        image.restore(Restore {
+            newest: &newest,
+            brokers: &[NODE].into(),
+            generation: Generation { number: 1, token: self.random.uuid() },
+            keeps_other_store: false,
+            now_ms: START_MS,
+        });
+        self.disk = SimulatedDisk::new(0, SimulatedFaults::default());
+        self.metadata = MemoryStorage::new();
+        aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).unwrap();
     }
 
     /// Ends it by cutting the power.

@@ -14,6 +14,7 @@ mod durable_in_store;
 mod gaps;
 mod histories;
 mod idle;
+mod interruptions;
 mod long_polls;
 mod machine;
 mod moved_tails;

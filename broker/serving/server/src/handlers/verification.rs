@@ -51,7 +51,13 @@ impl Context {
         admitted.map_err(|error| {
             let code = match error {
                 TransactionError::ProducerFenced => Code::InvalidProducerEpoch.code(),
-                TransactionError::Abortable if !options.knows_abortable => Code::InvalidTxnState.code(),
+                TransactionError::Abortable | TransactionError::FromBeforeRestore
+                    if !options.knows_abortable =>
+                {
+                    Code::InvalidTxnState.code()
+                }
+                // Java clients would resend a batch for ever after UNKNOWN_PRODUCER_ID.
+                TransactionError::FromBeforeRestore => Code::TransactionAbortable.code(),
                 TransactionError::ConcurrentTransactions
                 | TransactionError::NotCoordinator
                 | TransactionError::LoadInProgress

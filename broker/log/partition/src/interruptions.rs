@@ -1,0 +1,111 @@
+//! Producers that outlive a restore of the cluster, or the deletion of a topic that is then undeleted.
+//!
+//! - A restore loses the newest writes. An idempotent producer from before it may skip the sequences of these writes. A transactional
+//!   producer needs a new producer id, because its transaction may have lost records.
+//! - While a topic is deleted, producers may use up sequences in another topic of the same name, and the transaction coordinator skips
+//!   the topic's markers. A transaction that was open at the deletion is therefore *orphaned*, and the partition aborts it.
+//!
+//! Both events raise the leader epoch, so every leader derives these rules from the image and the log.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{Image, Partition as PartitionMetadata};
+use aquifer_record::BatchHeader;
+use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_types::{LeaderEpoch, TopicId};
+use tracing::info;
+
+use crate::epochs::Epochs;
+use crate::error::AppendError;
+use crate::partition::{AppendRequest, Partition, PlacedBatch};
+use crate::producers::{Producer, Producers};
+
+/// The pause before an abort marker is appended again that the WAL has refused.
+const ABORT_PAUSE: Duration = Duration::from_millis(200);
+
+/// The last restore and the last undelete of a partition. Neither changes while the partition is open.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Interruptions {
+    /// Lower producer ids were assigned before the restore.
+    first_producer: i64,
+    restored: Option<LeaderEpoch>,
+    undeleted: Option<LeaderEpoch>,
+}
+
+impl Interruptions {
+    pub(crate) fn of(image: &Image, topic: TopicId, partition: &PartitionMetadata) -> Self {
+        Self {
+            first_producer: image.restored().map_or(0, |restored| restored.first_producer.get()),
+            restored: image.restored_epoch(partition),
+            undeleted: image.undeleted_epoch(topic),
+        }
+    }
+
+    /// Whether a producer id was assigned before the restore.
+    pub(crate) fn is_stale(&self, producer_id: i64) -> bool {
+        (0..self.first_producer).contains(&producer_id)
+    }
+
+    /// Whether a batch after a sequence gap is its producer's first one since an interruption.
+    pub(crate) fn explain_gap(&self, header: &BatchHeader, producers: &Producers, epochs: &Epochs) -> bool {
+        let Some(known) = producers.get(header.producer_id) else { return false };
+        let restored = self.restored.filter(|_| self.is_stale(header.producer_id));
+        known.transaction.is_none()
+            && known.is_followed_by(header)
+            && restored.max(self.undeleted).is_some_and(|epoch| wrote_before(known, epoch, epochs))
+    }
+
+    /// The producers of the orphaned transactions. No batch continues such a transaction, so all its batches precede the undelete.
+    pub(crate) fn orphaned(&self, producers: &Producers, epochs: &Epochs) -> BTreeSet<i64> {
+        let Some(epoch) = self.undeleted else { return BTreeSet::new() };
+        let is_orphaned =
+            |known: &Producer| known.transaction.is_some() && wrote_before(known, epoch, epochs);
+        producers.iter().filter(|(_, known)| is_orphaned(known)).map(|(id, _)| id).collect()
+    }
+}
+
+/// Whether the producer's last batch precedes a leader epoch, or has been deleted.
+fn wrote_before(producer: &Producer, epoch: LeaderEpoch, epochs: &Epochs) -> bool {
+    producer.last_offset().is_some_and(|offset| epochs.is_before(offset, epoch.get()))
+}
+
+impl Partition {
+    /// Applies the rules to a partition that is being opened. If a marker is lost with this broker, the next leader appends it again.
+    pub(crate) fn resume_after(self: &Arc<Self>, interruptions: Interruptions, tasks: &TaskGroup) {
+        self.state().resume_after(interruptions);
+        if self.abort_orphans().is_ok() {
+            return;
+        }
+        let (weak, stopping) = (Arc::downgrade(self), tasks.stopping().clone());
+        let retry = async move {
+            while weak.upgrade().is_some_and(|it| !it.is_closed() && it.abort_orphans().is_err()) {
+                tokio::time::sleep(ABORT_PAUSE).await;
+            }
+        };
+        tasks.spawn("orphaned-transactions", OnEnd::Continue, async move {
+            stopping.run_until_cancelled(retry).await;
+            Ok::<_, Infallible>(())
+        });
+    }
+
+    fn abort_orphans(&self) -> Result<(), AppendError> {
+        loop {
+            let state = self.state();
+            let Some(marker) = state.next_orphan() else { return Ok(()) };
+            let now_ms = self.now_ms();
+            let bytes = marker.batch(now_ms);
+            let header = BatchHeader::parse(&bytes)?;
+            // Under version 0 of the transaction protocol, a marker has the epoch of its transaction.
+            let place = state.plan_end(&marker, 0)?;
+            let batch = PlacedBatch { place, header, marker: Some((marker, self.next_moment())), bytes };
+            self.append_placed(state, batch, &AppendRequest::coordinator(), now_ms)?;
+            info!(
+                topic = %self.id().topic, partition = self.id().index, producer = marker.producer_id,
+                "aborted a transaction that was open when the topic was deleted"
+            );
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Producers continue after a restore of the cluster and after an undelete, and no transaction stays open.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{SoftDeleteTopic, UndeleteTopic};
+use aquifer_partition::{AppendError, Partition};
+use aquifer_types::TopicId;
+use tokio::time::{sleep, timeout};
+
+use crate::batches::{
+    admitted, append_admitted, consume, consume_committed, numbered, produce, transactional,
+};
+use crate::gaps::end;
+use crate::machine::{Machine, Node, PATIENCE, START_MS};
+
+async fn is_out_of_order(partition: &Partition, id: i64, sequence: i32) -> bool {
+    let appended = produce(partition, numbered(id, 0, sequence, &["refused"])).await;
+    matches!(appended, Err(AppendError::OutOfOrderSequence { .. }))
+}
+
+/// Deletes a topic and undeletes it as `name`. Concurrent proposals let the broker skip the image in between.
+async fn delete_and_undelete(node: &Node, id: TopicId, name: &str, concurrently: bool) -> Arc<Partition> {
+    let delete = node.metadata.propose(SoftDeleteTopic { id, now_ms: START_MS, grace_ms: 86_400_000 });
+    let undelete = || node.metadata.propose(UndeleteTopic { id, name: name.to_owned(), configs: Vec::new() });
+    if concurrently {
+        // The undelete may be ordered first. It is then rejected, and repeated below.
+        tokio::join!(delete, undelete()).0.unwrap();
+    } else {
+        delete.await.unwrap();
+        sleep(Duration::from_millis(20)).await;
+    }
+    undelete().await.unwrap();
+    let epoch = node.metadata.image().undeleted_epoch(id).unwrap().get();
+    let reopened = async {
+        loop {
+            match node.partitions.get(id, 0) {
+                Ok(partition) if partition.leader_epoch() >= epoch => return partition,
+                Ok(_) | Err(aquifer_partition::LookupError::Opening) => sleep(Duration::from_millis(5)).await,
+                Err(error) => panic!("{error}"),
+            }
+        }
+    };
+    timeout(PATIENCE, reopened).await.unwrap()
+}
+
+async fn wait_until_stable(partition: &Partition) {
+    let stable = async {
+        while partition.last_stable_offset() < partition.log_end_offset() {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(PATIENCE, stable).await.expect("no transaction stays open");
+}
+
+#[tokio::test]
+async fn an_idempotent_producer_skips_the_sequences_that_a_restore_has_lost_once() {
+    let mut machine = Machine::new(391).await;
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    for id in 1..=3 {
+        produce(&partition, numbered(id, 0, 0, &["a", "b"])).await.unwrap();
+    }
+    node.streams.flush().await.unwrap();
+    machine.restore(node).await;
+    let node = machine.start().await;
+    let partition = node.get("t");
+    assert!(produce(&partition, numbered(1, 0, 0, &["a", "b"])).await.unwrap().duplicate);
+    assert!(is_out_of_order(&partition, 1, 1).await, "a lower sequence is not a gap");
+    // A known producer, one that has raised its epoch, and an unknown one.
+    for (id, epoch) in [(1, 0), (2, 4), (9, 0)] {
+        assert!(!produce(&partition, numbered(id, epoch, 50, &["c"])).await.unwrap().duplicate);
+        assert!(produce(&partition, numbered(id, epoch, 50, &["c"])).await.unwrap().duplicate);
+    }
+    assert!(is_out_of_order(&partition, 1, 60).await);
+    machine.kill(node).await;
+    let node = machine.start().await;
+    let partition = node.get("t");
+    assert!(is_out_of_order(&partition, 1, 60).await);
+    produce(&partition, numbered(3, 0, 50, &["c"])).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_transaction_from_before_a_restore_cannot_continue() {
+    let mut machine = Machine::new(392).await;
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    append_admitted(&node, &partition, transactional(1, 0, 0, &["open"])).await;
+    node.streams.flush().await.unwrap();
+    machine.restore(node).await;
+    let node = machine.start().await;
+    let partition = node.get("t");
+    for (id, epoch, sequence) in [(1, 0, 1), (1, 0, 9), (1, 5, 0), (2, 0, 0)] {
+        let refused =
+            partition.append(transactional(id, epoch, sequence, &["torn"]), &admitted(&node.partitions));
+        assert!(matches!(refused, Err(AppendError::FromBeforeRestore { .. })), "{refused:?}");
+    }
+    end(&partition, 1, false).await;
+    let new = node.metadata.image().next_producer().get();
+    append_admitted(&node, &partition, transactional(new, 0, 0, &["new"])).await;
+    end(&partition, new, true).await;
+    assert_eq!(consume_committed(&partition, 0, 1 << 20).await.0, ["new"]);
+}
+
+#[tokio::test]
+async fn an_undelete_aborts_open_transactions_without_fencing_their_producers() {
+    for concurrently in [false, true] {
+        let machine = Machine::new(393).await;
+        let node = machine.start().await;
+        let partition = node.create("t", 1, &[]).await;
+        append_admitted(&node, &partition, transactional(1, 0, 0, &["committed"])).await;
+        end(&partition, 1, true).await;
+        append_admitted(&node, &partition, transactional(1, 0, 1, &["orphaned"])).await;
+        append_admitted(&node, &partition, transactional(2, 0, 0, &["orphaned"])).await;
+        let partition = delete_and_undelete(&node, partition.id().topic_id, "u", concurrently).await;
+        assert_eq!(&*partition.id().topic, "u");
+        wait_until_stable(&partition).await;
+        append_admitted(&node, &partition, transactional(1, 0, 2, &["later"])).await;
+        machine.kill(node).await;
+        let node = machine.start().await;
+        let partition = node.get("u");
+        assert!(partition.has_transaction(1, 0), "a transaction from after the undelete stays open");
+        end(&partition, 1, true).await;
+        assert_eq!(consume_committed(&partition, 0, 1 << 20).await.0, ["committed", "later"]);
+    }
+}
+
+#[tokio::test]
+async fn an_undelete_keeps_the_records_and_producers_that_only_the_wal_had() {
+    let machine = Machine::new(394).await;
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    produce(&partition, numbered(1, 0, 0, &["a"])).await.unwrap();
+    let partition = delete_and_undelete(&node, partition.id().topic_id, "t", false).await;
+    assert!(produce(&partition, numbered(1, 0, 0, &["a"])).await.unwrap().duplicate);
+    produce(&partition, numbered(1, 0, 7, &["b"])).await.unwrap();
+    assert!(is_out_of_order(&partition, 1, 9).await);
+    assert_eq!(consume(&partition, 0, 1 << 20).await, [(0, "a".to_owned()), (1, "b".to_owned())]);
+}
