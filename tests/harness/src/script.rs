@@ -32,17 +32,38 @@ impl Script {
     /// # Panics
     /// If it cannot be started.
     pub async fn start_with(python: Artifact, name: &str, arguments: &[&str]) -> Option<Self> {
-        let mut child = interpreter(python)?
-            .arg("-u")
-            .arg(artifacts::script(name))
-            .args(arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("python starts");
+        let mut command = interpreter(python)?;
+        command.arg("-u").arg(artifacts::script(name));
+        Some(Self::spawn(command, name, arguments))
+    }
+
+    /// Starts a Java program that talks in the same way, or skips the test if Kafka's jars are not installed.
+    ///
+    /// # Panics
+    /// If it cannot be started.
+    #[must_use]
+    pub fn start_java(name: &str, arguments: &[&str]) -> Option<Self> {
+        let words = artifacts::java_program(name)?;
+        let mut command = owned(Path::new(&words[0]));
+        command.args(&words[1..]);
+        Some(Self::spawn(command, name, arguments))
+    }
+
+    fn spawn(mut command: Command, name: &str, arguments: &[&str]) -> Self {
+        let child = command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut child = child.unwrap_or_else(|error| panic!("{name} does not start: {error}"));
         let input = child.stdin.take().expect("standard input is piped");
         let output = BufReader::new(child.stdout.take().expect("standard output is piped")).lines();
-        Some(Self { child, input, output, name: name.to_owned(), said: Vec::new() })
+        Self { child, input, output, name: name.to_owned(), said: Vec::new() }
+    }
+
+    /// Its process id.
+    ///
+    /// # Panics
+    /// If it has ended.
+    #[must_use]
+    pub fn id(&self) -> u32 {
+        self.child.id().expect("the script runs")
     }
 
     /// Waits until the script prints a line that begins with `word`, and returns the rest of that line.

@@ -1,0 +1,11 @@
+//! Disaster recovery with real processes and real clients, through the commands that an operator runs.
+
+mod bank;
+mod cluster;
+mod majority;
+mod records;
+mod restore;
+mod store_change;
+mod stores;
+mod undelete;
+mod verify;
