@@ -1,0 +1,79 @@
+//! `aquifer quorum force`
+
+use std::error::Error;
+
+use aquifer_cli::Outcome;
+use aquifer_daemon::runtime;
+use aquifer_image::Image;
+use aquifer_quorum::{Survivor, is_in_use};
+use aquifer_recovery::{generations_behind, prepare_survivor};
+use aquifer_runtime::Random;
+use aquifer_stream::StoreSet;
+use futures::future::join_all;
+
+use super::arguments::Force;
+use super::force_report::ForceReport;
+use super::node::{Controller, open_existing};
+use super::{dialog, guards};
+
+pub(super) fn run(arguments: &Force) -> Outcome {
+    let controller = Controller::load(&arguments.common.installed)?;
+    let runtime = runtime()?;
+    let outcome = runtime.block_on(Box::pin(force(arguments, &controller)));
+    // A store that does not respond must not keep the process from exiting.
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn force(arguments: &Force, controller: &Controller) -> Outcome {
+    let (common, settings) = (&arguments.common, &controller.settings);
+    let running = match guards::check_stopped(settings).await {
+        // A dry run may read a copy of a running node's directory.
+        Err(reason) if !common.dry_run || is_in_use(&settings.metadata_dir) => return Err(reason.into()),
+        result => result.err(),
+    };
+    guards::check_writable(&settings.metadata_dir)?;
+    let mut survivor = Survivor::open(&settings.metadata_dir, settings.node)?;
+    guards::check_cluster(settings, survivor.image.cluster_id().unwrap_or_default(), "metadata.dir")?;
+
+    let mut report = ForceReport::new(settings.node, &survivor.image, survivor.voters.clone());
+    report.dry_run = common.dry_run;
+    report.reachable_controllers = reachable_controllers(controller).await;
+    dialog::refuse(common, &report.find_refusals(arguments.accept_loss))?;
+    let mut stores = None;
+    if !arguments.without_store {
+        let (opened, behind) = compare_with_store(controller, &survivor.image).await.map_err(|error| {
+            format!("{error}\nNothing was changed. If the object store cannot be made available, add --without-store")
+        })?;
+        (stores, report.generations_behind) = (Some(opened), Some(behind));
+    }
+    report.refusals = report.find_refusals(arguments.accept_loss);
+    report.refusals.extend(running);
+    dialog::refuse(common, &report.refusals)?;
+    if !dialog::review(common, &report, &format!("Make node {} the only voter?", settings.node))? {
+        return Ok(());
+    }
+
+    prepare_survivor(stores.as_ref(), &mut survivor.image, &Random::from_os()).await?;
+    report.backup = Some(survivor.force(&controller.address())?.display().to_string());
+    dialog::finish(common, &report, &report.next_steps())
+}
+
+async fn compare_with_store(
+    controller: &Controller,
+    image: &Image,
+) -> Result<(StoreSet, u64), Box<dyn Error>> {
+    let storage = controller.storage()?;
+    let stores = open_existing(&storage).await?;
+    let behind = generations_behind(&stores, image).await?;
+    Ok((stores, behind))
+}
+
+/// The configured addresses of other controllers that accept connections.
+async fn reachable_controllers(controller: &Controller) -> Vec<String> {
+    let own = controller.address();
+    let others = controller.settings.cluster.servers.iter().filter(|server| **server != own);
+    let probes =
+        others.map(|server| async move { guards::is_listening(server).await.then(|| server.clone()) });
+    join_all(probes).await.into_iter().flatten().collect()
+}

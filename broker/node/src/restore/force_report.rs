@@ -1,0 +1,249 @@
+//! The report of `aquifer quorum force`, and the refusals that follow from it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use aquifer_image::{Image, Segment};
+use aquifer_types::{Counted, LogIndex, NodeId};
+use serde::Serialize;
+
+use super::dialog::listed;
+
+/// A running cluster writes a generation to its store about this often.
+const SECONDS_PER_GENERATION: u64 = 10;
+/// The quorum may have been lost while one generation was on its way to the survivor.
+const TOLERATED_GENERATIONS: u64 = 1;
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct ForceReport {
+    cluster_id: String,
+    node: NodeId,
+    last_entry: LogIndex,
+    voters: Vec<NodeId>,
+    brokers: Vec<NodeId>,
+    /// Brokers with WAL segments of which this node has no copy, each with the nodes that have copies.
+    wals_elsewhere: Vec<WalCopies>,
+    /// The number of spooled objects of which this node has no copy.
+    spooled_elsewhere: usize,
+    /// The nodes that have these objects.
+    spool_nodes: BTreeSet<NodeId>,
+    pub(super) reachable_controllers: Vec<String>,
+    /// `None` if the store was not contacted.
+    pub(super) generations_behind: Option<u64>,
+    pub(super) dry_run: bool,
+    /// Why the real run would be refused.
+    pub(super) refusals: Vec<String>,
+    /// The directory with the previous metadata.
+    pub(super) backup: Option<String>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct WalCopies {
+    broker: NodeId,
+    copies: BTreeSet<NodeId>,
+}
+
+impl WalCopies {
+    fn of(segment: &Segment) -> Self {
+        let mirrors = segment.members.iter().map(|member| member.node);
+        Self { broker: segment.owner, copies: mirrors.chain([segment.owner]).collect() }
+    }
+}
+
+impl ForceReport {
+    pub(super) fn new(node: NodeId, image: &Image, voters: Vec<NodeId>) -> Self {
+        let wals: BTreeSet<_> = image.segments().map(WalCopies::of).collect();
+        let spooled: Vec<_> = image.backlog().filter(|(_, object)| !object.holders.contains(&node)).collect();
+        Self {
+            cluster_id: image.cluster_id().unwrap_or_default().to_string(),
+            node,
+            last_entry: image.applied(),
+            voters,
+            brokers: image.brokers().map(|broker| broker.node).collect(),
+            wals_elsewhere: wals.into_iter().filter(|wal| !wal.copies.contains(&node)).collect(),
+            spooled_elsewhere: spooled.len(),
+            spool_nodes: spooled.iter().flat_map(|(_, object)| object.holders.iter().copied()).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// The reasons not to make this node the only voter.
+    pub(super) fn find_refusals(&self, accept_loss: bool) -> Vec<String> {
+        let mut refusals = Vec::new();
+        if self.has_live_majority() {
+            refusals.push(format!(
+                "a majority of the voters seems to be alive, because other controllers accept connections at {}. If they have their \
+                 metadata, start node {} instead, and the quorum recovers by itself. Otherwise stop them first",
+                listed(&self.reachable_controllers),
+                self.node
+            ));
+        }
+        if let Some(lag) = self.lag().filter(|_| !accept_loss) {
+            refusals.push(format!(
+                "{lag} Use a controller with newer metadata if one survives, or add --accept-loss"
+            ));
+        }
+        refusals
+    }
+
+    /// What the operator does after the change.
+    pub(super) fn next_steps(&self) -> String {
+        let (node, backup) = (self.node, self.backup.as_deref().unwrap_or_default());
+        format!(
+            "\nNode {node} is now the only voter. Its previous metadata is in {backup}. Next steps:\n  \
+             1. On every other controller, move the contents of metadata.dir away. Keep wal.dir.\n  \
+             2. Start node {node} and the other controllers, and restart all brokers.\n  \
+             3. Check the cluster with `aquifer cluster status`. If partitions of a lost broker have no leader, run \
+             `aquifer recover ID`."
+        )
+    }
+
+    /// Whether the reachable controllers would be a majority if this node were started.
+    fn has_live_majority(&self) -> bool {
+        let alive = self.reachable_controllers.len() + usize::from(self.voters.contains(&self.node));
+        !self.reachable_controllers.is_empty() && alive > self.voters.len() / 2
+    }
+
+    /// Describes how far the metadata is out of date, if it is.
+    fn lag(&self) -> Option<String> {
+        let behind = self.generations_behind.filter(|behind| *behind > TOLERATED_GENERATIONS)?;
+        Some(format!(
+            "the metadata of node {} is about {} seconds behind the cluster ({behind} generations in the object store). Topics and \
+             records that were committed since then may be lost, and objects that this metadata needs may have been deleted. \
+             `aquifer restore` may lose less.",
+            self.node,
+            behind.saturating_mul(SECONDS_PER_GENERATION)
+        ))
+    }
+
+    fn write_losses(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let node = self.node;
+        writeln!(f, "\nWhat may be lost:")?;
+        writeln!(
+            f,
+            "  - Metadata changes that node {node} had not received, such as new topics, configs and ACLs."
+        )?;
+        writeln!(f, "  - Acknowledged records, but only if all their WAL copies were on lost nodes.")?;
+        if self.wals_elsewhere.is_empty() {
+            writeln!(f, "    Node {node} has a copy of every WAL segment that it knows of.")?;
+        }
+        for WalCopies { broker, copies } in &self.wals_elsewhere {
+            writeln!(
+                f,
+                "    Broker {broker} has WAL segments with no copy on node {node}; copies are on: {}",
+                listed(copies)
+            )?;
+        }
+        if self.spooled_elsewhere > 0 {
+            let (count, nodes) =
+                (Counted(self.spooled_elsewhere, "spooled object"), listed(&self.spool_nodes));
+            writeln!(
+                f,
+                "  - {count} with no copy in the object store or on node {node}; copies are on: {nodes}"
+            )?;
+        }
+        Ok(())
+    }
+
+    fn write_warnings(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.generations_behind.is_none() {
+            writeln!(
+                f,
+                "Warning: without the object store, outdated metadata is not detected, and the old quorum is not fenced in the store."
+            )?;
+        }
+        if !self.refusals.is_empty() {
+            return self
+                .refusals
+                .iter()
+                .try_for_each(|reason| writeln!(f, "The command would be refused: {reason}"));
+        }
+        if !self.reachable_controllers.is_empty() {
+            let addresses = listed(&self.reachable_controllers);
+            writeln!(
+                f,
+                "Warning: other controllers accept connections at {addresses}. Stop them before you continue."
+            )?;
+        }
+        self.lag().map_or(Ok(()), |lag| writeln!(f, "Warning: {lag}"))
+    }
+}
+
+impl fmt::Display for ForceReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "Cluster:         {}", self.cluster_id)?;
+        writeln!(f, "Survivor:        node {}", self.node)?;
+        writeln!(
+            f,
+            "Last log entry:  {} (if several controllers survive, use the one with the highest)",
+            self.last_entry
+        )?;
+        writeln!(f, "Voters:          {}", listed(&self.voters))?;
+        writeln!(f, "Brokers:         {}", listed(&self.brokers))?;
+        self.write_losses(f)?;
+        writeln!(f, "\nAll brokers are fenced and must restart.")?;
+        writeln!(
+            f,
+            "The other voters must come back with an EMPTY metadata.dir, but must KEEP their wal.dir if it survives."
+        )?;
+        self.write_warnings(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(voters: u32, reachable: u32, behind: u64) -> ForceReport {
+        ForceReport {
+            reachable_controllers: (0..reachable).map(|other| format!("c{other}:9093")).collect(),
+            generations_behind: Some(behind),
+            ..ForceReport::new(NodeId(1), &Image::new(), (1..=voters).map(NodeId).collect())
+        }
+    }
+
+    #[test]
+    fn a_live_majority_is_refused_even_with_accept_loss() {
+        for (voters, reachable, is_refused) in
+            [(1, 0, false), (3, 0, false), (3, 1, true), (5, 1, false), (5, 2, true)]
+        {
+            let refusals = report(voters, reachable, 0).find_refusals(true);
+            assert_eq!(refusals.len(), usize::from(is_refused), "{reachable} of {voters}: {refusals:?}");
+        }
+        assert!(report(5, 1, 0).to_string().contains("accept connections at c0:9093. Stop them"));
+    }
+
+    #[test]
+    fn outdated_metadata_needs_accept_loss() {
+        assert!(report(3, 0, 1).find_refusals(false).is_empty());
+        let outdated = report(3, 0, 2);
+        let refusal = outdated.find_refusals(false).concat();
+        for expected in ["about 20 seconds behind", "`aquifer restore` may lose less", "--accept-loss"] {
+            assert!(refusal.contains(expected), "{refusal}");
+        }
+        assert!(outdated.find_refusals(true).is_empty());
+        assert!(outdated.to_string().contains("Warning: the metadata of node 1 is about 20 seconds behind"));
+    }
+
+    #[test]
+    fn the_text_names_the_data_without_a_copy_on_the_survivor() {
+        let safe = report(3, 0, 0).to_string();
+        assert!(safe.contains("has a copy of every WAL segment") && !safe.contains("Warning"), "{safe}");
+        let others = BTreeSet::from([NodeId(2), NodeId(3)]);
+        let text = ForceReport {
+            wals_elsewhere: vec![WalCopies { broker: NodeId(2), copies: others.clone() }],
+            spooled_elsewhere: 4,
+            spool_nodes: others,
+            generations_behind: None,
+            ..report(3, 0, 0)
+        }
+        .to_string();
+        for expected in [
+            "Broker 2 has WAL segments with no copy on node 1; copies are on: 2, 3",
+            "4 spooled objects with no copy",
+            "the old quorum is not fenced",
+        ] {
+            assert!(text.contains(expected), "'{expected}' is not in:\n{text}");
+        }
+    }
+}

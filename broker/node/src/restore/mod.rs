@@ -1,0 +1,23 @@
+//! Disaster recovery on the host of a stopped controller: `aquifer restore` and `aquifer quorum force`.
+//!
+//! Both commands check everything, print a report, ask for confirmation, and only then change the store and `metadata.dir`. A dry run
+//! ends after the report, which also lists the reasons why the real run would be refused.
+
+mod arguments;
+mod dialog;
+mod force;
+mod force_report;
+mod from_store;
+mod guards;
+mod node;
+mod restore_report;
+
+pub(crate) use arguments::{QuorumCommand, Restore};
+pub(crate) use from_store::run;
+
+/// Runs a subcommand of `aquifer quorum` to its end.
+pub(crate) fn quorum(command: &QuorumCommand) -> aquifer_cli::Outcome {
+    match command {
+        QuorumCommand::Force(arguments) => force::run(arguments),
+    }
+}

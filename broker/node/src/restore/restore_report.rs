@@ -1,0 +1,259 @@
+//! The report of `aquifer restore`, as text and as JSON.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::{Duration, UNIX_EPOCH};
+
+use aquifer_cli::Table;
+use aquifer_image::{Image, is_internal};
+use aquifer_recovery::{RestorePlan, RestoreTarget};
+use aquifer_stream::object_key;
+use aquifer_types::{Counted, LogIndex, NodeId, ObjectId};
+use humantime::{format_duration, format_rfc3339_seconds};
+use serde::Serialize;
+
+use super::arguments::Restore;
+use super::dialog::listed;
+
+/// A running cluster writes to its store several times in this period.
+const RECENT_ACTIVITY_MS: i64 = 60_000;
+/// The text names at most this many missing objects.
+const SHOWN_OBJECTS: usize = 20;
+/// The end of the year 9999, after which a time cannot be formatted.
+const LAST_TIME_MS: i64 = 253_402_300_799_000;
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct RestoreReport {
+    cluster_id: String,
+    store: String,
+    point: LogIndex,
+    point_time_ms: i64,
+    point_age_ms: i64,
+    points: Vec<LogIndex>,
+    skipped: Vec<Skipped>,
+    checked_objects: usize,
+    missing_objects: Vec<ObjectId>,
+    topics: usize,
+    users: usize,
+    acls: usize,
+    brokers: BTreeSet<NodeId>,
+    offset_gap: u64,
+    /// The time since a cluster last wrote to the store.
+    idle_ms: Option<i64>,
+    dry_run: bool,
+    /// Why the real run would be refused.
+    refusals: Vec<String>,
+    command: String,
+    partitions: Vec<PartitionOffsets>,
+}
+
+#[derive(Debug, Serialize)]
+struct Skipped {
+    point: LogIndex,
+    reason: String,
+}
+
+#[derive(Debug, Serialize)]
+struct PartitionOffsets {
+    topic: String,
+    partition: i32,
+    start_offset: u64,
+    end_offset: u64,
+    /// The offset of the first new record, after the gap.
+    next_offset: u64,
+}
+
+impl RestoreReport {
+    pub(super) fn new(
+        plan: &RestorePlan,
+        arguments: &Restore,
+        target: &RestoreTarget,
+        refusals: Vec<String>,
+        now_ms: i64,
+    ) -> Self {
+        let (image, security) = (&plan.image, plan.image.security());
+        let skipped = plan.skipped.iter().map(|it| Skipped { point: it.point, reason: it.reason.clone() });
+        Self {
+            cluster_id: image.cluster_id().unwrap_or_default().to_string(),
+            store: plan.store.url().to_string(),
+            point: plan.point.id,
+            point_time_ms: plan.point.at_ms,
+            point_age_ms: now_ms.saturating_sub(plan.point.at_ms).max(0),
+            points: plan.points.clone(),
+            skipped: skipped.collect(),
+            checked_objects: plan.checked_objects,
+            missing_objects: plan.missing_objects.clone(),
+            topics: image.topic_count(),
+            users: security.scram.keys().map(|(user, _)| user).collect::<BTreeSet<_>>().len(),
+            acls: security.acls.len(),
+            brokers: target.brokers.clone(),
+            offset_gap: target.offset_gap,
+            idle_ms: plan.last_activity_ms.map(|at_ms| now_ms.saturating_sub(at_ms).max(0)),
+            dry_run: arguments.common.dry_run,
+            refusals,
+            command: arguments.command_for(plan.point.id),
+            partitions: partitions(image, target.offset_gap),
+        }
+    }
+
+    /// What the operator does after the restore on `node`.
+    pub(super) fn next_steps(&self, node: NodeId) -> String {
+        format!(
+            "\nRestored cluster {} from restore point {}. Node {node} is its only voter. Next steps:\n  \
+             1. Make sure that metadata.dir and wal.dir are empty on all other nodes. Do not run `aquifer restore` there.\n  \
+             2. Start node {node} and all other nodes together. They join node {node}.\n  \
+             3. Check the cluster with `aquifer cluster status`, and its objects with `aquifer store verify`.",
+            self.cluster_id, self.point
+        )
+    }
+
+    fn write_partitions(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rows = self.partitions.iter().map(|it| {
+            let offsets = [it.start_offset, it.end_offset, it.next_offset];
+            (it.topic.clone(), it.partition.to_string(), offsets.map(|offset| offset.to_string()))
+        });
+        let text = if self.offset_gap == 0 {
+            let mut table = Table::new(["TOPIC", "PARTITION", "START", "END"]);
+            rows.for_each(|(topic, index, [start, end, _])| table.row([topic, index, start, end]));
+            table.to_string()
+        } else {
+            let mut table = Table::new(["TOPIC", "PARTITION", "START", "END", "NEXT"]);
+            rows.for_each(|(topic, index, [start, end, next])| table.row([topic, index, start, end, next]));
+            table.to_string()
+        };
+        writeln!(f, "\n{}", text.trim_end())
+    }
+
+    fn write_warnings(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Skipped { point, reason } in &self.skipped {
+            writeln!(f, "Warning: the newer restore point {point} was skipped: {reason}")?;
+        }
+        if !self.missing_objects.is_empty() {
+            let count = Counted(self.missing_objects.len(), "object");
+            writeln!(f, "Warning: the store lacks {count} of this point, whose records cannot be read:")?;
+            for object in self.missing_objects.iter().take(SHOWN_OBJECTS) {
+                writeln!(f, "  {}", object_key(*object))?;
+            }
+            if self.missing_objects.len() > SHOWN_OBJECTS {
+                writeln!(f, "  and {} more; --json lists all", self.missing_objects.len() - SHOWN_OBJECTS)?;
+            }
+        }
+        if let Some(idle_ms) = self.idle_ms.filter(|idle_ms| *idle_ms < RECENT_ACTIVITY_MS) {
+            let idle = format_duration(whole_seconds(idle_ms));
+            writeln!(
+                f,
+                "Warning: a cluster wrote to this store {idle} ago and may still be running. The restore shuts it down permanently."
+            )?;
+        }
+        self.refusals.iter().try_for_each(|reason| writeln!(f, "The restore would be refused: {reason}"))
+    }
+}
+
+impl fmt::Display for RestoreReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = format_rfc3339_seconds(UNIX_EPOCH + whole_seconds(self.point_time_ms.min(LAST_TIME_MS)));
+        let age = format_duration(whole_seconds(self.point_age_ms));
+        let contents = [
+            Counted(self.topics, "topic"),
+            Counted(self.partitions.len(), "partition"),
+            Counted(self.users, "user"),
+            Counted(self.acls, "ACL"),
+        ];
+        writeln!(f, "Cluster:        {}", self.cluster_id)?;
+        writeln!(f, "Store:          {} ({})", self.store, Counted(self.points.len(), "restore point"))?;
+        writeln!(f, "Restore point:  {} of {time} ({age} ago)", self.point)?;
+        writeln!(f, "Contents:       {}", listed(contents))?;
+        writeln!(
+            f,
+            "Objects:        {} checked, {} missing",
+            self.checked_objects,
+            self.missing_objects.len()
+        )?;
+        writeln!(f, "First brokers:  {}", listed(&self.brokers))?;
+        self.write_partitions(f)?;
+        writeln!(
+            f,
+            "\nWrites after the restore point are lost. Partition pins and reassignments are dropped."
+        )?;
+        self.write_warnings(f)?;
+        write!(f, "\nThis command restores exactly this point:\n  {}", self.command)
+    }
+}
+
+fn partitions(image: &Image, offset_gap: u64) -> Vec<PartitionOffsets> {
+    let mut found = Vec::with_capacity(image.partition_count());
+    for topic in image.topics() {
+        let gap = if is_internal(&topic.name) { 0 } else { offset_gap };
+        for stream in image.partitions_of(topic.id).filter_map(|(_, it)| image.stream(it.data)) {
+            found.push(PartitionOffsets {
+                topic: topic.name.to_string(),
+                partition: stream.partition,
+                start_offset: stream.start,
+                end_offset: stream.end,
+                next_offset: stream.end.saturating_add(gap),
+            });
+        }
+    }
+    found
+}
+
+fn whole_seconds(ms: i64) -> Duration {
+    Duration::from_secs(u64::try_from(ms / 1_000).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report() -> RestoreReport {
+        let topic = "orders".to_owned();
+        let orders =
+            PartitionOffsets { topic, partition: 2, start_offset: 5, end_offset: 40, next_offset: 140 };
+        RestoreReport {
+            point: LogIndex(77),
+            point_time_ms: 1_700_000_000_000,
+            point_age_ms: 61_500,
+            topics: 1,
+            idle_ms: Some(RECENT_ACTIVITY_MS),
+            command: "aquifer restore --point 77".to_owned(),
+            partitions: vec![orders],
+            ..RestoreReport::default()
+        }
+    }
+
+    fn has_row(text: &str, cells: &[&str]) -> bool {
+        text.lines().any(|line| line.split_whitespace().eq(cells.iter().copied()))
+    }
+
+    #[test]
+    fn the_text_has_the_point_the_offsets_and_the_command() {
+        let text = report().to_string();
+        assert!(text.contains("77 of 2023-11-14T22:13:20Z (1m 1s ago)"), "{text}");
+        assert!(text.contains("1 topic, 1 partition, 0 users, 0 ACLs"), "{text}");
+        assert!(has_row(&text, &["orders", "2", "5", "40"]), "{text}");
+        assert!(text.ends_with("\n  aquifer restore --point 77") && !text.contains("Warning"), "{text}");
+        let with_gap = RestoreReport { offset_gap: 100, ..report() }.to_string();
+        assert!(has_row(&with_gap, &["orders", "2", "5", "40", "140"]), "{with_gap}");
+    }
+
+    #[test]
+    fn the_text_warns_of_skipped_points_missing_objects_and_a_running_cluster() {
+        let text = RestoreReport {
+            skipped: vec![Skipped { point: LogIndex(90), reason: "it is damaged".to_owned() }],
+            missing_objects: (1..=23).map(ObjectId).collect(),
+            idle_ms: Some(4_000),
+            refusals: vec!["node 1 is running".to_owned()],
+            ..report()
+        }
+        .to_string();
+        for expected in [
+            "restore point 90 was skipped: it is damaged",
+            "lacks 23 objects",
+            "and 3 more",
+            "wrote to this store 4s ago and may still be running",
+            "would be refused: node 1 is running",
+        ] {
+            assert!(text.contains(expected), "'{expected}' is not in:\n{text}");
+        }
+    }
+}
