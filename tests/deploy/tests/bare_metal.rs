@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aquifer_deploy::{Host, Hosts, Recap, in_own_namespaces, lint, play};
 use aquifer_harness::{Script, aquifer, kcat};
@@ -109,7 +109,7 @@ async fn records(hosts: &Hosts) -> Vec<String> {
 
 /// Waits for a restore point that contains all writes so far.
 async fn until_restore_point(host: &Host) {
-    let began = Instant::now();
+    let began = tokio::time::Instant::now();
     loop {
         let (waited, metrics) = (began.elapsed(), host.shell(METRICS));
         let age = metrics.lines().find_map(|line| line.strip_prefix("aquifer_restore_point_age_seconds "));
