@@ -20,6 +20,7 @@ mod groups;
 mod leaving;
 mod offsets;
 mod request;
+mod retained;
 mod schema;
 mod shard;
 mod share;

@@ -7,6 +7,7 @@ use aquifer_types::TopicId;
 
 use crate::{
     FetchedOffset, TopicPartition,
+    retained::retained_id,
     schema::{Key, OffsetCommitValue},
 };
 
@@ -213,15 +214,19 @@ impl Offsets {
         &self,
         is_gone: impl Fn(&str, Option<TopicId>) -> bool,
     ) -> BTreeSet<TopicPartition> {
-        let open = self
-            .open
-            .values()
-            .flat_map(|open| &open.offsets)
-            .map(|(partition, value)| (partition.clone(), value));
-        let all = self.iter().chain(open);
-        all.filter(|(partition, value)| is_gone(&partition.topic, value.topic_id))
-            .map(|(partition, _)| partition)
-            .collect()
+        let open = self.open.values().flat_map(|open| &open.offsets);
+        let open = open.map(|(key, value)| (&key.topic, key.partition, value));
+        let committed = self.committed.iter().flat_map(|(topic, partitions)| {
+            partitions.iter().map(move |(partition, value)| (topic, *partition, value))
+        });
+        let gone = committed.chain(open).filter(|(topic, _, value)| is_gone(topic, value.topic_id));
+        gone.map(|(topic, partition, _)| TopicPartition { topic: topic.clone(), partition }).collect()
+    }
+
+    /// The number of offsets that are retained for deleted topics.
+    pub(crate) fn retained_len(&self) -> usize {
+        let retained = self.committed.iter().filter(|(topic, _)| retained_id(topic).is_some());
+        retained.map(|(_, partitions)| partitions.len()).sum()
     }
 }
 

@@ -35,6 +35,13 @@ impl ShareKey {
     pub(crate) fn exists_in(&self, image: &Image) -> bool {
         image.topic(self.topic_id).is_some_and(|topic| self.partition < topic.partition_count)
     }
+
+    /// Whether the partition's topic is deleted but can be undeleted. Its state is kept, and only a deletion may change it.
+    pub(crate) fn is_retained_in(&self, image: &Image) -> bool {
+        image
+            .deleted_topic(self.topic_id)
+            .is_some_and(|deleted| self.partition < deleted.topic.partition_count)
+    }
 }
 
 impl fmt::Display for ShareKey {

@@ -164,7 +164,7 @@ impl ShareStates {
         timeout_at(deadline, self.summary(key)).await.unwrap_or(Err(ShareStateError::NotAvailable))
     }
 
-    /// Deletes the state, if there is one. The state of a deleted topic is deleted without a call.
+    /// Deletes the state, if there is one. The state of a deleted topic is deleted without a call when its grace period ends.
     pub async fn delete(&self, key: &ShareKey) -> Result<()> {
         self.execute(key, Operation::Delete).await.map(drop)
     }

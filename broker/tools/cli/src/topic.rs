@@ -74,6 +74,9 @@ enum TopicCommand {
         partitions: i32,
     },
     /// Delete topics and all their records.
+    ///
+    /// Until its grace period ends (`delete.topic.grace.ms`), a topic can be brought back with `aquifer topic undelete`. Internal
+    /// topics have no grace period.
     Delete {
         /// Topic names.
         #[arg(required = true, value_name = "TOPIC")]

@@ -10,6 +10,7 @@ use crate::{
     epochs::EpochKind,
     event::{After, Effect, Response, WriteReply},
     offsets::{fetched, offset_record},
+    retained::{self, retained_id, retained_key},
     schema::OffsetCommitValue,
 };
 
@@ -39,7 +40,12 @@ impl GroupShard {
             let result = if self.is_too_large(&metadata) {
                 Err(GroupError::OffsetMetadataTooLarge)
             } else {
-                let earliest_ms = known.map_or(i64::MIN, |known| known.earliest_ms(&partition, producer_id));
+                // The topic can have been deleted since the request was checked.
+                let key = match self.image.deleted_topic(given.topic_id) {
+                    Some(_) if producer_id.is_none() => retained_key(given.topic_id, partition.partition),
+                    _ => partition.clone(),
+                };
+                let earliest_ms = known.map_or(i64::MIN, |known| known.earliest_ms(&key, producer_id));
                 let value = OffsetCommitValue {
                     topic_id: Some(given.topic_id),
                     offset: given.offset,
@@ -48,7 +54,7 @@ impl GroupShard {
                     commit_timestamp_ms: now.wall_ms.max(earliest_ms),
                     expire_timestamp_ms,
                 };
-                committed.push((partition.clone(), value));
+                committed.push((key, value));
                 Ok(())
             };
             results.push(CommitResult { partition, result });
@@ -165,7 +171,7 @@ impl GroupShard {
     pub(super) fn fetch_offsets(&self, request: FetchOffsetsRequest, durable: i64) -> Vec<FetchedOffset> {
         match self.groups.get(&request.group_id) {
             Some(group) => {
-                let mut fetched = group.offsets.fetch(request.partitions, durable);
+                let mut fetched = retained::fetch(&self.image, &group.offsets, request.partitions, durable);
                 if request.require_stable && group.offsets.has_open() {
                     fetched.iter_mut().for_each(|it| it.unstable = group.offsets.is_open(&it.partition));
                 }
@@ -205,7 +211,8 @@ impl GroupShard {
             if group.is_subscribed_to(&partition.topic) {
                 return (partition, Err(GroupError::GroupSubscribedToTopic));
             }
-            if group.offsets.get(&partition).is_some() || group.offsets.is_open(&partition) {
+            let exists = group.offsets.get(&partition).is_some() || group.offsets.is_open(&partition);
+            if exists && retained_id(&partition.topic).is_none() {
                 deleted.push(partition.clone());
             }
             (partition, Ok(()))

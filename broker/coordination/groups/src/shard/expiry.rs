@@ -1,7 +1,7 @@
 //! Offsets that nobody needs any more: `offsets.retention.minutes`, and topics that were deleted.
 
 use aquifer_coordinator::Now;
-use aquifer_types::TopicId;
+use aquifer_image::Image;
 
 use super::{Group, GroupShard, commits::forget_offsets};
 use crate::{
@@ -9,6 +9,7 @@ use crate::{
     event::{After, Effect},
     group::GroupState,
     offsets::offset_record,
+    retained::{Relocation, retained_id},
     schema::OffsetCommitValue,
 };
 
@@ -39,14 +40,19 @@ impl GroupShard {
         effects
     }
 
-    /// Forgets the offsets of topics that are gone.
-    pub(super) fn forget_topics(&self, is_gone: impl Fn(&str, Option<TopicId>) -> bool) -> Vec<Effect> {
+    /// Retains the offsets of deleted topics, restores those of undeleted topics, and forgets those of topics that no longer exist.
+    pub(super) fn relocate_offsets(&self, before: Option<&Image>) -> Vec<Effect> {
+        let relocation = Relocation { before, image: &self.image };
         let mut effects = Vec::new();
         for (group_id, group) in &self.groups {
-            let gone = group.offsets.of_topics(&is_gone);
-            if !gone.is_empty() {
-                effects.push(forget_offsets(group_id, gone, None));
+            let changes = relocation.changes(&group.offsets);
+            if changes.is_empty() {
+                continue;
             }
+            let records =
+                changes.iter().map(|(key, value)| offset_record(group_id, key, value.as_ref())).collect();
+            let after = After::Offsets { group_id: group_id.clone(), changes, reply: None };
+            effects.push(Effect::Write { records, after });
         }
         effects
     }
@@ -61,7 +67,9 @@ impl Group {
                 None => now_ms.saturating_sub(since_ms) >= retention_ms,
             };
             let is_used = self.is_subscribed_to(&partition.topic) || self.offsets.is_open(&partition);
-            (expired && !is_used).then_some(partition)
+            // No member can subscribe to a deleted topic to keep its offsets, so they last for the whole grace period.
+            let is_retained = retained_id(&partition.topic).is_some();
+            (expired && !is_used && !is_retained).then_some(partition)
         })
     }
 

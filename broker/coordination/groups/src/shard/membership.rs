@@ -94,6 +94,8 @@ pub(crate) struct Group {
     pub(super) active_at_ms: i64,
     /// Its entry in [`GroupShard::wakes`](super::GroupShard::wakes).
     pub(super) wake_ms: Option<i64>,
+    /// Whether the last expiry check would have removed the group if it had no offsets of deleted topics.
+    pub(super) has_lapsed: bool,
 }
 
 impl Group {
@@ -106,6 +108,7 @@ impl Group {
             paused_until_ms: i64::MIN,
             active_at_ms: i64::MIN,
             wake_ms: None,
+            has_lapsed: false,
         }
     }
 
@@ -131,6 +134,17 @@ impl Group {
         let is_vacant =
             |state: &GroupState| state.is_empty() && !state.has_pending_members() && state.written.is_none();
         self.classic().is_some_and(is_vacant) && self.offsets.is_empty() && self.stored.is_empty()
+    }
+
+    /// Whether the group exists only for the offsets of topics in their grace period.
+    pub(super) fn has_only_retained_offsets(&self) -> bool {
+        let is_idle = self.is_empty() && !self.offsets.has_open() && !self.offsets.is_empty();
+        is_idle && self.offsets.retained_len() == self.offsets.len()
+    }
+
+    /// Whether Kafka would have removed the group by now. Such a group is neither listed nor described.
+    pub(super) fn is_hidden(&self) -> bool {
+        self.has_lapsed && self.has_only_retained_offsets()
     }
 
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {

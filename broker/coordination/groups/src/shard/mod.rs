@@ -17,14 +17,17 @@ use std::{
 };
 
 use aquifer_coordinator::{Event, LogRecord, Now, Refusal, Replayed, ReplyId, SchemaError, Shard, Slice};
-use aquifer_image::{Image, Level, TopicChange};
+use aquifer_image::{DeletedTopic, Image, Level, TopicChange};
 use aquifer_record::EndMarker;
 use aquifer_types::LogIndex;
 use bytes::Bytes;
 
-use self::membership::{Group, Membership};
+use self::{
+    membership::{Group, Membership},
+    steps::not_found,
+};
 use crate::{
-    GroupConfig, GroupError,
+    GroupConfig, GroupError, GroupKind,
     event::{After, Effect, Query, Request, Response, View, WriteReply},
     group::{GroupState, StepContext},
     offsets::offset_record,
@@ -106,10 +109,7 @@ impl Shard for GroupShard {
     fn loaded(&mut self, topics: &Arc<Image>, now: Now) -> Vec<Effect> {
         (self.image, self.names_changed) = (Arc::clone(topics), topics.changed().topics);
         self.next_expiry_ms = now.timer_ms.saturating_add(self.config.offsets_retention_check_interval_ms);
-        let mut effects = self.forget_topics(|name, id| match topics.topic_by_name(name) {
-            Some(topic) => id.is_some_and(|id| id != topic.id),
-            None => true,
-        });
+        let mut effects = self.relocate_offsets(None);
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         for group_id in ids {
             effects.extend(self.load_stored(&group_id, now));
@@ -120,20 +120,19 @@ impl Shard for GroupShard {
 
     fn topics_changed(&mut self, before: &Arc<Image>, topics: &Arc<Image>, _now: Now) -> Vec<Effect> {
         self.image = Arc::clone(topics);
-        let mut removed = BTreeMap::new();
+        let ids = |deleted: &DeletedTopic| deleted.topic.id;
+        let mut must_relocate = before.changed().topics != topics.changed().topics
+            && !before.deleted_topics().map(ids).eq(topics.deleted_topics().map(ids));
         for change in topics.topic_changes(before) {
             match change {
-                TopicChange::Removed(topic) => drop(removed.insert(&*topic.name, topic.id)),
                 TopicChange::Added(_) => {}
-                TopicChange::Updated { .. } => continue,
+                TopicChange::Updated { old, new } if old.name == new.name => continue,
+                // A topic changes its name if it is deleted and undeleted between the two images.
+                TopicChange::Removed(_) | TopicChange::Updated { .. } => must_relocate = true,
             }
             self.names_changed = topics.changed().topics;
         }
-        if removed.is_empty() {
-            return Vec::new();
-        }
-        // A topic of that name may be there again, with commits of its own.
-        self.forget_topics(|name, id| removed.get(name).is_some_and(|gone| id.is_none_or(|id| id == *gone)))
+        if must_relocate { self.relocate_offsets(Some(before)) } else { Vec::new() }
     }
 
     fn apply(&mut self, event: Event<Request>, now: Now) -> Vec<Effect> {
@@ -181,14 +180,25 @@ impl Shard for GroupShard {
     }
 
     fn look(&self, query: Query, now: Now) -> View {
+        let is_hidden = |group_id: &str| self.groups.get(group_id).is_some_and(Group::is_hidden);
         match query {
+            Query::Describe(id) if is_hidden(&id) => View::Describe(Err(GroupError::GroupIdNotFound)),
+            Query::DescribeConsumer(id) if is_hidden(&id) => {
+                View::Failed(not_found(&id, GroupKind::Consumer, None))
+            }
+            Query::DescribeStreams(id) if is_hidden(&id) => {
+                View::Failed(not_found(&id, GroupKind::Streams, None))
+            }
             Query::Describe(group_id) => {
                 let state = self.groups.get(&group_id).and_then(Group::classic);
                 View::Describe(state.map(GroupState::describe).ok_or(GroupError::GroupIdNotFound))
             }
             Query::DescribeConsumer(group_id) => self.describe_consumer_group(&group_id),
             Query::DescribeStreams(group_id) => self.describe_streams(&group_id),
-            Query::List => View::List(self.groups.iter().map(|(id, group)| group.listed(id)).collect()),
+            Query::List => {
+                let visible = self.groups.iter().filter(|(_, group)| !group.is_hidden());
+                View::List(visible.map(|(id, group)| group.listed(id)).collect())
+            }
             Query::Offsets(request) => match self.check_fetch(&request) {
                 Ok(()) => View::Offsets(self.look_at_offsets(request, now.durable)),
                 Err(error) => View::Failed(error.into()),
@@ -281,9 +291,16 @@ impl Shard for GroupShard {
         if now.timer_ms >= self.next_expiry_ms {
             let interval_ms = self.config.offsets_retention_check_interval_ms.max(1);
             self.next_expiry_ms = now.timer_ms.saturating_add(interval_ms);
-            // Groups forget with their next commit, which may never come.
-            self.groups.values_mut().for_each(|group| group.offsets.settle(now.durable));
-            effects = self.expire(now);
+            for group in self.groups.values_mut() {
+                // Groups forget with their next commit, which may never come.
+                group.offsets.settle(now.durable);
+                group.has_lapsed = group.has_only_retained_offsets();
+            }
+            // This repeats moves that the log has rejected. Expiry waits for them, because both would write the same keys.
+            effects = self.relocate_offsets(Some(&self.image));
+            if effects.is_empty() {
+                effects = self.expire(now);
+            }
         }
         while effects.is_empty() {
             let Some((at_ms, group_id)) = self.wakes.first().cloned() else { break };
@@ -393,3 +410,5 @@ mod tests;
 pub(crate) mod topics;
 #[cfg(test)]
 mod transactions;
+#[cfg(test)]
+mod undelete;

@@ -1,20 +1,21 @@
 //! How far groups have read, for those who watch them.
 
 use super::GroupShard;
-use crate::{CommittedOffset, GroupProgress, Progress};
+use crate::{CommittedOffset, GroupProgress, Progress, retained::retained_id};
 
 impl GroupShard {
     /// Whole groups by name, as many as have `most` offsets together.
     pub(super) fn progress(&self, most: usize) -> Progress {
         let mut progress = Progress::default();
         let mut left = most;
-        for (group_id, group) in &self.groups {
-            let Some(rest) = left.checked_sub(group.offsets.len()) else {
+        for (group_id, group) in self.groups.iter().filter(|(_, group)| !group.is_hidden()) {
+            let Some(rest) = left.checked_sub(group.offsets.len() - group.offsets.retained_len()) else {
                 progress.left_out += 1;
                 continue;
             };
             left = rest;
-            let offsets = group.offsets.iter().map(|(partition, value)| CommittedOffset {
+            let visible = group.offsets.iter().filter(|(key, _)| retained_id(&key.topic).is_none());
+            let offsets = visible.map(|(partition, value)| CommittedOffset {
                 partition,
                 topic_id: value.topic_id,
                 offset: value.offset,

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use aquifer_image::{
-    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, Image, RegisterBroker, SecurityProtocol,
+    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, Image, PurgeTopic, RegisterBroker,
+    SecurityProtocol, SoftDeleteTopic, UndeleteTopic,
 };
 use aquifer_types::{ClusterId, LogIndex, NodeId, TopicId};
 use uuid::Uuid;
@@ -48,9 +49,13 @@ impl Topics {
     }
 
     pub(crate) fn create(&mut self, name: &str, life: u8) {
+        self.create_as(name, topic_id(name, life));
+    }
+
+    pub(crate) fn create_as(&mut self, name: &str, id: TopicId) {
         let create = CreateTopic {
             name: name.into(),
-            id: topic_id(name, life),
+            id,
             replication_factor: 1,
             configs: Vec::new(),
             leaders: vec![NODE; 3],
@@ -61,6 +66,20 @@ impl Topics {
     pub(crate) fn delete(&mut self, name: &str) {
         let id = self.image.topic_by_name(name).expect("it was created").id;
         self.apply(DeleteTopic { id, now_ms: 0 });
+    }
+
+    pub(crate) fn soft_delete(&mut self, name: &str) {
+        let id = self.image.topic_by_name(name).expect("it was created").id;
+        self.apply(SoftDeleteTopic { id, now_ms: 0, grace_ms: i64::MAX });
+    }
+
+    pub(crate) fn undelete(&mut self, id: TopicId, name: &str) {
+        self.apply(UndeleteTopic { id, name: name.into(), configs: Vec::new() });
+    }
+
+    pub(crate) fn purge(&mut self, id: TopicId) {
+        let deleted_at = self.image.deleted_topic(id).expect("it is in its grace period").deleted_at;
+        self.apply(PurgeTopic { id, deleted_at, now_ms: 0 });
     }
 
     fn apply(&mut self, command: impl Into<Command>) {

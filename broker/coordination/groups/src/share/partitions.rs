@@ -19,6 +19,7 @@ use super::{
 use crate::{
     DetailedError, GroupError, PartitionId,
     epochs::{Step, StoredRecords, record},
+    retained::knows,
 };
 
 /// The limit for the size of the record, which must fit in the default `max.message.bytes`.
@@ -78,12 +79,17 @@ impl StatePartitions {
         self.0.values().any(|topic| topic.deleting)
     }
 
+    /// Whether [`forget_deleted_topics`](Self::forget_deleted_topics) has anything to do.
     pub(super) fn has_deleted_topics(&self, image: &Image) -> bool {
-        self.0.keys().any(|id| image.topic(*id).is_none())
+        self.0.iter().any(|(id, state)| match image.topic(*id) {
+            Some(topic) => *topic.name != *state.name,
+            None => image.deleted_topic(*id).is_none() || !state.initialized.is_empty(),
+        })
     }
 
+    /// The name of a topic that has assignable partitions.
     pub(super) fn name(&self, id: TopicId) -> Option<&str> {
-        self.0.get(&id).map(|topic| topic.name.as_str())
+        self.0.get(&id).filter(|topic| !topic.initialized.is_empty()).map(|topic| topic.name.as_str())
     }
 
     pub(super) fn initialized(&self) -> impl Iterator<Item = PartitionId> {
@@ -183,7 +189,10 @@ impl StatePartitions {
         for (id, state) in self.0.iter_mut().filter(|(id, _)| topic_ids.is_none_or(|ids| ids.contains(id))) {
             *state =
                 TopicState { name: std::mem::take(&mut state.name), deleting: true, ..TopicState::default() };
-            work.extend(step.image.topic(*id).map(|topic| topic_work(topic, state, Vec::new())));
+            let deleted = || step.image.deleted_topic(*id).map(|deleted| &*deleted.topic);
+            work.extend(
+                step.image.topic(*id).or_else(deleted).map(|topic| topic_work(topic, state, Vec::new())),
+            );
         }
         if forgot || !work.is_empty() {
             self.write(step);
@@ -209,11 +218,21 @@ impl StatePartitions {
         }
     }
 
-    /// The share coordinator deletes the state of deleted topics by itself. Returns whether there were any.
+    /// The share coordinator deletes the state of deleted topics by itself. Returns whether anything has changed.
+    ///
+    /// A topic in its grace period keeps its state. Its partitions count as initializing, so they are not assigned, the deletion of
+    /// the group finds their state, and the initialization after an undeletion keeps that state.
     fn forget_deleted_topics(&mut self, image: &Image) -> bool {
-        let before = self.0.len();
-        self.0.retain(|id, _| image.topic(*id).is_some());
-        self.0.len() != before
+        let changed = self.has_deleted_topics(image);
+        self.0.retain(|id, _| knows(image, *id));
+        for (id, state) in &mut self.0 {
+            match image.topic(*id) {
+                Some(topic) if *topic.name == *state.name => {}
+                Some(topic) => state.name = topic.name.to_string(),
+                None => state.initializing.append(&mut state.initialized),
+            }
+        }
+        changed
     }
 
     fn entry(&mut self, id: TopicId, name: &str) -> &mut TopicState {

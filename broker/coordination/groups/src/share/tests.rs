@@ -224,3 +224,27 @@ fn share_groups_and_committed_offsets_exclude_each_other() {
     let response = consuming().call(Request::Commit(commit("t", 0, 1)));
     assert_eq!(response, Response::Commit(Err(GroupError::GroupIdNotFound)));
 }
+
+#[test]
+fn an_undeleted_topic_is_assigned_again_with_the_state_that_it_had() {
+    let mut scene = consuming();
+    scene.change_topics(|topics| topics.soft_delete("t"));
+    assert_eq!(sizes(beat(&mut scene, "a", 3, None)), (4, Some(0)));
+    scene.restart();
+    scene.change_topics(|topics| topics.undelete(t(), "u"));
+    let (response, work) = beat(&mut scene, "a", 4, Some(&["u"])).unwrap();
+    assert_eq!(work.clone().unwrap().topics, created(0, &[0, 1, 2], -1), "no state is deleted or reset");
+    finish(&mut scene, work).unwrap();
+    assert_eq!(sizes(beat(&mut scene, "a", response.member_epoch, None)).1, Some(3));
+}
+
+#[test]
+fn deleting_a_group_deletes_its_state_of_a_topic_in_the_grace_period() {
+    let mut scene = consuming();
+    leave(&mut scene, "a");
+    scene.change_topics(|topics| topics.soft_delete("t"));
+    let work = act(&mut scene, ShareAction::Delete(None)).unwrap();
+    assert_eq!(work.clone().unwrap().topics, created(3, &[], -1));
+    finish(&mut scene, work).unwrap();
+    assert_eq!(scene.call(Request::Delete(GROUP.to_owned())), Response::Delete(Ok(())));
+}

@@ -45,7 +45,7 @@ pub(crate) struct Node {
     pub(crate) groups: Groups,
     pub(crate) share_states: ShareStates,
     partitions: Partitions,
-    metadata: MetadataClient,
+    pub(crate) metadata: MetadataClient,
     streams: Streams,
     quorum: Quorum,
     tasks: TaskGroup,
@@ -80,6 +80,12 @@ impl Machine {
     /// The same, and `topic` is deleted while nothing coordinates its groups.
     pub(crate) async fn start_without(&self, topic: &str) -> Node {
         let node = self.start_with(GroupConfig::default(), Some(topic)).await;
+        self.loaded(node).await
+    }
+
+    /// A node with the topics that the machine already has.
+    pub(crate) async fn restart(&self) -> Node {
+        let node = self.start_with(GroupConfig::default(), None).await;
         self.loaded(node).await
     }
 

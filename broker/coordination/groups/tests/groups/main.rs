@@ -4,6 +4,7 @@
 mod machine;
 mod share;
 mod transactions;
+mod undelete;
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -42,7 +42,11 @@ impl ShareStateShard {
         // A read or a write needs a state, which only a partition that exists has.
         let needs_state =
             matches!(operation, Operation::Read { .. } | Operation::Write(_) | Operation::WriteExternal(_));
-        if !needs_state && !key.exists_in(&self.topics) {
+        let is_known = match key.is_retained_in(&self.topics) {
+            true => matches!(operation, Operation::Delete),
+            false => needs_state || key.exists_in(&self.topics),
+        };
+        if !is_known {
             return Err(ShareStateError::UnknownPartition);
         }
         let initialized = state.ok_or(ShareStateError::Uninitialized);
@@ -91,12 +95,13 @@ impl ShareStateShard {
         }
     }
 
-    /// Deletes the state of topics that no longer exist. If the log rejects the tombstones, the next load repeats the deletion.
+    /// Deletes the state of topics that neither exist nor can be undeleted. If the log rejects the tombstones, the next load repeats
+    /// the deletion.
     fn follow(&mut self, topics: &Arc<Image>) -> Effects<Self> {
         self.topics = Arc::clone(topics);
         let mut records = Vec::new();
         self.states.retain(|key, _| {
-            let exists = topics.topic(key.topic_id).is_some();
+            let exists = topics.topic(key.topic_id).is_some() || key.is_retained_in(topics);
             if !exists {
                 records.push(Change::Tombstone.record(key));
             }

@@ -1,7 +1,8 @@
 //! The shard with a log in memory.
 
 use aquifer_image::{
-    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, RegisterBroker, SecurityProtocol,
+    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, PurgeTopic, RegisterBroker, SecurityProtocol,
+    SoftDeleteTopic, UndeleteTopic,
 };
 use aquifer_types::{ClusterId, NodeId, TopicId};
 use proptest::prelude::*;
@@ -165,6 +166,25 @@ fn the_state_of_a_deleted_topic_is_deleted() {
     let scene = Scene::load(&scene.log, image);
     assert!(scene.shard.states.is_empty());
     assert!(Scene::load(&scene.log, topics()).shard.states.is_empty(), "the log has the tombstone");
+}
+
+#[test]
+fn the_state_of_a_topic_in_its_grace_period_lasts_until_it_is_purged_or_the_group_is_deleted() {
+    let mut image = topics();
+    apply(&mut image, SoftDeleteTopic { id: TOPIC, now_ms: 0, grace_ms: 1_000 });
+    let mut scene = Scene::load(&Scene::ready().log, image.clone());
+    assert_eq!(scene.read(6), Err(UnknownPartition));
+
+    let mut undeleted = image.clone();
+    apply(&mut undeleted, UndeleteTopic { id: TOPIC, name: "back".into(), configs: Vec::new() });
+    assert_eq!(Scene::load(&scene.log, undeleted.clone()).read(6).map(|state| state.state_epoch), Ok(3));
+
+    let deleted_at = image.applied();
+    apply(&mut image, PurgeTopic { id: TOPIC, deleted_at, now_ms: 0 });
+    assert!(Scene::load(&scene.log, image).shard.states.is_empty());
+
+    assert_eq!(scene.run(0, Operation::Delete), Ok(Outcome::Done));
+    assert!(Scene::load(&scene.log, undeleted).shard.states.is_empty());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! DeleteTopics, by name or by id.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_image::{DeleteTopic, Image};
+use aquifer_image::{Command, DeleteTopic, Image, Level, SoftDeleteTopic, is_internal};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -99,7 +99,15 @@ async fn delete(call: &Call, id: TopicId) -> Result<(), ApiError> {
     let partitions = image.topic(id).map_or(0, |topic| topic.partition_count);
     call.allow_change(usize::try_from(partitions).unwrap_or(0), QUOTA_FROM)?;
     let now_ms = call.context.services.clock.wall_ms();
-    let deleted = call.context.services.metadata.propose(DeleteTopic { id, now_ms }).await;
+    let topic = image.topic(id).map_or("", |topic| &*topic.name);
+    // A coordinator creates its internal topic again, so the former one could never be undeleted.
+    let has_grace = image.level() >= Level::RECOVERY && !is_internal(topic);
+    let grace_ms = if has_grace { call.context.config.delete_grace_ms } else { 0 };
+    let command: Command = match grace_ms {
+        0 => DeleteTopic { id, now_ms }.into(),
+        _ => SoftDeleteTopic { id, now_ms, grace_ms }.into(),
+    };
+    let deleted = call.context.services.metadata.propose(command).await;
     deleted.map_err(|error| match ApiError::from(error) {
         // Another request has just deleted the topic, and this client knows no topic ids.
         failure if failure.code == Code::UnknownTopicId.code() && call.version < STATES_FROM => {
@@ -108,10 +116,9 @@ async fn delete(call: &Call, id: TopicId) -> Result<(), ApiError> {
         failure => failure,
     })?;
     // The audit log is optional, and a deletion must be traceable without it.
-    let topic = image.topic(id).map_or("", |topic| &*topic.name);
     let (user, client_id) =
         (call.peer.principal().to_string(), call.client_id.as_deref().unwrap_or_default());
-    info!(topic, id = %id.0, partitions, user, peer = %call.peer.ip, client_id, "deleted a topic");
+    info!(topic, id = %id.0, partitions, grace_ms, user, peer = %call.peer.ip, client_id, "deleted a topic");
     Ok(())
 }
 

@@ -43,7 +43,7 @@ fn join(group_id: &str, member_id: StrBytes) -> JoinGroupRequest {
 }
 
 /// Looks for the coordinator until it has loaded, as clients do, then joins alone.
-async fn joined(client: &mut Client, version: i16, group_id: &str) -> JoinGroupResponse {
+pub(crate) async fn joined(client: &mut Client, version: i16, group_id: &str) -> JoinGroupResponse {
     let find = FindCoordinatorRequest::default().with_key(text(group_id));
     assert_eq!(client.call(0, &find).await.error_code, 0);
     let mut member_id = StrBytes::default();
@@ -67,7 +67,7 @@ async fn joined(client: &mut Client, version: i16, group_id: &str) -> JoinGroupR
     }
 }
 
-async fn synced(
+pub(crate) async fn synced(
     client: &mut Client,
     version: i16,
     group_id: &str,
@@ -88,7 +88,11 @@ async fn synced(
     client.call(version, &request).await
 }
 
-fn commit(group_id: &str, version: i16, member: Option<&JoinGroupResponse>) -> OffsetCommitRequest {
+pub(crate) fn commit(
+    group_id: &str,
+    version: i16,
+    member: Option<&JoinGroupResponse>,
+) -> OffsetCommitRequest {
     let partition = |index| {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(index)
@@ -111,7 +115,7 @@ fn commit(group_id: &str, version: i16, member: Option<&JoinGroupResponse>) -> O
 }
 
 /// Offset, epoch and metadata of partitions 0 and 1 of the topic `t`.
-async fn committed(client: &mut Client, version: i16, group_id: &str) -> Vec<(i64, i32, String)> {
+pub(crate) async fn committed(client: &mut Client, version: i16, group_id: &str) -> Vec<(i64, i32, String)> {
     if version < 8 {
         let asked =
             OffsetFetchRequestTopic::default().with_name(topic("t")).with_partition_indexes(vec![0, 1]);

@@ -37,5 +37,6 @@ mod share_fetch;
 mod share_groups;
 mod streams_groups;
 mod transactions;
+mod undelete;
 mod versions;
 mod voters;

@@ -125,6 +125,7 @@ fn forms(context: &PageContext<'_>, topic: &Topic) -> Markup {
                     input #again name="again" autocomplete="off" spellcheck="false" autocapitalize="none" required;
                 }
                 button.risky { "Delete" }
+                span.faint { "Until the grace period ends (delete.topic.grace.ms), an operator can bring the topic back with " code { "aquifer topic undelete" } ". Internal topics have no grace period." }
             }
         }
     }

@@ -66,3 +66,18 @@ fn retention_counts_from_when_the_group_became_empty() {
     scene.restart();
     assert_eq!(describe(scene), None);
 }
+
+#[test]
+fn the_offsets_of_an_undeleted_topic_return() {
+    let scene = &mut scene();
+    let mut a = Client::joined("a", scene);
+    scene.commit(a.commit(a.epoch, 0)).expect("committed");
+    scene.change_topics(|topics| topics.soft_delete("t"));
+    a.heartbeat(scene).expect("it stays");
+    a.leave(scene, -1).expect("it leaves");
+    scene.restart();
+    scene.advance(DAY_MS);
+    assert_eq!((scene.offset("t"), describe(scene)), (-1, None));
+    scene.change_topics(|topics| topics.undelete(crate::shard::topics::topic_id("t", 1), "t"));
+    assert_eq!((scene.offset("t"), state(scene).0), (1, GroupPhase::Empty));
+}

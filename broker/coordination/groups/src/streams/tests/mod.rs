@@ -282,3 +282,16 @@ fn an_empty_group_converts_in_both_directions_and_keeps_its_offsets() {
     assert_eq!((application.try_describe(), application.scene.phase()), (None, GroupPhase::Stable));
     assert_eq!(offsets(&mut application, None), Ok(1));
 }
+
+#[test]
+fn the_offsets_of_an_undeleted_input_topic_return() {
+    let mut application = Application::new(|_| {});
+    application.scene.commit(scene::commit("lines", 0, 4)).unwrap();
+    application.settle(&["a"]);
+    application.scene.change_topics(|topics| topics.soft_delete("lines"));
+    application.scene.restart();
+    assert_eq!(offsets(&mut application, None), Ok(0));
+    let id = crate::shard::topics::topic_id("lines", 1);
+    application.scene.change_topics(|topics| topics.undelete(id, "lines"));
+    assert_eq!(application.scene.offset("lines"), 4);
+}
