@@ -349,7 +349,8 @@ impl<'a> Probe<'a> {
 
     /// Adds a check if encryption is requested, or if the store reports it. The store's disks cannot be inspected from here.
     async fn encryption(&self, checks: &mut Vec<Check>) {
-        let (backend, key) = (&self.store.inner.backend, self.key("first"));
+        // The check of the conditional create has written this object.
+        let (backend, key) = (&self.store.inner.backend, self.key("once"));
         let requested = backend.requested_encryption();
         let reported = match tokio::time::timeout(ENCRYPTION_LIMIT, backend.reported_encryption(&key)).await {
             Ok(reported) => reported.map_err(|failure| failure.detail),

@@ -7,6 +7,7 @@ use crate::ServiceError;
 /// Keep these in step with `install.sh`.
 const MINIO: &str = "minio/minio-v0.0.0-20260212201848-7aac2a2c5b7c";
 const HDFS: &str = "hdfs/3.4.3";
+const KMS: &str = "kms/3.4.3";
 const KAFKA: &str = "kafka/4.4.0";
 const BROWSER: &str = "browser/complete-1.65.2-4.14.1";
 const APPLICATIONS: &str = "applications/4.3.1";
@@ -25,6 +26,8 @@ pub enum Artifact {
     Minio,
     /// The jars of HDFS.
     Hdfs,
+    /// The jars that Hadoop's KMS needs in addition to those of HDFS.
+    Kms,
     /// The jars of Apache Kafka and its tools.
     Kafka,
     /// The jars of Kafka Streams.
@@ -68,6 +71,7 @@ impl fmt::Display for Artifact {
         f.write_str(match self {
             Artifact::Minio => "MinIO",
             Artifact::Hdfs => "HDFS",
+            Artifact::Kms => "Hadoop's KMS",
             Artifact::Kafka => "Apache Kafka",
             Artifact::Streams => "Kafka Streams",
             Artifact::Applications => "Kafka Connect and MirrorMaker",
@@ -96,6 +100,7 @@ impl Artifact {
         match self {
             Artifact::Minio => "minio",
             Artifact::Hdfs => "hdfs",
+            Artifact::Kms => "kms",
             Artifact::Kafka => "kafka",
             Artifact::Streams => "streams",
             Artifact::Applications => "applications",
@@ -125,6 +130,7 @@ impl Artifact {
         let found = match self {
             Artifact::Minio => file(cache.join(MINIO)),
             Artifact::Hdfs => jars(&cache.join(HDFS)),
+            Artifact::Kms => jars(&cache.join(KMS)),
             Artifact::Kafka => jars(&cache.join(KAFKA)),
             Artifact::Streams => jars(&cache.join(STREAMS)),
             Artifact::Applications => jars(&cache.join(APPLICATIONS)),

@@ -20,6 +20,9 @@ const SPEAKS_TLS: u16 = 400;
 /// A failed start of an external service is not a result of the test, so the start is attempted this many times.
 const STARTS: usize = 3;
 
+/// The key of the built-in KMS: 32 bytes in Base64.
+const KMS_KEY_BYTES: &str = "YSBrZXkgdGhhdCBwcm90ZWN0cyBvbmx5IHRlc3RzISE=";
+
 /// A MinIO server with one drive.
 #[derive(Debug)]
 pub struct Minio {
@@ -28,6 +31,8 @@ pub struct Minio {
     address: Ipv4Addr,
     port: u16,
     tls: bool,
+    /// The name of the only key of its built-in KMS. Without a key, it has no KMS.
+    kms_key: Option<String>,
     directory: TempDir,
 }
 
@@ -40,7 +45,15 @@ impl Minio {
     /// # Errors
     /// [`ServiceError::Missing`] if it is not installed.
     pub async fn start() -> Result<Self, ServiceError> {
-        Self::start_with(Ipv4Addr::LOCALHOST, None).await
+        Self::start_with(Ipv4Addr::LOCALHOST, None, None).await
+    }
+
+    /// Starts one whose built-in KMS has one key with this name.
+    ///
+    /// # Errors
+    /// [`ServiceError::Missing`] if it is not installed.
+    pub async fn start_with_kms(key: &str) -> Result<Self, ServiceError> {
+        Self::start_with(Ipv4Addr::LOCALHOST, None, Some(key)).await
     }
 
     /// Starts one that hosts in the test's own network reach at this address.
@@ -48,7 +61,7 @@ impl Minio {
     /// # Errors
     /// [`ServiceError::Missing`] if it is not installed.
     pub async fn start_at(address: Ipv4Addr) -> Result<Self, ServiceError> {
-        Self::start_with(address, None).await
+        Self::start_with(address, None, None).await
     }
 
     /// Starts one that speaks https only, with the certificate of `ca`.
@@ -56,10 +69,14 @@ impl Minio {
     /// # Errors
     /// [`ServiceError::Missing`] if it is not installed.
     pub async fn start_with_tls(ca: &PrivateCa) -> Result<Self, ServiceError> {
-        Self::start_with(Ipv4Addr::LOCALHOST, Some(ca)).await
+        Self::start_with(Ipv4Addr::LOCALHOST, Some(ca), None).await
     }
 
-    async fn start_with(address: Ipv4Addr, ca: Option<&PrivateCa>) -> Result<Self, ServiceError> {
+    async fn start_with(
+        address: Ipv4Addr,
+        ca: Option<&PrivateCa>,
+        kms_key: Option<&str>,
+    ) -> Result<Self, ServiceError> {
         let program = Artifact::Minio.find()?;
         let directory = tempfile::tempdir().map_err(ServiceError::io("create a directory for MinIO"))?;
         let certificates = directory.path().join(CERTIFICATES);
@@ -74,8 +91,11 @@ impl Minio {
         let mut starts = 1;
         loop {
             let port = free_port();
-            match start(&program, directory.path(), (address, port), tls).await {
-                Ok(process) => return Ok(Self { process, program, address, port, tls, directory }),
+            match start(&program, directory.path(), (address, port), tls, kms_key).await {
+                Ok(process) => {
+                    let kms_key = kms_key.map(str::to_owned);
+                    return Ok(Self { process, program, address, port, tls, kms_key, directory });
+                }
                 Err(ServiceError::Ended { .. } | ServiceError::NotReady { .. }) if starts < STARTS => {
                     starts += 1;
                 }
@@ -100,6 +120,11 @@ impl Minio {
     /// If the directory cannot be created.
     pub fn create_bucket(&self, name: &str) {
         fs::create_dir(self.directory.path().join("drive").join(name)).expect("a bucket can be created");
+    }
+
+    /// The directory in which it stores its buckets.
+    pub fn drive(&self) -> PathBuf {
+        self.directory.path().join("drive")
     }
 
     /// The keys in a bucket, without asking the server: what it would rather not show is seen too.
@@ -154,8 +179,18 @@ impl Minio {
     pub async fn restart(&mut self) -> Result<(), ServiceError> {
         self.process.kill();
         let place = (self.address, self.port);
-        self.process = start(&self.program, self.directory.path(), place, self.tls).await?;
+        self.process =
+            start(&self.program, self.directory.path(), place, self.tls, self.kms_key.as_deref()).await?;
         Ok(())
+    }
+
+    /// Restarts it with a KMS key of another name, so that the previous key no longer exists.
+    ///
+    /// # Errors
+    /// If it does not become ready.
+    pub async fn replace_kms_key(&mut self, key: &str) -> Result<(), ServiceError> {
+        self.kms_key = Some(key.to_owned());
+        self.restart().await
     }
 }
 
@@ -164,6 +199,7 @@ async fn start(
     directory: &Path,
     (address, port): (Ipv4Addr, u16),
     tls: bool,
+    kms_key: Option<&str>,
 ) -> Result<Process, ServiceError> {
     let drive = directory.join("drive");
     fs::create_dir_all(&drive).map_err(ServiceError::io("create MinIO's drive"))?;
@@ -181,6 +217,9 @@ async fn start(
         .env("GOMEMLIMIT", "512MiB")
         // On a drive that is shared with the system MinIO refuses to start outside of CI.
         .env("CI", "1");
+    if let Some(name) = kms_key {
+        command.env("MINIO_KMS_SECRET_KEY", format!("{name}:{KMS_KEY_BYTES}"));
+    }
     let mut process = Process::start("minio", &command, &directory.join("minio.log"))?;
     // `/minio/health/ready` answers 200 while MinIO is still initializing and rejects requests with 503.
     let ready = async || match http::get_from(address, port, "/minio/health/cluster").await {

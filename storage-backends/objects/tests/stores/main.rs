@@ -1,6 +1,7 @@
 //! Real stores under test: what each promises, what it does under faults, what the probe says of it.
 
 mod conformance;
+mod encryption;
 mod hdfs_faults;
 mod hdfs_ha;
 mod probe;

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-use aquifer_objects::{Outcome, ProbeReport, S3Options, Secret, StoreOptions, VERSIONING_ADVICE, try_out};
+use aquifer_objects::{
+    Outcome, ProbeReport, S3Encryption, S3Options, Secret, StoreOptions, VERSIONING_ADVICE, try_out,
+};
 
 use crate::suite::{open_store, options};
 
@@ -39,6 +41,10 @@ fn serve(mut socket: &TcpStream, objects: &mut BTreeMap<String, String>, version
 }
 
 async fn report(versioning: Answer) -> ProbeReport {
+    report_with(versioning, S3Encryption::None).await
+}
+
+async fn report_with(versioning: Answer, encryption: S3Encryption) -> ProbeReport {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it is bound");
     let server = tokio::task::spawn_blocking(move || {
@@ -49,6 +55,7 @@ async fn report(versioning: Answer) -> ProbeReport {
         endpoint: Some(format!("http://{address}")),
         access_key: Some("a".to_owned()),
         secret_key: Some(Secret::new("s")),
+        encryption,
         ..S3Options::default()
     };
     let report = try_out(&open_store("s3://bucket", &StoreOptions { s3, ..options() }).await).await;
@@ -85,4 +92,11 @@ async fn versioning_is_reported_and_so_is_a_store_that_does_not_say() {
         limit(&denied, "frees the space").is_some_and(|limit| limit.contains("AccessDenied")),
         "{denied}"
     );
+}
+
+#[tokio::test]
+async fn a_store_that_ignores_the_requested_encryption_is_unusable() {
+    let report = report_with((200, "<VersioningConfiguration/>"), S3Encryption::SseS3).await;
+    assert!(!report.usable(), "{report}");
+    assert!(report.to_string().contains("does not report the requested encryption"), "{report}");
 }

@@ -1,12 +1,15 @@
 mod ha;
+mod kms;
 mod site;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::artifact::Artifact;
 use crate::kdc::{Kdc, Protection};
 use crate::process::Process;
 use crate::{ServiceError, free_ports, http, ready};
+use kms::Kms;
 use site::{NAMENODE, Site, property};
 
 pub use ha::HaHdfs;
@@ -21,12 +24,16 @@ const STARTS: usize = 3;
 pub struct Hdfs {
     namenode: Process,
     datanodes: Vec<Process>,
+    kms: Option<Kms>,
     site: Site,
     rpc_port: u16,
     http_port: u16,
 }
 
 impl Hdfs {
+    /// The KMS does not decrypt keys for this user.
+    pub const USER_DENIED_BY_KMS: &str = kms::DENIED_USER;
+
     /// Starts a NameNode and `datanodes` DataNodes and waits until all of them are live. New files have as
     /// many copies as there are DataNodes, at most three. A killed DataNode stays "live" to the NameNode for
     /// ten minutes, as on a site with default settings.
@@ -34,7 +41,28 @@ impl Hdfs {
     /// # Errors
     /// [`ServiceError::Missing`] if it is not installed.
     pub async fn start(datanodes: usize) -> Result<Self, ServiceError> {
-        Self::start_with(datanodes, None).await
+        Self::start_with(datanodes, None, false).await
+    }
+
+    /// As [`Hdfs::start`], with a KMS and an encryption zone at the path `zone`. `core-site.xml` names the KMS.
+    ///
+    /// # Errors
+    /// [`ServiceError::Missing`] if it is not installed.
+    pub async fn start_with_encryption_zone(datanodes: usize, zone: &str) -> Result<Self, ServiceError> {
+        const KEY: &str = "zone-key";
+        Artifact::Kms.find()?;
+        let hdfs = Self::start_with(datanodes, None, true).await?;
+        let steps: [(&str, &[&str]); 3] = [
+            ("org.apache.hadoop.crypto.key.KeyShell", &["create", KEY, "-size", "256"]),
+            ("org.apache.hadoop.fs.FsShell", &["-mkdir", "-p", zone]),
+            ("org.apache.hadoop.hdfs.tools.CryptoAdmin", &["-createZone", "-keyName", KEY, "-path", zone]),
+        ];
+        for (class, arguments) in steps {
+            let mut command = hdfs.site.java("-Xmx96m", class);
+            command.args(arguments);
+            hdfs.site.run(class, command)?;
+        }
+        Ok(hdfs)
     }
 
     /// As [`Hdfs::start`], for clients whom `kdc` knows; calls and data are protected as said.
@@ -46,16 +74,17 @@ impl Hdfs {
         kdc: &Kdc,
         protection: Protection,
     ) -> Result<Self, ServiceError> {
-        Self::start_with(datanodes, Some((kdc, protection))).await
+        Self::start_with(datanodes, Some((kdc, protection)), false).await
     }
 
     async fn start_with(
         datanodes: usize,
         kerberos: Option<(&Kdc, Protection)>,
+        with_kms: bool,
     ) -> Result<Self, ServiceError> {
         let mut starts = 1;
         loop {
-            match Self::start_once(datanodes, kerberos).await {
+            match Self::start_once(datanodes, kerberos, with_kms).await {
                 Err(ServiceError::Ended { .. } | ServiceError::NotReady { .. }) if starts < STARTS => {
                     starts += 1;
                 }
@@ -67,9 +96,10 @@ impl Hdfs {
     async fn start_once(
         datanodes: usize,
         kerberos: Option<(&Kdc, Protection)>,
+        with_kms: bool,
     ) -> Result<Self, ServiceError> {
         let site = Site::new(kerberos.map(|(kdc, _)| kdc))?;
-        let [rpc_port, http_port] = free_ports();
+        let [rpc_port, http_port, kms_port] = free_ports();
         let mut core = vec![property("fs.defaultFS", format!("hdfs://localhost:{rpc_port}"))];
         let mut hdfs = vec![
             property("dfs.namenode.rpc-address", format!("localhost:{rpc_port}")),
@@ -81,13 +111,20 @@ impl Hdfs {
         if let Some((kdc, protection)) = kerberos {
             kdc.secure(protection, &mut core, &mut hdfs);
         }
+        if with_kms {
+            core.push(property("hadoop.security.key.provider.path", kms::provider(kms_port)));
+        }
         site.configure(core, hdfs)?;
+        let kms = with_kms.then(|| Kms::start(&site, kms_port)).transpose()?;
         let mut format = site.java("-Xmx128m", NAMENODE);
         format.args(["-format", "-nonInteractive"]);
         site.run("the NameNode's format", format)?;
         let namenode = start_namenode(&site)?;
         let datanodes = (0..datanodes).map(|i| site.start_datanode(i)).collect::<Result<Vec<_>, _>>()?;
-        let mut hdfs = Self { namenode, datanodes, site, rpc_port, http_port };
+        let mut hdfs = Self { namenode, datanodes, kms, site, rpc_port, http_port };
+        if let Some(kms) = &mut hdfs.kms {
+            kms.ready().await?;
+        }
         hdfs.ready().await?;
         Ok(hdfs)
     }
@@ -100,6 +137,23 @@ impl Hdfs {
     /// The directory with `core-site.xml` and `hdfs-site.xml`, for `HADOOP_CONF_DIR`.
     pub fn config_dir(&self) -> PathBuf {
         self.site.config_dir()
+    }
+
+    /// The directory in which the DataNode with this index stores its blocks.
+    pub fn datanode_dir(&self, index: usize) -> PathBuf {
+        self.site.path(&format!("datanode-{index}"))
+    }
+
+    /// The address of the KMS as `hadoop.security.key.provider.path` has it, if there is a KMS.
+    pub fn key_provider(&self) -> Option<String> {
+        self.kms.as_ref().map(|kms| kms::provider(kms.port))
+    }
+
+    /// Kills the KMS, if there is one.
+    pub fn kill_kms(&mut self) {
+        if let Some(kms) = &mut self.kms {
+            kms.process.kill();
+        }
     }
 
     /// Kills the DataNode with this index as a power cut would.

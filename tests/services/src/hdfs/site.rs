@@ -85,13 +85,21 @@ impl Site {
 
     /// A JVM with this cluster's classes and configuration.
     pub(super) fn java(&self, heap: &str, class: &str) -> Command {
+        let mut command = self.jvm(heap, None);
+        command.arg(class);
+        command
+    }
+
+    /// As [`Site::java`], but without the main class, and optionally with another directory of jars.
+    pub(super) fn jvm(&self, heap: &str, more_jars: Option<&Path>) -> Command {
         let mut command = Command::new("java");
         command.args(JVM).arg(heap);
         if let Some(config) = &self.kerberos {
             command.arg(format!("-Djava.security.krb5.conf={}", config.display()));
         }
         command.arg("-cp");
-        command.arg(format!("{}:{}/*", self.config_dir().display(), self.lib.display())).arg(class);
+        let more_jars = more_jars.map(|jars| format!(":{}/*", jars.display())).unwrap_or_default();
+        command.arg(format!("{}:{}/*{more_jars}", self.config_dir().display(), self.lib.display()));
         command
     }
 
@@ -133,7 +141,7 @@ pub(super) fn property(name: impl Into<String>, value: impl ToString) -> (String
     (name.into(), value.to_string())
 }
 
-fn xml(properties: &[(String, String)]) -> String {
+pub(super) fn xml(properties: &[(String, String)]) -> String {
     let properties: String = properties
         .iter()
         .map(|(name, value)| format!("<property><name>{name}</name><value>{value}</value></property>\n"))
