@@ -58,7 +58,7 @@ impl Survivor {
         let after = meta.last_log_id.map(|last| last.index);
         let replayed = RaftLog::replay(backend.clone(), after, |entry| match entry.payload {
             EntryPayload::Normal(proposal) => {
-                drop(image.apply(LogIndex(entry.log_id.index), proposal.command()))
+                drop(image.apply(LogIndex(entry.log_id.index), proposal.command()));
             }
             EntryPayload::Membership(membership) => voters = membership.voter_ids().map(node_id).collect(),
             EntryPayload::Blank => {}

@@ -3,6 +3,7 @@
 mod basics;
 mod checkpoints;
 mod damage;
+mod deleted;
 mod durable_in_store;
 mod faults;
 mod history;

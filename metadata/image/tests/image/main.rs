@@ -15,6 +15,7 @@ mod merges;
 mod moves;
 mod objects;
 mod points;
+mod recovery_format;
 mod restore;
 mod retention;
 mod scale;

@@ -20,7 +20,7 @@ fn restored(point: &Image, newest: &Image, brokers: &[u32]) -> Image {
         keeps_other_store: false,
         now_ms: 7,
     });
-    decode_snapshot(&encode_snapshot(&image)).unwrap()
+    decode_snapshot(&encode_snapshot(&image)).expect("a restored image is valid")
 }
 
 #[test]

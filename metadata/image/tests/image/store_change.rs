@@ -33,7 +33,7 @@ fn with_added() -> Cluster {
 }
 
 fn copied(cluster: &Cluster, lanes: u64) -> ChangeStore {
-    let copy = cluster.image.store_copy().unwrap();
+    let copy = cluster.image.store_copy().expect("there has been a switch");
     step(cluster, NODE, StoreStep::Copied { pass: copy.pass, lanes, next: copy.end })
 }
 
@@ -88,4 +88,23 @@ fn a_reversal_starts_a_new_copy_that_ignores_the_progress_of_the_first() {
     assert_eq!((cluster.image.store_id(), cluster.image.store_change().unwrap().other), (Some(OLD), NEW));
     assert!(!cluster.image.store_copy().unwrap().is_complete());
     cluster.refused(step(&cluster, NODE, StoreStep::Detach { store: OLD, accept_loss: true }));
+}
+
+#[test]
+fn a_switch_confirms_the_generation_that_the_old_store_has_rejected() {
+    let mut cluster = with_added();
+    cluster.ok(ReserveGeneration { node: NODE, broker_epoch: cluster.epoch(NODE), number: 1 });
+    let generation = cluster.image.generations().pending;
+    cluster.ok(step(&cluster, NODE, StoreStep::Switch { to: NEW, generation, now_ms: 0 }));
+    assert_eq!(cluster.image.store_id(), Some(NEW));
+    assert_eq!(cluster.image.generations(), Generations { confirmed: generation, pending: None });
+}
+
+#[test]
+fn a_check_of_the_second_store_does_not_replace_a_current_store_without_an_id() {
+    let mut cluster = Cluster::new();
+    cluster.ok(step(&cluster, NODE, StoreStep::Add(NEW)));
+    let adopt = AdoptStore { node: OTHER, broker_epoch: cluster.epoch(OTHER), store: NEW };
+    assert_eq!(cluster.ok(adopt), Outcome::StoreAdopted { store: StoreId::default() });
+    assert_eq!(cluster.image.store_id(), None);
 }

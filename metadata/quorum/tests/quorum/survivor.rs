@@ -13,13 +13,13 @@ fn joining(node: u32, dir: &Path) -> QuorumConfig {
 
 async fn add(leader: &Quorum, member: &Quorum) {
     let peer = Peer { node: member.node(), directory: member.directory(), address: String::new() };
-    leader.add_voter(peer, PATIENCE).await.unwrap();
+    leader.add_voter(peer, PATIENCE).await.expect("the member joins");
 }
 
 fn force(dir: &Path, node: u32) {
-    let mut survivor = Survivor::open(dir, NodeId(node)).unwrap();
+    let mut survivor = Survivor::open(dir, NodeId(node)).expect("the controller has stopped");
     survivor.image.survive(None);
-    assert!(survivor.force("").unwrap().join("log").exists());
+    assert!(survivor.force("").expect("the directory is writable").join("log").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -35,13 +35,13 @@ pub(super) async fn find(image: &Image, stores: &StoreSet, bad: &Bad) -> Result<
         for extent in image.extents(stream.id, stream.start).collect::<Vec<_>>() {
             match extent {
                 Extent::Listed(range) if bad.contains_key(&range.object) => {
-                    ranges.push(range.first..range.end)
+                    ranges.push(range.first..range.end);
                 }
                 Extent::Sealed(it) if bad.contains_key(&it.block.object) => {
-                    ranges.push(extent.first()..extent.end())
+                    ranges.push(extent.first()..extent.end());
                 }
                 Extent::Sealed(manifest) if any_sealed => {
-                    ranges.extend(sealed(image, stores, &manifest, bad).await?)
+                    ranges.extend(sealed(image, stores, &manifest, bad).await?);
                 }
                 Extent::Listed(_) | Extent::Sealed(_) => {}
             }

@@ -167,7 +167,8 @@ async fn brokers_that_see_different_stores_are_noticed() {
     world.store = memory_store(&world.clock, 12).await;
     let node = world.start().await;
     let broker_epoch = world.register(&node.metadata, OTHERS[0]).await;
-    let other = StoreCheck { store: &world.store, metadata: &node.metadata, node: OTHERS[0], broker_epoch };
+    let stores = world.store.clone().into();
+    let other = StoreCheck::new(&stores, &node.metadata, OTHERS[0], broker_epoch);
     assert!(other.check_once().await.is_ok(), "both see the same");
     world.stop(node).await;
 

@@ -251,15 +251,11 @@ async fn only_a_broker_with_a_wal_starts_while_the_store_denies_access() {
 async fn only_one_of_several_founders_writes_the_marker() {
     let (world, store) = world(209, SPOOL_BYTES).await;
     let node = world.start().await;
+    let stores = world.store.clone().into();
     let mut founders = Vec::new();
     for other in OTHERS {
         let broker_epoch = world.register(&node.metadata, other).await;
-        founders.push(StoreCheck {
-            store: &world.store,
-            metadata: &node.metadata,
-            node: other,
-            broker_epoch,
-        });
+        founders.push(StoreCheck::new(&stores, &node.metadata, other, broker_epoch));
     }
     // A new registration of the first node has seen no store, so the cluster has none.
     node.streams.0.stop.cancel();
