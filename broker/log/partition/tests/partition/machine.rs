@@ -6,8 +6,8 @@ use std::time::Duration;
 use aquifer_client::{ClientConfig, MetadataClient};
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_image::{
-    AlterConfigs, ConfigResource, CreateTopic, DeleteTopic, Endpoint, Generation, Image, OfferMirror,
-    Outcome, RegisterBroker, Restore, SecurityProtocol,
+    AlterConfigs, ConfigResource, CreateTopic, DeleteTopic, Endpoint, Image, OfferMirror, Outcome,
+    RegisterBroker, Restore, SecurityProtocol,
 };
 use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
 use aquifer_partition::{Partition, Partitions, PartitionsConfig, describe};
@@ -186,7 +186,7 @@ impl Machine {
         image.restore(Restore {
             newest: &newest,
             brokers: &[NODE].into(),
-            generation: Generation { number: 1, token: self.random.uuid() },
+            generation: newest.generations().confirmed.unwrap(),
             keeps_other_store: false,
             now_ms: START_MS,
         });
