@@ -114,7 +114,9 @@ async fn without_a_time_limit_a_producer_waits_until_the_disks_answer() {
 async fn of_a_request_for_several_partitions_each_is_answered_for_itself() {
     let upload_age = Duration::from_secs(5);
     let streams = StreamsConfig { durability: Durability::Store, upload_age, ..StreamsConfig::default() };
-    let node = Node::start_on(ServerConfig::new(NODE), streams).await;
+    // With a grace period, the records would be uploaded and acknowledged.
+    let config = ServerConfig { delete_grace_ms: 0, ..ServerConfig::new(NODE) };
+    let node = Node::start_on(config, streams).await;
     let (mut client, mut admin) = (node.client(), node.client());
     let [goes, stays] = [client.create("goes", 1).await, client.create("stays", 1).await];
     let mut request = produce(13, "goes", goes, 0, -1, batch(&["x"]));
