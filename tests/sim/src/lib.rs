@@ -13,11 +13,13 @@
 //!                           ├── outage: the store is away for most of a run, and all must go on
 //!                           ├── operator: drains, joins, replaces, takes out for good; upgrade: a new release, node by node
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
+//!                           ├── restore: in runs of their own, all disks are lost and a new cluster starts from the store
 //!                           ├── groups: in some runs, the members of a consumer, streams or share group
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
 //! ```
 //!
-//! Way in: [`Scenario::new`] or [`Scenario::balancing`], and [`run`]; the binary runs many seeds, each in a process of its own (`runner`).
+//! Way in: [`Scenario::new`], [`Scenario::balancing`] or [`Scenario::restore`], and [`run`]; the binary runs many seeds, each in a process
+//! of its own (`runner`).
 
 mod balancing;
 mod checkers;
@@ -35,9 +37,11 @@ mod operator;
 mod outage;
 mod planted;
 mod planted_manifests;
+mod planted_points;
 mod process;
 mod racks;
 mod release;
+mod restore;
 mod scenario;
 mod simulation;
 mod spools;
@@ -53,6 +57,7 @@ pub use aquifer_lifecycle::WalMode;
 pub use balancing::Pattern;
 pub use groups::{GroupPlan, GroupType};
 pub use planted::Planted;
+pub use restore::Disaster;
 pub use scenario::{Away, Fault, Scenario};
 pub use simulation::{Outcome, run};
 pub use tiers::Tier;

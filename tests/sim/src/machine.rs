@@ -89,6 +89,8 @@ pub(crate) struct Machine {
     images: Mutex<Vec<watch::Receiver<Arc<Image>>>>,
     /// Nobody starts a process.
     off: AtomicBool,
+    /// No process can start any more.
+    destroyed: AtomicBool,
     /// The first release founds the cluster.
     pub(crate) founds_first_release: bool,
     /// Its next process is of the first release.
@@ -154,6 +156,7 @@ impl Machine {
             running: Mutex::default(),
             images: Mutex::default(),
             off: AtomicBool::new(off),
+            destroyed: AtomicBool::new(false),
             founds_first_release: scenario.upgrade,
             // Who joins later has the new one.
             first_release: AtomicBool::new(scenario.upgrade && !off),
@@ -258,6 +261,17 @@ impl Machine {
     /// over and over.
     pub(crate) fn order(&self, order: Order) -> bool {
         self.orders.try_send(order).is_ok()
+    }
+
+    /// Kills its process, and makes all its disks unreachable permanently.
+    pub(crate) fn destroy(&self) {
+        self.destroyed.store(true, Ordering::Relaxed);
+        // The mailbox is only full while no process runs.
+        self.order(Order::Halt);
+    }
+
+    pub(crate) fn is_destroyed(&self) -> bool {
+        self.destroyed.load(Ordering::Relaxed)
     }
 
     /// How often disks were lost by order.

@@ -16,6 +16,8 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
+use crate::runner::{Kind, Variant};
+
 /// As in a node. It takes an eighth less time than the system's.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -36,6 +38,9 @@ struct Arguments {
     /// Runs the balancing scenarios of the seeds instead of their fault scenarios.
     #[arg(long)]
     balancing: bool,
+    /// Runs the restore scenarios of the seeds instead of their fault scenarios. A planted bug in restore points implies it.
+    #[arg(long, conflicts_with = "balancing")]
+    restore: bool,
     /// Processes at once; without it, as many as there are cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -63,23 +68,22 @@ fn main() -> ExitCode {
         runner::print_planted();
         return ExitCode::SUCCESS;
     }
+    let kind = match arguments.restore || arguments.planted.is_some_and(Planted::needs_restore) {
+        true => Kind::Restore,
+        false if arguments.balancing => Kind::Balancing,
+        false => Kind::Faults,
+    };
+    let variant = Variant { planted: arguments.planted, kind };
     if let Some(seed) = arguments.replay.or(arguments.one) {
         let shown = arguments.replay.is_some();
-        let scenario = if arguments.balancing { Scenario::balancing } else { Scenario::new };
-        let outcome = simulate(scenario(seed, arguments.planted), shown);
+        let outcome = simulate(variant.scenario(seed), shown);
         runner::print_outcome(seed, &outcome);
         return if outcome.violation.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
     }
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let jobs = arguments.jobs.unwrap_or(cores).max(1);
     let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(runner::run(
-        arguments.seeds,
-        jobs,
-        runner::Variant { planted: arguments.planted, balancing: arguments.balancing },
-        arguments.until_found,
-        &arguments.known,
-    ))
+    runtime.block_on(runner::run(arguments.seeds, jobs, variant, arguments.until_found, &arguments.known))
 }
 
 /// Runs a scenario in a thread of its own, so that nothing that this one has drawn or counted matters.

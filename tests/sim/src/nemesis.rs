@@ -288,6 +288,7 @@ async fn delete_some(world: &World, process: &Process) {
     let (start, end) = (partition.log_start_offset(), partition.high_watermark());
     let length = u64::try_from(end - start).expect("a log does not end before it starts");
     let offset = start + i64::try_from(world.random.below(length / 2 + 1)).expect("within the log");
+    world.history().note_deletion(index, offset);
     let deleted = partition.delete_records(offset).await;
     event!(world.trace, "node {}: {TOPIC}-{index} is deleted up to {offset}: {deleted:?}", process.node);
 }

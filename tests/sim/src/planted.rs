@@ -88,11 +88,17 @@ pub enum Planted {
     ShortLocks,
     /// Records that are given up by an acknowledgement are archived without a dead letter.
     NoDeadLetters,
+    /// A restore point includes commits that some brokers made after their cut, while the coordinators were running again.
+    LateBoundary,
+    /// A restore point lacks the upload with which some brokers completed their cut.
+    EarlyBoundary,
+    /// A sweeper deletes objects that the newest restore point protects.
+    UnprotectedPoint,
 }
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 39] = [
+    pub const ALL: [Planted; 42] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -132,6 +138,9 @@ impl Planted {
         Planted::SkippingLoad,
         Planted::ShortLocks,
         Planted::NoDeadLetters,
+        Planted::LateBoundary,
+        Planted::EarlyBoundary,
+        Planted::UnprotectedPoint,
     ];
 
     /// Whether it does its harm while the store is away.
@@ -145,6 +154,11 @@ impl Planted {
                 | Self::HastyMark
                 | Self::UndetectedSubstitute
         )
+    }
+
+    /// Whether only a [restore scenario](crate::Scenario::restore) can find it.
+    pub fn needs_restore(self) -> bool {
+        matches!(self, Self::LateBoundary | Self::EarlyBoundary | Self::UnprotectedPoint)
     }
 
     /// The kind of group that the bug affects. Runs with any other planted bug have no group with epochs.
@@ -201,6 +215,9 @@ impl Planted {
             Self::SkippingLoad => "skipping-load",
             Self::ShortLocks => "short-locks",
             Self::NoDeadLetters => "no-dead-letters",
+            Self::LateBoundary => "late-boundary",
+            Self::EarlyBoundary => "early-boundary",
+            Self::UnprotectedPoint => "unprotected-point",
         }
     }
 }

@@ -21,6 +21,7 @@ use aquifer_types::{BrokerEpoch, NodeId};
 use crate::host::SimulatedHost;
 use crate::machine::Machine;
 use crate::planted::Planted;
+use crate::planted_points;
 
 /// `broker.session.timeout.ms`
 const SESSION: Duration = Duration::from_millis(2_000);
@@ -156,6 +157,7 @@ async fn start_controller(
         ..QuorumConfig::new(machine.node, Storage::Memory(machine.storage.clone()), formation)
     };
     let network = machine.releases.watch(PeerNetwork::new(port.peers.clone()));
+    let network = planted_points::move_boundaries(network, machine.planted);
     let member = quorum::start_member(config, network, port, servers.to_vec(), random, tasks).await?;
     match machine.planted {
         Some(Planted::IdleController) => aquifer_heartbeat::start_controller(port, &member, SESSION, tasks),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
-use aquifer_sim::{Outcome, Planted, Tier};
+use aquifer_sim::{Outcome, Planted, Scenario, Tier};
 use futures::StreamExt;
 use tokio::process::Command;
 use tokio::time::{Instant, timeout};
@@ -24,13 +24,33 @@ const ALL_TIERS_WITHIN: u64 = 1_000;
 #[derive(Clone, Copy)]
 pub(crate) struct Variant {
     pub(crate) planted: Option<Planted>,
-    pub(crate) balancing: bool,
+    pub(crate) kind: Kind,
+}
+
+/// The family of scenarios.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Faults,
+    Balancing,
+    Restore,
 }
 
 impl Variant {
+    pub(crate) fn scenario(self, seed: u64) -> Scenario {
+        match self.kind {
+            Kind::Faults => Scenario::new(seed, self.planted),
+            Kind::Balancing => Scenario::balancing(seed, self.planted),
+            Kind::Restore => Scenario::restore(seed, self.planted),
+        }
+    }
+
     fn arguments(self) -> impl Iterator<Item = &'static str> {
         let planted = self.planted.into_iter().flat_map(|planted| ["--planted", planted.name()]);
-        planted.chain(self.balancing.then_some("--balancing"))
+        planted.chain(match self.kind {
+            Kind::Faults => None,
+            Kind::Balancing => Some("--balancing"),
+            Kind::Restore => Some("--restore"),
+        })
     }
 }
 
@@ -100,7 +120,7 @@ pub(crate) async fn run(
     }
     let seconds = began.elapsed().as_secs_f64();
     println!("{done} of {count} seeds, {failed} failed, {known_defects} with a known defect, {seconds:.1} s");
-    if variant.planted.is_none() && !variant.balancing {
+    if variant.planted.is_none() && variant.kind == Kind::Faults {
         println!("seeds that reached each tier: {reached:?}");
         if let Some((tier, _)) = reached.iter().find(|(_, seeds)| **seeds == 0 && done >= ALL_TIERS_WITHIN) {
             println!("no seed reached the tier {tier:?}");

@@ -10,6 +10,7 @@ use aquifer_types::NodeId;
 use crate::balancing::Pattern;
 use crate::groups::GroupPlan;
 use crate::planted::Planted;
+use crate::restore::Disaster;
 
 /// A spool that no run fills.
 pub(crate) const LARGE_SPOOL_BYTES: u64 = 1 << 30;
@@ -159,6 +160,8 @@ pub struct Scenario {
     pub steered: bool,
     /// The pattern of a balancing run. Such a run has its own clients and no random faults.
     pub pattern: Option<Pattern>,
+    /// How the cluster is restored, in a run that destroys it.
+    pub disaster: Option<Disaster>,
     /// How the WAL is mirrored.
     pub wal_mode: WalMode,
     /// Partitions of the topic.
@@ -251,6 +254,7 @@ impl Scenario {
             weights: Vec::new(),
             steered: false,
             pattern: None,
+            disaster: None,
             wal_mode: match random.below(8) {
                 _ if object => WalMode::Object,
                 _ if controllers + brokers == 1 => WalMode::Local,

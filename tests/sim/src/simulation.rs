@@ -28,12 +28,13 @@ use crate::machine::Order;
 use crate::nemesis;
 use crate::operator::{self, until, until_ok};
 use crate::outage;
+use crate::restore;
 use crate::scenario::Scenario;
 use crate::steering;
 use crate::tiers::Tier;
 use crate::trace::Trace;
 use crate::upgrade;
-use crate::world::{NOON_MS, World};
+use crate::world::World;
 
 /// How long a cluster may take to form.
 const FORMING_LIMIT: Duration = Duration::from_secs(60);
@@ -46,7 +47,7 @@ const SWEEPING_TIME: Duration = Duration::from_secs(20);
 /// How much longer it may take until left-overs are collected.
 const SWEEPING_LIMIT: Duration = Duration::from_secs(40);
 /// How often metadata and store are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(700);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(700);
 /// How often it is tried to create a topic.
 const TRY_EVERY: Duration = Duration::from_millis(100);
 
@@ -89,6 +90,9 @@ pub async fn run(scenario: Scenario, trace: Trace) -> Outcome {
 async fn phases(world: &Arc<World>) {
     if let Some(pattern) = world.scenario.pattern {
         return Box::pin(balancing::run(world, pattern)).await;
+    }
+    if let Some(disaster) = world.scenario.disaster {
+        return Box::pin(restore::run(world, disaster)).await;
     }
     if !create_topics(world).await {
         return served_not(world, "no cluster was formed");
@@ -190,7 +194,7 @@ pub(crate) fn served_not(world: &World, what: &str) {
 }
 
 /// Creates the topics as soon as every broker is registered.
-async fn create_topics(world: &Arc<World>) -> bool {
+pub(crate) async fn create_topics(world: &Arc<World>) -> bool {
     if !until_formed(world).await {
         return false;
     }
@@ -236,7 +240,7 @@ pub(crate) async fn create_topic(world: &World, topic: CreateTopic) -> bool {
 
 /// Starts producers, consumers and the members of the group. Each but the consumers keeps a receiver of what is returned until it
 /// has ended.
-fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) -> watch::Sender<()> {
+pub(crate) fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) -> watch::Sender<()> {
     let (ends, at_work) = watch::channel(());
     let mut number = 0;
     for partition in 0..world.scenario.partitions {
@@ -253,7 +257,7 @@ fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) -> watch::S
         number += 1;
     }
     for _ in 0..world.scenario.transactional {
-        let producer = TransactionalProducer::new(world, number);
+        let mut producer = TransactionalProducer::new(world, number);
         let (enough, at_work) = (enough.clone(), at_work.clone());
         number += 1;
         world.spawn("transactional producer", async move {
@@ -350,10 +354,9 @@ async fn collected(world: &Arc<World>) {
         sleep(SWEEPING_TIME).await;
     }
     let collected = until(SWEEPING_LIMIT, || {
-        let now_ms = NOON_MS + i64::try_from(world.trace.elapsed().as_millis()).expect("minutes");
         last = match world.newest_image() {
             Some(image) => check_manifests_are_needed(&image)
-                .and_then(|()| check_orphans(&image, &world.store.objects(), now_ms))
+                .and_then(|()| check_orphans(&image, &world.store.objects(), world.now_ms()))
                 .and_then(|()| check_excerpts(&image, &world.spools()))
                 .and_then(|()| if waits { check_expired(world, &image) } else { Ok(()) }),
             None => Err("no node serves".to_owned()),

@@ -57,6 +57,9 @@ impl Supervisor {
             if self.machine.is_off() {
                 self.until_started().await;
             }
+            if self.machine.is_destroyed() {
+                return std::future::pending().await;
+            }
             life += 1;
             let span = info_span!("node", id = %self.machine.node, life);
             match self.live(life).instrument(span).await {

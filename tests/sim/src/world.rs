@@ -17,12 +17,15 @@ use tokio::time::sleep;
 use crate::checkers::{Checkers, Observation};
 use crate::groups::{GroupType, Roster};
 use crate::inventory::StoreReader;
+use crate::journal;
 use crate::machine::Machine;
 use crate::outage::Outage;
 use crate::planted::Planted;
 use crate::planted_manifests;
+use crate::planted_points::sweep_protected;
 use crate::process::Process;
 use crate::release::Releases;
+use crate::restore::History;
 use crate::scenario::{Away, Scenario};
 use crate::spools::Spools;
 use crate::supervisor::Supervisor;
@@ -55,17 +58,25 @@ pub(crate) struct World {
     pub(crate) mended: CancellationToken,
     outage: Mutex<Outage>,
     roster: Mutex<Roster>,
+    history: Mutex<History>,
     checkers: Mutex<Checkers>,
     store_reader: Mutex<StoreReader>,
     tiers: Mutex<Tiers>,
+}
+
+/// What exists before the machines of a world.
+struct Site {
+    store: SimulatedStore,
+    store_hand: SimulatedClock,
+    network_seed: u64,
+    now_ms: i64,
 }
 
 impl World {
     /// Builds all machines and starts their supervisors.
     pub(crate) fn start(scenario: Scenario, trace: Trace) -> Arc<Self> {
         let random = Random::seeded(scenario.seed);
-        let network = SimulatedNetwork::new(Random::seeded(random.next_u64()));
-        network.set_delay(Duration::from_micros(50), scenario.network_delay);
+        let network_seed = random.next_u64();
         let (store_clock, store_hand) = Clock::simulated(NOON_MS);
         let faults = StoreFaults {
             latency_ms: scenario.store_latency_ms,
@@ -74,12 +85,29 @@ impl World {
             ..StoreFaults::default()
         };
         let store = SimulatedStore::new(random.next_u64(), faults, store_clock);
+        let site = Site { store, store_hand, network_seed, now_ms: NOON_MS };
+        Self::build(scenario, trace, &random, site)
+    }
+
+    /// Builds new machines around the store of this world, whose tasks have stopped at `stopped_ms`.
+    pub(crate) fn successor(&self, scenario: Scenario, stopped_ms: i64) -> Arc<Self> {
+        let (random, now_ms) = (Random::seeded(self.random.next_u64()), self.now_ms());
+        self.store_hand.advance(now_ms - stopped_ms);
+        let (store, store_hand) = (self.store.clone(), self.store_hand.clone());
+        let site = Site { store, store_hand, network_seed: random.next_u64(), now_ms };
+        Self::build(scenario, self.trace.clone(), &random, site)
+    }
+
+    fn build(scenario: Scenario, trace: Trace, random: &Random, site: Site) -> Arc<Self> {
+        let Site { store, store_hand, network_seed, now_ms } = site;
+        let network = SimulatedNetwork::new(Random::seeded(network_seed));
+        network.set_delay(Duration::from_micros(50), scenario.network_delay);
         let releases = Releases::new(trace.clone());
         let (mut machines, mut inboxes) = (BTreeMap::new(), Vec::new());
         for (node, controller) in scenario.all_nodes() {
             let part = (node, controller, node.0 > scenario.nodes());
             let (machine, orders) =
-                Machine::new(part, &random, &scenario, (&store, &network, &releases), NOON_MS);
+                Machine::new(part, random, &scenario, (&store, &network, &releases), now_ms);
             inboxes.push((machine.clone(), orders));
             machines.insert(node, machine);
         }
@@ -87,10 +115,13 @@ impl World {
         let servers: Vec<String> = first_controllers.map(|machine| machine.address()).collect();
         let tasks = TaskGroup::new();
         let has_share_group = scenario.group.is_some_and(|plan| plan.kind == GroupType::Share);
-        let protects_objects = scenario.outage != Some(Away::Full);
+        // The planted sweeper must be found by the restore that it spoils.
+        let protects_objects =
+            scenario.outage != Some(Away::Full) && scenario.planted != Some(Planted::UnprotectedPoint);
         let world = Arc::new(Self {
             checkers: Mutex::new(Checkers::new(has_share_group, protects_objects)),
             roster: Mutex::default(),
+            history: Mutex::default(),
             store_reader: Mutex::default(),
             tiers: Mutex::default(),
             scenario,
@@ -122,6 +153,7 @@ impl World {
             Some(Planted::EagerSweeper) => world.spawn("eager sweeper", sweep_eagerly(world.clone())),
             Some(Planted::ErasedExcerpts) => world.spawn("eraser", erase_excerpts(world.clone())),
             Some(Planted::HastyMark) => world.spawn("hasty marker", mark_hastily(world.clone())),
+            Some(Planted::UnprotectedPoint) => world.spawn("sweeper", sweep_protected(world.clone())),
             _ => planted_manifests::start(&world),
         }
         world
@@ -194,6 +226,19 @@ impl World {
     pub(crate) fn observe(&self, observation: &Observation<'_>) {
         self.checkers().observe(observation, &self.trace);
         self.outage().note(observation);
+        if self.scenario.disaster.is_some() {
+            self.history().note(observation, || journal::position(self));
+        }
+    }
+
+    /// What the clients were told, in a restore scenario.
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock()
+    }
+
+    /// The time of a wall clock without skew or drift.
+    pub(crate) fn now_ms(&self) -> i64 {
+        NOON_MS + i64::try_from(self.trace.elapsed().as_millis()).expect("minutes")
     }
 
     /// Resolves the image's manifests through the store, and passes all ranges to the checkers.

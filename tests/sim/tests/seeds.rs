@@ -75,6 +75,16 @@ fn a_few_runs_have_large_clusters_with_uneven_racks() {
 }
 
 #[test]
+fn a_destroyed_cluster_is_restored_with_another_number_of_nodes() {
+    for scenario in (0..200).map(|seed| Scenario::restore(seed, None)) {
+        let disaster = scenario.disaster.expect("a restore scenario has a disaster");
+        assert_ne!(disaster.controllers + disaster.brokers, scenario.nodes(), "seed {}", scenario.seed);
+    }
+    let (output, said) = simulate(&["--restore", "--seeds", "0..2"]);
+    assert!(output.status.success(), "{said}");
+}
+
+#[test]
 fn planted_bugs_are_found() {
     // The quick ones; `tests/run sim` looks for all of them.
     for planted in [

@@ -3,7 +3,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_partition::{AbortedTransaction, LookupError, ReadError, ReadRequest, ReadResult};
-use aquifer_record::{Batches, EndMarker, Records};
+use aquifer_record::{BatchHeader, Batches, EndMarker, Records};
+use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use super::transactional::TRANSFERS;
@@ -92,20 +93,9 @@ impl Auditor {
         if self.world.scenario.planted == Some(Planted::CredulousReader) {
             aborted.clear();
         }
-        aborted.sort_by_key(|transaction| transaction.first_offset);
-        let mut aborted = aborted.into_iter().peekable();
-        let (mut skipped, mut accepted, mut next) = (BTreeSet::new(), Vec::new(), self.offset);
-        for batch in result.records.into_iter().flat_map(Batches::new) {
-            let (header, batch) = batch.map_err(|error| error.to_string())?;
-            let began = |aborted: &AbortedTransaction| aborted.first_offset <= header.last_offset();
-            while let Some(transaction) = aborted.next_if(began) {
-                skipped.insert(transaction.producer_id);
-            }
-            let marker = EndMarker::parse(&header, &batch).map_err(|error| error.to_string())?;
-            if marker.is_some_and(|marker| !marker.commit) {
-                skipped.remove(&header.producer_id);
-            }
-            if marker.is_none() && !skipped.contains(&header.producer_id) {
+        let (mut accepted, mut next) = (Vec::new(), self.offset);
+        for (kind, header, batch) in classify(result.records, aborted)? {
+            if kind == BatchKind::Committed {
                 for record in Records::new(&batch).map_err(|error| error.to_string())? {
                     let record = record.map_err(|error| error.to_string())?;
                     let id = record.value.as_deref().and_then(RecordId::parse);
@@ -121,6 +111,42 @@ impl Auditor {
         self.offset = next;
         Ok(Step::On)
     }
+}
+
+/// What a batch is to a reader of committed records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BatchKind {
+    Committed,
+    Aborted,
+    Marker,
+}
+
+/// Classifies the batches of a response by its list of aborted transactions.
+pub(crate) fn classify(
+    records: Vec<Bytes>,
+    mut aborted: Vec<AbortedTransaction>,
+) -> Result<Vec<(BatchKind, BatchHeader, Bytes)>, String> {
+    aborted.sort_by_key(|transaction| transaction.first_offset);
+    let mut aborted = aborted.into_iter().peekable();
+    let (mut skipped, mut batches) = (BTreeSet::new(), Vec::new());
+    for batch in records.into_iter().flat_map(Batches::new) {
+        let (header, batch) = batch.map_err(|error| error.to_string())?;
+        let began = |aborted: &AbortedTransaction| aborted.first_offset <= header.last_offset();
+        while let Some(transaction) = aborted.next_if(began) {
+            skipped.insert(transaction.producer_id);
+        }
+        let marker = EndMarker::parse(&header, &batch).map_err(|error| error.to_string())?;
+        if marker.is_some_and(|marker| !marker.commit) {
+            skipped.remove(&header.producer_id);
+        }
+        let kind = match marker {
+            Some(_) => BatchKind::Marker,
+            None if skipped.contains(&header.producer_id) => BatchKind::Aborted,
+            None => BatchKind::Committed,
+        };
+        batches.push((kind, header, batch));
+    }
+    Ok(batches)
 }
 
 /// Reads all committed records up to the high watermark, which no transaction may hold up for ever. False if that is not possible within

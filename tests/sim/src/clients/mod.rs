@@ -7,6 +7,7 @@ mod coordinator;
 mod member;
 mod producer;
 mod transactional;
+mod transactional_offsets;
 mod upserter;
 
 use std::fmt;
@@ -19,13 +20,14 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 pub(crate) use archivist::{Archive, Archivist, check_expired};
-pub(crate) use auditor::{Auditor, audit};
+pub(crate) use auditor::{Auditor, BatchKind, audit, classify};
 pub(crate) use consumer::{Consumer, read_all, read_range};
 pub(crate) use coordinator::{CoordinatorClient, coordinator, offsets_partition};
 pub(crate) use member::{Member, offsets_topic, read_offsets};
 pub(crate) use producer::Producer;
 pub(crate) use transactional::{TRANSFERS, TRANSFERS_PARTITIONS, TransactionalProducer, transaction_topics};
-pub(crate) use upserter::{Upserter, prices_topic, read_prices};
+pub(crate) use transactional_offsets::fetch_transactional_offsets;
+pub(crate) use upserter::{PRICES, Upserter, prices_topic, read_prices};
 
 use crate::process::Process;
 use crate::world::World;

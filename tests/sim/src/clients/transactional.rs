@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
+use super::transactional_offsets::{OffsetCommit, group_partition};
 use super::{Guess, NoAnswer, RecordId, back_off, call};
 use crate::checkers::{Fate, Observation};
 use crate::event;
@@ -49,6 +50,18 @@ pub(crate) struct TransactionalProducer {
     next_record: u64,
     /// Next sequence of each partition in the present epoch.
     sequences: BTreeMap<i32, i32>,
+    identity: Option<Identity>,
+    open: Option<OpenTransaction>,
+}
+
+/// How far a transaction has come, so that it can continue in a restored cluster.
+struct OpenTransaction {
+    /// The number of its first record.
+    first: u64,
+    /// The partition and the records of a batch that is not acknowledged yet.
+    unsent: Option<(i32, Vec<RecordId>)>,
+    /// Whether EndTxn commits it, once that is decided.
+    commit: Option<bool>,
 }
 
 /// Why a batch was not taken.
@@ -70,14 +83,15 @@ impl TransactionalProducer {
             leaders: (0..TRANSFERS_PARTITIONS).map(|index| (index, Guess(world.any_node()))).collect(),
             next_record: 0,
             sequences: BTreeMap::new(),
+            identity: None,
+            open: None,
         }
     }
 
     /// Writes transactions until `enough`, and ends with the last one.
-    pub(crate) async fn run(mut self, enough: watch::Receiver<bool>) {
-        let mut identity = None;
+    pub(crate) async fn run(&mut self, enough: watch::Receiver<bool>) {
         while !*enough.borrow() {
-            identity = match identity {
+            self.identity = match self.identity {
                 Some(identity) if late_epochs::is_past_the_end(&self.world, identity) => {
                     self.transactional_id = format!("transfers-{}-{}", self.number, self.next_record);
                     None
@@ -88,6 +102,29 @@ impl TransactionalProducer {
             let pause = self.world.random.below(self.world.scenario.pause_ms);
             sleep(Duration::from_millis(pause)).await;
         }
+    }
+
+    /// The transaction that was open when [`run`](Self::run) was cancelled. It can only be committed if EndTxn was sent for that.
+    pub(crate) fn interrupted(&self) -> Option<Observation<'static>> {
+        let open = self.open.as_ref()?;
+        let fate = if open.commit == Some(true) { Fate::Unknown } else { Fate::Aborted };
+        Some(Observation::Ended {
+            producer: self.number,
+            first: open.first,
+            last: self.next_record - 1,
+            fate,
+        })
+    }
+
+    /// Continues the interrupted transaction in another cluster, as a client does that has only noticed a long outage.
+    pub(crate) async fn resume(&mut self, world: &Arc<World>) {
+        self.world = world.clone();
+        let (Some(identity), Some(open)) = (self.identity, self.open.take()) else { return };
+        let is_whole = match &open.unsent {
+            Some((index, ids)) => self.send(identity, *index, ids).await,
+            None => open.commit != Some(false),
+        };
+        self.identity = self.conclude(identity, open.first, is_whole, open.commit).await;
     }
 
     /// InitProducerId: a new epoch, in which nothing that is still on its way counts any more.
@@ -117,7 +154,9 @@ impl TransactionalProducer {
                 .map(|number| RecordId { producer: self.number, number })
                 .collect();
             self.next_record += records;
+            self.open = Some(OpenTransaction { first, unsent: Some((index, ids.clone())), commit: None });
             is_whole = self.send(identity, index, &ids).await;
+            self.open = Some(OpenTransaction { first, unsent: None, commit: None });
             if !is_whole {
                 break;
             }
@@ -125,8 +164,22 @@ impl TransactionalProducer {
                 late_epochs::stall(&self.world, identity).await;
             }
         }
-        let commit = is_whole && self.world.random.below(100) >= ABORTED_PERCENT;
+        self.conclude(identity, first, is_whole, None).await
+    }
+
+    /// Ends the transaction whose batches were sent. `decided` is the outcome that an earlier EndTxn has requested.
+    async fn conclude(
+        &mut self,
+        identity: Identity,
+        first: u64,
+        is_whole: bool,
+        decided: Option<bool>,
+    ) -> Option<Identity> {
+        let is_whole = is_whole && (decided.is_some() || self.add_offset(identity).await);
+        let commit = decided.unwrap_or_else(|| is_whole && self.world.random.below(100) >= ABORTED_PERCENT);
+        self.open = Some(OpenTransaction { first, unsent: None, commit: Some(commit) });
         let next = self.end(identity, commit).await;
+        self.open = None;
         let fate = match (next, commit) {
             (None, _) => Fate::Unknown,
             (Some(_), true) => Fate::Committed,
@@ -189,6 +242,23 @@ impl TransactionalProducer {
         self.leaders.insert(index, leader);
         self.sequences.insert(index, sequence + i32::try_from(ids.len()).expect("a few"));
         true
+    }
+
+    /// In a restore scenario, adds the number of the next record to the transaction, as a group's offset of the partition with the
+    /// producer's number. False if the transaction has to be aborted.
+    async fn add_offset(&mut self, identity: Identity) -> bool {
+        if self.world.scenario.disaster.is_none() {
+            return true;
+        }
+        let joins = self.protocol == Protocol::Two;
+        if !joins && !self.join(identity, &group_partition()).await {
+            return false;
+        }
+        let partition = i32::try_from(self.number).expect("a few");
+        let offset = self.next_record.cast_signed();
+        OffsetCommit { transactional_id: &self.transactional_id, identity, joins, partition, offset }
+            .send(&self.world)
+            .await
     }
 
     fn gives_up(&self, index: i32, ids: &[RecordId], error: &dyn std::fmt::Display) -> bool {
@@ -264,7 +334,7 @@ impl TransactionalProducer {
 }
 
 /// Whether the same request may succeed later.
-fn passes(error: TransactionError) -> bool {
+pub(super) fn passes(error: TransactionError) -> bool {
     matches!(
         error,
         TransactionError::ConcurrentTransactions

@@ -19,7 +19,7 @@ use crate::process::Process;
 use crate::world::World;
 
 /// The compacted topic, of one partition.
-const PRICES: &str = "prices";
+pub(crate) const PRICES: &str = "prices";
 /// Keys of each upserter: so many that some are written last while things go wrong.
 const KEYS: u64 = 40;
 /// Bytes of one read: few, so that many begin in a gap.
