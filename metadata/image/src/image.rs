@@ -112,8 +112,10 @@ impl Image {
     /// sees it.
     pub fn is_store_settled(&self, node: NodeId) -> bool {
         let sees = |broker: &Broker| broker.node != node && broker.is_live() && broker.store.is_some();
-        let was_chosen = self.store_change().is_some() || self.store_switched_at() > LogIndex(0);
-        was_chosen || !self.ranges.is_empty() || !self.manifests.is_empty() || self.brokers().any(sees)
+        self.has_had_second_store()
+            || !self.ranges.is_empty()
+            || !self.manifests.is_empty()
+            || self.brokers().any(sees)
     }
 
     /// Who may log in, and what each may do.

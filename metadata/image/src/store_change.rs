@@ -70,6 +70,11 @@ impl Image {
         self.recovery.store_switched_at
     }
 
+    /// Whether a second store is attached, or the cluster has ever switched stores. Only a switch changes the current store then.
+    pub(crate) fn has_had_second_store(&self) -> bool {
+        self.store_change().is_some() || self.store_switched_at() > LogIndex(0)
+    }
+
     /// The live brokers that have not confirmed that they can write to the other store.
     pub fn unconfirmed_brokers(&self) -> Vec<NodeId> {
         let Some(change) = self.store_change() else { return Vec::new() };

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use aquifer_image::{DeletedTopic, Image, PurgeTopic};
+use aquifer_image::{DeletedTopic, Image, Level, PurgeTopic};
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
 
@@ -49,7 +49,7 @@ async fn drain(streams: &Streams) {
 
 async fn purge(streams: &Streams) {
     let Streams(shared) = streams;
-    let mut had_deleted = false;
+    let mut topics_seen = None;
     loop {
         sleep(shared.config.sweep_interval).await;
         let (image, now_ms) = (shared.metadata.image(), shared.clock.wall_ms());
@@ -68,9 +68,9 @@ async fn purge(streams: &Streams) {
                 "purged a deleted topic before the end of its grace period, because the object store or the spool is full"
             );
         }
-        // The records of a purged topic may still wait for their upload.
-        let has_deleted = image.deleted_topics().next().is_some();
-        if std::mem::replace(&mut had_deleted, has_deleted) || has_deleted {
+        // The records of a purged topic may still wait for their upload. It may have been both deleted and purged since the last round.
+        let topics = shared.metadata.image().changed().topics;
+        if topics_seen.replace(topics) != Some(topics) && image.level() >= Level::RECOVERY {
             streams.remove_purged();
         }
     }

@@ -184,7 +184,7 @@ impl StoreCheck<'_> {
         }
         // Without a pending generation, another broker has confirmed it.
         let known = metadata.image().generations();
-        // A switch of the store requires that no generation is pending, so none can follow this check before the confirmation.
+        // A switch of the store after this check confirms the pending generation itself, once the new store has it.
         if self.is_outdated() {
             return Ok(false);
         }

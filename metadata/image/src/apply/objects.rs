@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aquifer_types::{BrokerEpoch, NodeId, ObjectId, StreamId};
+use aquifer_types::{BrokerEpoch, NodeId, ObjectId, StoreId, StreamId};
 
 use super::manifests::note_releasable;
 use super::{check_count, check_epoch};
@@ -21,6 +21,10 @@ use crate::rejection::Rejection;
 pub(super) fn adopt_store(image: &mut Image, command: &AdoptStore) -> Result<Outcome, Rejection> {
     let AdoptStore { node, broker_epoch, store: seen } = *command;
     check_epoch(image, node, broker_epoch)?;
+    // The current store is from before store ids, so a broker that sees an id has looked at the other store.
+    if image.store.is_none() && image.has_had_second_store() {
+        return Ok(Outcome::StoreAdopted { store: StoreId::default() });
+    }
     let settled = image.store.filter(|_| image.is_store_settled(node));
     let store = settled.unwrap_or(seen);
     image.store = Some(store);

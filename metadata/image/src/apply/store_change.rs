@@ -79,10 +79,12 @@ fn switch(
             "broker {node} has not confirmed that it can write to the other store; check its store.secondary.* options and its log"
         )));
     }
-    if image.generations != (Generations { confirmed: generation, pending: None }) {
+    if image.generations.pending.or(image.generations.confirmed) != generation {
         return Err(refused("the store generation changed during the switch; try again"));
     }
 
+    // A store that rejects writes leaves a generation pending, and the cluster must be able to leave such a store.
+    image.generations = Generations { confirmed: generation, pending: None };
     image.store = Some(to).filter(|to| *to != StoreId::default());
     for node in image.brokers.keys().copied().collect::<Vec<_>>() {
         let broker = Arc::make_mut(image.brokers.get_mut(&node).expect("just listed"));

@@ -89,7 +89,7 @@ pub enum StoreStep {
     Switch {
         /// The other store, which all live brokers must have confirmed.
         to: StoreId,
-        /// The generation that the proposer has copied there. It must be the confirmed one, and none may be pending.
+        /// The generation that the proposer has copied there. It must be the newest one, and the switch confirms it if it is pending.
         generation: Option<Generation>,
         /// The proposer's wall clock.
         now_ms: i64,

@@ -94,18 +94,18 @@ impl Recovery {
         let Some(change) = image.store_change() else { return Ok(false) };
         // A broker that restarts after the copy no longer needs the previous store, which may be switched off.
         let is_needed = change.copy.as_ref().is_none_or(|copy| !copy.is_complete());
+        // The copy only reads the previous store, so it continues although that store rejects writes.
+        let mut idle = Ok(false);
         if image.unconfirmed_brokers().contains(&node) {
-            return self
-                .confirm(&image)
-                .await
-                .map(|()| true)
-                .or_else(|error| if is_needed { Err(error) } else { Ok(false) });
+            match self.confirm(&image).await {
+                Ok(()) => return Ok(true),
+                Err(error) if is_needed => idle = Err(error),
+                Err(_) => {}
+            }
         }
-        let Some((copy, source)) = change.copy.as_ref().zip(stores.previous(&image)) else {
-            return Ok(false);
-        };
+        let Some((copy, source)) = change.copy.as_ref().zip(stores.previous(&image)) else { return idle };
         let is_ours = |lane| copy.bytes_per_second > 0 && is_responsible(&image, node, lane as u64);
-        let Some(batch) = Batch::next(&image, copy, is_ours) else { return Ok(false) };
+        let Some(batch) = Batch::next(&image, copy, is_ours) else { return idle };
 
         let (pass, rate, target) = (copy.pass, copy.bytes_per_second, stores.current(&image));
         let pace = Pace::new(batch.bytes_per_second);

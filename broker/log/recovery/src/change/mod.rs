@@ -127,16 +127,14 @@ impl Recovery {
                 .store_change()
                 .ok_or("the store has not been added; run `aquifer store add` first")?
                 .other;
-            let generation = image.generations().confirmed;
+            let newest = |image: &Image| image.generations().pending.or(image.generations().confirmed);
+            let generation = newest(&image);
             if let Some(generation) =
                 generation.filter(|_| self.parts.streams.stores().is_other_identified(&image))
             {
                 write_generation(store, generation).await?;
             }
-            let is_advancing = || {
-                let now = self.parts.metadata.image().generations();
-                now.pending.is_some() || now.confirmed != generation
-            };
+            let is_advancing = || newest(&self.parts.metadata.image()) != generation;
             match self.propose(StoreStep::Switch { to, generation, now_ms: self.parts.clock.wall_ms() }).await
             {
                 Ok(()) => {
