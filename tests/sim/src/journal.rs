@@ -15,12 +15,12 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a healthy cluster with a short interval may take to publish a point.
 const PUBLISHING_LIMIT: Duration = Duration::from_secs(40);
 
-/// `store.journal.interval.ms` of a seed. It is short in a quarter of the runs, because each point costs every broker three entries
+/// `store.journal.interval.ms` of a seed. It is short in a sixth of the runs, because each point costs every broker three entries
 /// and an upload. After the first point, deletions cause further points sooner than the interval.
 pub(crate) fn interval(seed: u64) -> Duration {
     // Drawn separately, so that the rest of a seed's scenario does not depend on it.
     let random = Random::seeded(seed.wrapping_mul(43).wrapping_add(31));
-    match random.below(4) {
+    match random.below(6) {
         0 => Duration::from_millis(1_000 + random.below(4_000)),
         _ => DEFAULT_INTERVAL * (1 + random.below(4) as u32),
     }
