@@ -17,7 +17,7 @@ use aquifer_types::{BrokerEpoch, LogIndex, NodeId, ObjectId};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::{Command, Image};
+use crate::{Command, Image, Stream};
 
 /// The name and the time of a restore point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,6 +177,10 @@ impl Image {
         }
         if point.backlog().next().is_some() {
             return Err("some records are only in the spool".to_owned());
+        }
+        let is_overtaken = |stream: &Stream| stream.start > stream.end && !stream.deleted;
+        if point.stream_changes(self).filter_map(|id| point.stream(id)).any(is_overtaken) {
+            return Err("records were deleted that are later than the point".to_owned());
         }
         point.recovery.points = Points { published: Some(open.point), ..Points::default() };
         Ok(point)

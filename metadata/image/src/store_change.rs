@@ -71,7 +71,7 @@ impl Image {
     }
 
     /// Whether a second store is attached, or the cluster has ever switched stores. Only a switch changes the current store then.
-    pub(crate) fn has_had_second_store(&self) -> bool {
+    pub fn has_had_second_store(&self) -> bool {
         self.store_change().is_some() || self.store_switched_at() > LogIndex(0)
     }
 

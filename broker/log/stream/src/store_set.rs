@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aquifer_image::Image;
 use aquifer_objects::{ErrorKind, Store, StoreError};
-use aquifer_types::{LogIndex, StoreId};
+use aquifer_types::StoreId;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -79,7 +79,7 @@ impl StoreSet {
 
     /// Reads the markers of both stores. A store that does not respond keeps the id that is known of it.
     pub async fn identify(&self, image: &Image) {
-        if self.0.secondary.is_none() || (image.store_change().is_none() && !has_switched(image)) {
+        if self.0.secondary.is_none() || !image.has_had_second_store() {
             return;
         }
         let reads = self.all().enumerate().map(|(position, store)| async move {
@@ -132,10 +132,6 @@ impl StoreSet {
         let wanted = Some(image.store_id().unwrap_or_default());
         let [first, secondary] = *self.0.ids.lock();
         let is_secondary = first != wanted && (secondary == wanted || first.is_some());
-        usize::from(has_switched(image) && is_secondary)
+        usize::from(image.has_had_second_store() && is_secondary)
     }
-}
-
-fn has_switched(image: &Image) -> bool {
-    image.store_switched_at() > LogIndex(0)
 }
