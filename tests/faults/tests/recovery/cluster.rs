@@ -208,10 +208,11 @@ impl Cluster {
         self.until_mirrored().await;
     }
 
-    pub(crate) async fn until_exited(&mut self, id: u32) -> ExitStatus {
-        let status = until(&format!("node {id} exits"), async || self.node_mut(id).ended()).await;
+    /// How a running node has exited, if it has.
+    pub(crate) fn exit_status(&mut self, id: u32) -> Option<ExitStatus> {
+        let status = self.node_mut(id).ended()?;
         self.running.remove(&id);
-        status
+        Some(status)
     }
 
     /// Runs a command with the configuration of a node.

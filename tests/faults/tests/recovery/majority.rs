@@ -3,7 +3,7 @@
 use aquifer_faults::{Kept, Load, measured, rounds};
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, settings, signal};
+use crate::cluster::{Cluster, settings, signal, until};
 use crate::records::Records;
 use crate::stores::{in_directory, objects_with};
 
@@ -33,7 +33,7 @@ async fn recover_with(survivor: u32) {
     assert!(error.contains("stop"), "the command must ask to stop the node: {error}");
     let start = Instant::now();
     signal("-QUIT", cluster.node(survivor).id());
-    cluster.until_exited(survivor).await;
+    until("the survivor exits", async || cluster.exit_status(survivor)).await;
 
     let plan = cluster.json(survivor, "quorum force --dry-run").await;
     assert_eq!((&plan["node"], &plan["dry_run"]), (&survivor.into(), &true.into()), "{plan}");

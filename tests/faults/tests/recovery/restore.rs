@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use aquifer_faults::{Scale, measured};
+use aquifer_harness::http_get;
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, Settings, settings};
+use crate::cluster::{Cluster, Settings, settings, until};
 use crate::records::{Records, reported_ends};
 use crate::stores::{files, in_directory, objects_with};
 
@@ -78,6 +79,32 @@ async fn one_node_is_restored_from_a_lagging_replica() {
     new.run(NEW_NODE, "store verify --checksums").await.success();
 }
 
+/// Waits until the nodes have exited with an error. The last node may only become unready: without a quorum, it cannot distinguish a
+/// newer generation of another cluster from one that it has missed.
+async fn until_fenced(old: &mut Cluster) {
+    let mut running = OLD_NODES.to_vec();
+    let has_lost_majority = async || {
+        running.retain(|&id| {
+            let Some(status) = old.exit_status(id) else { return true };
+            assert!(status.code().is_some_and(|code| code != 0), "node {id} exited with {status}");
+            assert!(
+                old.node(id).log().contains("which this cluster did not write"),
+                "node {id} gives no reason"
+            );
+            false
+        });
+        (running.len() <= 1).then_some(())
+    };
+    until("a majority of the old nodes exits", has_lost_majority).await;
+    for id in running {
+        let is_unready = async || {
+            let answer = http_get(old.node(id).http_port(), "/readyz").await;
+            (!answer.is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))).then_some(())
+        };
+        until("the last old node is not ready", is_unready).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_fences_the_running_old_cluster() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -99,12 +126,8 @@ async fn a_restore_fences_the_running_old_cluster() {
     let Some(mut records) = Records::connect(&new).await else { return };
     records.run("write events new 0 10").await;
 
-    for id in OLD_NODES {
-        let status = old.until_exited(id).await;
-        assert!(status.code().is_some_and(|code| code != 0), "node {id} exited with {status}");
-        assert!(old.node(id).log().contains("generation"), "node {id} does not log why it exited");
-    }
-    measured(&format!("the old cluster had exited {:.1?} after a restore", start.elapsed()));
+    until_fenced(&mut old).await;
+    measured(&format!("the old cluster had stopped serving {:.1?} after a restore", start.elapsed()));
 
     // The points that the old cluster wrote until it exited must not hide those of the restored cluster.
     new.until_restore_point().await;
