@@ -47,6 +47,8 @@ pub enum System {
     Model,
     /// Several nodes of Aquifer with `wal.mode=mirror`, which share a store of files.
     AquiferMirror,
+    /// The same without restore points, which shows their cost.
+    AquiferMirrorNoJournal,
     /// Several nodes of Apache Kafka, three copies of which two must be there, synced before they count.
     KafkaRf3Fsync,
     /// The same with Kafka's own flush: what is in three page caches is acknowledged.
@@ -55,13 +57,14 @@ pub enum System {
 
 impl System {
     /// In the order of the reports.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Aquifer,
         Self::AquiferMinio,
         Self::KafkaFsync,
         Self::Kafka,
         Self::Model,
         Self::AquiferMirror,
+        Self::AquiferMirrorNoJournal,
         Self::KafkaRf3Fsync,
         Self::KafkaRf3,
     ];
@@ -75,6 +78,7 @@ impl System {
             Self::Kafka => "kafka",
             Self::Model => "model",
             Self::AquiferMirror => "aquifer-mirror",
+            Self::AquiferMirrorNoJournal => "aquifer-mirror-no-journal",
             Self::KafkaRf3Fsync => "kafka-rf3-fsync",
             Self::KafkaRf3 => "kafka-rf3",
         }
@@ -98,7 +102,10 @@ impl System {
 
     /// True for what is made of several nodes.
     pub fn is_cluster(self) -> bool {
-        matches!(self, Self::AquiferMirror | Self::KafkaRf3Fsync | Self::KafkaRf3)
+        matches!(
+            self,
+            Self::AquiferMirror | Self::AquiferMirrorNoJournal | Self::KafkaRf3Fsync | Self::KafkaRf3
+        )
     }
 
     /// Copies of each partition.
@@ -192,7 +199,11 @@ impl Broker {
             vec![Node::Model(runtime.block_on(Model::start(directory))?)]
         } else {
             let wal_size = sizes.wal.or(layout.wal_size());
-            let started = Aquifer::start(layout.roles(), directory, wal_size, &sizes.set, minio.as_ref());
+            let mut set = sizes.set.clone();
+            if system == System::AquiferMirrorNoJournal {
+                set.push("store.journal.enable=false".to_owned());
+            }
+            let started = Aquifer::start(layout.roles(), directory, wal_size, &set, minio.as_ref());
             runtime.block_on(started)?.into_iter().map(Node::Aquifer).collect()
         };
         Ok(Self {

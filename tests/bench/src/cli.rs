@@ -77,8 +77,8 @@ struct RunArgs {
     scenarios: Vec<String>,
     /// Of one broker: aquifer, aquifer-minio (its store on a MinIO that is started for it), kafka-fsync, kafka, and model: a
     /// short way to a durable acknowledgement, for scenarios that only produce. Of several
-    /// nodes: aquifer-mirror, kafka-rf3-fsync, kafka-rf3. Default: all but aquifer-minio, and kafka-rf3 alone for
-    /// interruptions
+    /// nodes: aquifer-mirror, aquifer-mirror-no-journal, kafka-rf3-fsync, kafka-rf3. Default: all but aquifer-minio and
+    /// aquifer-mirror-no-journal, and kafka-rf3 alone for interruptions
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
     /// How often each measurement is taken; reports show medians
