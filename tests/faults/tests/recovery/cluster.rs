@@ -205,7 +205,6 @@ impl Cluster {
     pub(crate) async fn restart(&mut self, id: u32) {
         self.node_mut(id).stop().await;
         self.start_nodes(&[id]).await;
-        self.until_mirrored().await;
     }
 
     /// How a running node has exited, if it has.

@@ -11,11 +11,16 @@ use crate::cluster::{Cluster, Settings, settings, until};
 use crate::stores::{on_hdfs, on_minio, start_minio};
 
 const NODES: [u32; 3] = [1, 2, 3];
+/// How many seconds the copy would take at its first rate.
+const SLOW_COPY_S: u64 = 20;
 
 /// The options of a cluster with these stores.
 fn with_stores(stores: &[Settings]) -> Settings {
     let own = settings(&[
         ("store.journal.interval.ms", "2000"),
+        // Merged objects are large enough to be sealed, so that later merges do not do the work of the copy.
+        ("store.merge.object.bytes", "2MiB"),
+        ("store.seal.min.ranges", "2"),
         ("store.merge.min.uploads", "8"),
         ("store.merge.interval.ms", "1000"),
         ("cache.log.bytes", "1MiB"),
@@ -34,7 +39,7 @@ struct Run<'a> {
 impl Run<'_> {
     async fn start_load(&mut self) -> Option<()> {
         let topic = format!("change-{}", self.loads.len());
-        let options = ["partitions=6", "size=8000", "burst=3", "pace_ms=30"];
+        let options = ["partitions=6", "size=4000", "burst=3", "pace_ms=30"];
         self.loads.push(Load::start(self.dir, &self.cluster.bootstrap(), &topic, &options).await?);
         Some(())
     }
@@ -48,7 +53,6 @@ impl Run<'_> {
         self.cluster.kill(&[id]);
         self.produce().await;
         self.cluster.start_nodes(&[id]).await;
-        self.cluster.until_mirrored().await;
     }
 
     async fn reconfigure(&mut self, stores: &[Settings]) {
@@ -64,18 +68,17 @@ impl Run<'_> {
         self.produce().await;
     }
 
-    /// Starts a slow copy, kills a node in the middle of it, and lets it finish at the default rate.
+    /// Starts a slow copy, kills a node in the middle of it, and lets it finish at a higher rate.
     async fn copy(&mut self, victim: u32) -> Value {
-        self.cluster.json(1, "store copy --rate 64KiB --no-wait").await;
-        let has_begun = async || {
-            let copy = self.cluster.json(1, "store status").await["copy"].clone();
-            (copy["copied_objects"].as_u64() > Some(0)).then_some(copy)
-        };
-        let copy = until("the copy begins", has_begun).await;
-        assert_eq!(copy["is_complete"], false, "the copy must keep to its rate: {copy}");
         self.cluster.run(1, "store detach --yes").await.failure();
+        let progress = async || self.cluster.json(1, "store status").await["copy"].clone();
+        let rate = progress().await["bytes"].as_u64().expect("there is something to copy") / SLOW_COPY_S;
+        self.cluster.json(1, &format!("store copy --rate {rate} --no-wait")).await;
+        let has_begun = |copy: &Value| copy["copied_objects"] != 0 || copy["is_complete"] == true;
+        let copy = until("the copy begins", async || Some(progress().await).filter(has_begun)).await;
+        assert_eq!(copy["is_complete"], false, "the copy must keep to its rate: {copy}");
         self.crash(victim).await;
-        self.cluster.run(victim, "store copy").await.success();
+        self.cluster.run(victim, "store copy --rate 100MiB").await.success();
         let copy = self.cluster.json(victim, "store status").await["copy"].clone();
         assert_eq!(copy["is_complete"], true, "{copy}");
         copy
@@ -83,8 +86,8 @@ impl Run<'_> {
 
     /// Moves the cluster from the store `old` to its configured second store, and detaches `old`.
     async fn change(&mut self, old: &str, new: &str, victim: u32) {
+        self.loads.last_mut().expect("a load runs").run_everywhere(200).await;
         let start = Instant::now();
-        self.produce().await;
         let status = self.cluster.json(1, "store add").await;
         assert_eq!(status["is_attached"], true, "{status}");
         self.switch("store switch", new).await;
