@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aquifer_image::{Leaving, Rejection};
+use aquifer_types::ClusterId;
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::timeout;
@@ -18,8 +19,15 @@ const JOIN_LIMIT: Duration = Duration::from_secs(30);
 impl Quorum {
     /// On the leader: makes a member that asks for it a voter.
     pub(crate) async fn admit(&self, joining: Joining) -> Result<Result<(), NotJoined>, CallError> {
-        let Joining { peer, supported } = joining;
+        let Joining { peer, supported, origin } = joining;
         let node = peer.node;
+        if let Some(problem) = origin.and_then(|origin| self.conflict_with(origin)) {
+            let reason = format!(
+                "node {node} cannot join the running metadata quorum, because its metadata.dir {problem}; check \
+                 controller.quorum.bootstrap.servers, or move the contents of its metadata.dir away and start it again"
+            );
+            return Ok(Err(NotJoined::Refused(Rejection::Precondition { reason })));
+        }
         // It could not read the log.
         if let Err(too_old) = self.image().check_release(node, &supported) {
             return Ok(Err(NotJoined::Refused(too_old)));
@@ -52,6 +60,17 @@ impl Quorum {
             )));
         }
         self.add_voter(peer, JOIN_LIMIT).await.map(Ok).map_err(|error| CallError::NoAnswer(error.to_string()))
+    }
+
+    /// Why a member's metadata cannot be continued by this quorum's log. Such a member would vote briefly, and then fail.
+    fn conflict_with(&self, (cluster, recoveries): (ClusterId, u64)) -> Option<String> {
+        let image = self.image();
+        let own = image.cluster_id()?;
+        if cluster != own {
+            return Some(format!("belongs to cluster {cluster}, and not to cluster {own}"));
+        }
+        let is_older = recoveries < image.recoveries();
+        is_older.then(|| "is from before the last `aquifer restore` or `aquifer quorum force`".to_owned())
     }
 
     /// Whether another storage of the same node votes and is there. It must not lose its vote to an old one.

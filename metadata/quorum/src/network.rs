@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use aquifer_image::{Outcome, Rejection, Supported};
-use aquifer_types::{LogIndex, NodeId};
+use aquifer_types::{ClusterId, LogIndex, NodeId};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::raft::{
@@ -42,6 +42,10 @@ pub struct Joining {
     /// What its release supports.
     #[serde(default)]
     pub supported: Supported,
+    /// The cluster that its metadata belongs to, with the [recoveries](aquifer_image::Image::recoveries) that this metadata knows.
+    /// `None` if it has no metadata yet, or if its release does not report this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<(ClusterId, u64)>,
 }
 
 /// What one member asks of another.
@@ -159,12 +163,12 @@ mod tests {
     #[test]
     fn releases_with_and_without_features_understand_each_others_wish_to_join() {
         let peer = Peer { node: NodeId(3), directory: 7, address: "a:1".to_owned() };
-        let joining = Joining { peer: peer.clone(), supported: Supported::here() };
+        let joining = Joining { peer: peer.clone(), supported: Supported::here(), origin: None };
         let bytes = rmp_serde::to_vec_named(&joining).expect("encodes");
         assert_eq!(rmp_serde::from_slice::<Joining>(&bytes).expect("its own"), joining);
         assert_eq!(rmp_serde::from_slice::<Peer>(&bytes).expect("what the first release expects"), peer);
         let old = rmp_serde::to_vec_named(&peer).expect("encodes");
         let read: Joining = rmp_serde::from_slice(&old).expect("what the first release sends");
-        assert_eq!(read, Joining { peer, supported: Supported::default() });
+        assert_eq!(read, Joining { peer, supported: Supported::default(), origin: None });
     }
 }

@@ -80,10 +80,12 @@ impl Survivor {
     pub fn force(self, address: &str) -> Result<PathBuf, StartError> {
         let dir = self.directory.path();
         let (staged, backup) = (dir.join(STAGED), dir.join(BACKUP));
-        for leftover in [&staged, &backup] {
-            if leftover.exists() {
-                fs::remove_dir_all(leftover).map_err(io_error("remove", leftover))?;
-            }
+        if staged.exists() {
+            fs::remove_dir_all(&staged).map_err(io_error("remove", &staged))?;
+        }
+        if backup.exists() {
+            let earlier = dir.join(format!("{BACKUP}.{}", self.image.recoveries().saturating_sub(1)));
+            fs::rename(&backup, earlier).map_err(io_error("rename", &backup))?;
         }
         create_from_image(&staged, self.node, address, &self.image)?;
         let ready = fs::rename(&staged, dir.join(READY)).and_then(|()| sync_directory(dir));

@@ -120,7 +120,8 @@ pub enum OpenError {
     #[error(
         "the object store '{store}' belongs to cluster {found}, but this node belongs to cluster \
          {expected}; set store.url to another bucket, prefix or directory, or set metadata.dir to the \
-         directory of the correct cluster"
+         directory of the correct cluster. To restore the store's cluster, stop all nodes, empty their \
+         metadata.dir and wal.dir, and run `aquifer restore`"
     )]
     ForeignStore {
         /// The store's URL.
@@ -180,7 +181,8 @@ pub enum OpenError {
     #[error(
         "the object store '{store}' has generation {found}, which this cluster did not write (its metadata \
          is at generation {known}): metadata.dir is a copy or a backup, or a copy of it has taken over the \
-         store. Two clusters that share a store delete each other's objects. To test a backup, use a copy \
+         store. If `aquifer restore` or `aquifer quorum force` was run, move the contents of this node's \
+         metadata.dir away. Two clusters that share a store delete each other's objects. To test a backup, use a copy \
          of the store. To restore a backup, stop all nodes of the other cluster permanently, then start \
          once with store.accept.state={state}"
     )]

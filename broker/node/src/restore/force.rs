@@ -5,7 +5,7 @@ use std::error::Error;
 use aquifer_cli::Outcome;
 use aquifer_daemon::runtime;
 use aquifer_image::Image;
-use aquifer_quorum::{Survivor, is_in_use};
+use aquifer_quorum::{Survivor, has_begun, is_in_use};
 use aquifer_recovery::{generations_behind, prepare_survivor};
 use aquifer_runtime::Random;
 use aquifer_stream::StoreSet;
@@ -33,6 +33,13 @@ async fn force(arguments: &Force, controller: &Controller) -> Outcome {
         result => result.err(),
     };
     guards::check_writable(&settings.metadata_dir)?;
+    if !has_begun(&settings.metadata_dir) {
+        let dir = settings.metadata_dir.display();
+        return Err(format!(
+            "metadata.dir {dir} has no metadata; run this command on a controller that has survived"
+        )
+        .into());
+    }
     let mut survivor = Survivor::open(&settings.metadata_dir, settings.node)?;
     guards::check_cluster(settings, survivor.image.cluster_id().unwrap_or_default(), "metadata.dir")?;
 

@@ -182,7 +182,8 @@ impl fmt::Display for RestoreReport {
 
 fn partitions(image: &Image, offset_gap: u64) -> Vec<PartitionOffsets> {
     let mut found = Vec::with_capacity(image.partition_count());
-    for topic in image.topics() {
+    let (internal, users): (Vec<_>, Vec<_>) = image.topics().partition(|topic| is_internal(&topic.name));
+    for topic in users.into_iter().chain(internal) {
         let gap = if is_internal(&topic.name) { 0 } else { offset_gap };
         for stream in image.partitions_of(topic.id).filter_map(|(_, it)| image.stream(it.data)) {
             found.push(PartitionOffsets {

@@ -28,7 +28,7 @@ const DISCOVER_LIMIT: Duration = Duration::from_secs(2);
 /// For controllers only.
 ///
 /// # Errors
-/// Its node was decommissioned before it started, or no leader speaks to it any more; while one does, [`Quorum::forgotten`] tells.
+/// Its metadata is not that of the running quorum. Or its node was decommissioned before it started, or no leader speaks to it any more; while one does, [`Quorum::forgotten`] tells.
 pub async fn stay_joined(
     quorum: Quorum,
     peers: Peers,
@@ -85,6 +85,7 @@ async fn join(
                     break;
                 }
                 Ok(Err(NotJoined::Leads(leader))) => hint = leader.filter(|leader| leader.node != me.node),
+                Ok(Err(NotJoined::Refused(reason @ Rejection::Precondition { .. }))) => return reason,
                 Ok(Err(NotJoined::Refused(reason))) if left_before || quorum.silence() >= SILENCE => {
                     return reason;
                 }
@@ -136,7 +137,9 @@ async fn ask(
     target: &Peer,
     me: &Peer,
 ) -> Result<Result<(), NotJoined>, CallError> {
-    let request = Request::Join(Joining { peer: me.clone(), supported: Supported::here() });
+    let image = quorum.image();
+    let origin = image.cluster_id().map(|cluster| (cluster, image.recoveries()));
+    let request = Request::Join(Joining { peer: me.clone(), supported: Supported::here(), origin });
     let answer = if target.node == quorum.node() {
         quorum.handle(request).await
     } else {

@@ -65,7 +65,7 @@ async fn the_leader_knows_what_the_members_support_and_lets_nobody_in_who_could_
 
     let node = NodeId(4);
     let peer = Peer { node, directory: 7, address: "nowhere".to_owned() };
-    let old = Joining { peer, supported: Supported::default() };
+    let old = Joining { peer, supported: Supported::default(), origin: None };
     let refused = leader.handle(Request::Join(old)).await;
     let Ok(Response::Join(Err(NotJoined::Refused(reason)))) = refused else { panic!("{refused:?}") };
     assert!(reason.to_string().contains("its release supports aquifer.version 1 to 1"), "{reason}");

@@ -276,7 +276,9 @@ async fn a_voter_that_is_there_does_not_lose_its_vote_to_another_storage_of_its_
     let at = members.iter().position(|member| member.node() != leader.node()).unwrap();
     let node = members[at].node();
     let twin = Peer { node, directory: members[at].directory() ^ 1, address: "127.0.0.1:9".to_owned() };
-    let answer = leader.handle(Request::Join(Joining { peer: twin, supported: Supported::here() })).await;
+    let answer = leader
+        .handle(Request::Join(Joining { peer: twin, supported: Supported::here(), origin: None }))
+        .await;
     assert!(matches!(&answer, Err(CallError::NotDelivered(why)) if why.contains("node.id")), "{answer:?}");
     assert!(members[at].is_voter());
     drop(leader);

@@ -2,8 +2,12 @@
 
 use std::path::Path;
 
-use aquifer_quorum::{Formation, Peer, Quorum, QuorumConfig, StartError, Storage, Survivor};
-use aquifer_types::NodeId;
+use aquifer_image::Supported;
+use aquifer_quorum::{
+    Formation, Joining, NotJoined, Peer, Quorum, QuorumConfig, Request, Response, StartError, Storage,
+    Survivor,
+};
+use aquifer_types::{ClusterId, NodeId};
 
 use crate::support::*;
 
@@ -23,7 +27,7 @@ fn force(dir: &Path, node: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_keeps_its_whole_log_and_new_and_old_controllers_join_it() {
+async fn a_survivor_keeps_its_whole_log_and_only_new_controllers_join_it() {
     let (lab, dirs) = (Lab::new(), [(); 4].map(|()| tempfile::tempdir().unwrap()));
     let mut members = vec![lab.start(single(dirs[0].path())).await.unwrap()];
     for node in [2, 3] {
@@ -47,11 +51,20 @@ async fn a_survivor_keeps_its_whole_log_and_new_and_old_controllers_join_it() {
     assert_eq!(survivor.status().voters, [NodeId(3)]);
     assert!(commit(&survivor, set("after-force", "3")).await > last);
 
+    let cluster = survivor.image().cluster_id().unwrap();
+    for (origin, problem) in
+        [((cluster, 0), "is from before"), ((ClusterId::default(), 1), "belongs to cluster")]
+    {
+        let peer = Peer { node: NodeId(1), directory: 7, address: String::new() };
+        let joining = Joining { peer, supported: Supported::here(), origin: Some(origin) };
+        let answer = survivor.handle(Request::Join(joining)).await.unwrap();
+        let Response::Join(Err(NotJoined::Refused(reason))) = answer else { panic!("{answer:?}") };
+        assert!(reason.to_string().contains(problem), "{reason}");
+    }
+
     let new = lab.start(joining(4, dirs[3].path())).await.unwrap();
-    let old = lab.start(joining(2, dirs[1].path())).await.unwrap();
     add(&survivor, &new).await;
-    add(&survivor, &old).await;
-    let members = [survivor, new, old];
+    let members = [survivor, new];
     agree(&members).await;
     for member in members {
         let values =
@@ -75,6 +88,8 @@ async fn a_force_that_was_interrupted_between_two_renames_is_completed_at_the_ne
     let quorum = lab.start(joining(1, dir.path())).await.unwrap();
     assert_eq!((get(&quorum, "kept").as_deref(), quorum.image().recoveries()), (Some("1"), 1));
     quorum.shutdown().await;
+    force(dir.path(), 1);
+    assert!(dir.path().join("before-force.1/log").exists(), "the files from before the first force are kept");
 }
 
 #[test]

@@ -85,7 +85,8 @@ async fn the_leader_knows_who_keeps_up_and_no_vote_is_given_to_who_left_for_good
     let left = NodeId(4);
     commit(&leader, UnregisterBroker { node: left }.into()).await;
     let peer = Peer { node: left, directory: 7, address: "nowhere".to_owned() };
-    let refused = leader.handle(Request::Join(Joining { peer, supported: Supported::here() })).await;
+    let refused =
+        leader.handle(Request::Join(Joining { peer, supported: Supported::here(), origin: None })).await;
     let Ok(Response::Join(Err(NotJoined::Refused(reason)))) = refused else { panic!("{refused:?}") };
     assert_eq!(reason, Rejection::Decommissioned { node: left });
     stop(&members).await;

@@ -20,6 +20,9 @@ use crate::{Recovery, VerifyOptions};
 
 /// How long a step waits for the other brokers, or for the first restore point in the new store.
 const WAIT_LIMIT: Duration = Duration::from_secs(20);
+/// The key of an empty object in a store that the cluster has detached. It keeps a restore from using that store's outdated journal.
+pub(crate) const DETACHED: &str = "cluster-detached";
+const NOTE_LIMIT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The cluster's stores, as one broker sees them.
@@ -104,6 +107,7 @@ impl Recovery {
             .map_err(ProposeError::from)?;
         let store = self.other_store(&image)?;
         let id = self.mark(store, &image).await?;
+        store.delete(DETACHED).await?;
         self.propose(StoreStep::Add(id)).await?;
         info!(store = store.url(), "added a second object store");
         self.until_confirmed().await;
@@ -181,6 +185,11 @@ impl Recovery {
             self.wait_for(has_point).await;
         }
         self.propose(StoreStep::Detach { store, accept_loss }).await?;
+        let stores = self.parts.streams.stores();
+        if let Some(detached) = stores.other(&image).filter(|_| stores.is_other_identified(&image)) {
+            // The store may be switched off or read-only.
+            let _ = timeout(NOTE_LIMIT, detached.create_empty(DETACHED)).await;
+        }
         info!(accept_loss, "detached the second object store");
         Ok(self.store_status())
     }

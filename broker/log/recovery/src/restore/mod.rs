@@ -15,6 +15,7 @@ use aquifer_stream::{
 use aquifer_types::{Counted, LogIndex, NodeId, ObjectId};
 use futures::TryStreamExt as _;
 
+use crate::change::DETACHED;
 use crate::error::{RecoveryError, Result};
 use crate::inventory;
 use crate::journal::{Journal, Name};
@@ -189,11 +190,28 @@ impl RestorePlan {
     }
 }
 
-/// The configured stores that have a marker; at least one.
+/// The configured stores that have a marker and are not detached; at least one.
 async fn marked_stores(stores: &StoreSet) -> Result<Vec<(Store, Marker)>> {
     let mut marked = Vec::<(Store, Marker)>::new();
+    let mut problem = None;
     for store in stores.all() {
-        let Some(marker) = Marker::read(store).await? else { continue };
+        let url = store.url();
+        let Some(marker) = Marker::read(store).await? else {
+            problem
+                .get_or_insert_with(|| format!("{url} does not contain an Aquifer cluster; check store.url"));
+            continue;
+        };
+        match store.head(DETACHED).await {
+            Err(error) if error.kind == ErrorKind::NotFound => {}
+            found => {
+                found?;
+                problem = Some(format!(
+                    "the cluster has detached {url}, so its restore points are outdated; set store.url to the store that the \
+                     cluster has changed to. If that store is lost, delete '{DETACHED}' from {url}"
+                ));
+                continue;
+            }
+        }
         if let Some((other, _)) = marked.iter().find(|(_, other)| other.cluster != marker.cluster) {
             return Err(format!(
                 "{} and {} belong to different clusters; remove store.secondary.url",
@@ -204,12 +222,7 @@ async fn marked_stores(stores: &StoreSet) -> Result<Vec<(Store, Marker)>> {
         }
         marked.push((store.clone(), marker));
     }
-    match stores.all().next().filter(|_| marked.is_empty()) {
-        Some(store) => {
-            Err(format!("{} does not contain an Aquifer cluster; check store.url", store.url()).into())
-        }
-        None => Ok(marked),
-    }
+    problem.filter(|_| marked.is_empty()).map_or(Ok(marked), |problem| Err(problem.into()))
 }
 
 /// The other store of the change that was in progress at a point, if it is configured.
