@@ -156,7 +156,11 @@ async fn the_cluster_is_restored_from_the_store(hosts: &mut Hosts, inventory: &P
     assert!(shown.contains("aquifer_confirm_restore=true") && shown.contains("1,2,3"), "{shown}");
     assert_eq!(starts(hosts), began, "a dry run stops no node");
 
-    played(inventory, "restore", &["-e", "aquifer_confirm_restore=true"]);
+    played(
+        inventory,
+        "restore",
+        &["-e", "aquifer_confirm_restore=true", "-e", "aquifer_discard_metadata=true"],
+    );
     assert_eq!(moved_aside(hosts, "wal"), [1, 1, 1]);
     assert_eq!(records(hosts).await, before);
     each_host_writes_and_the_next_reads(hosts, "restored").await;

@@ -131,7 +131,9 @@ pub(super) fn verified(report: &VerifyReport, checksums: bool, status: Option<&S
     if report.is_intact() {
         lines.push("the store is intact".to_owned());
         lines.extend(status.filter(|status| status.is_attached).and_then(|status| match status.copy {
-            Some(copy) if copy.is_complete => Some("next: run `aquifer store detach`".to_owned()),
+            Some(copy) if copy.is_complete && checksums => {
+                Some("next: run `aquifer store detach`".to_owned())
+            }
             _ => next_step(status).map(|next| format!("next: {next}")),
         }));
     }

@@ -171,6 +171,9 @@ impl Recovery {
             return Ok(self.store_status());
         };
         if !accept_loss && image.store_copy().is_some_and(StoreCopy::is_complete) {
+            let has_point =
+                |image: &Arc<Image>| image.restore_point().is_none_or(|it| it.id > image.store_switched_at());
+            self.wait_for(has_point).await;
             let report = Box::pin(self.verify(VerifyOptions::default(), &watch::Sender::default())).await?;
             if report.totals.bad_objects > 0 {
                 let missing = Counted(report.totals.bad_objects as usize, "object");
@@ -180,9 +183,9 @@ impl Recovery {
                 )
                 .into());
             }
-            let has_point =
-                |image: &Arc<Image>| image.restore_point().is_none_or(|it| it.id > image.store_switched_at());
-            self.wait_for(has_point).await;
+            if let Some(problem) = report.restore_point_problem {
+                return Err(format!("{} has no usable restore point: {problem}", report.store).into());
+            }
         }
         self.propose(StoreStep::Detach { store, accept_loss }).await?;
         let stores = self.parts.streams.stores();

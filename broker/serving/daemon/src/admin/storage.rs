@@ -46,24 +46,23 @@ impl OpenStore {
     /// Checks within `limit` that the store answers, has its marker, and accepted the last write. An idle broker would not notice an outage.
     pub(crate) async fn probe(&self, limit: Duration) -> Result<(), String> {
         let store = self.current().ok_or("the object store is not open yet")?;
-        let url = store.url();
-        // A single failure says little.
-        let marker = async {
-            match store.head_once(MARKER).await {
-                Err(error) if error.kind.is_transient() => store.head_once(MARKER).await,
-                answer => answer,
-            }
+        let previous = async {
+            let Some(previous) = self.copy_source() else { return Ok(()) };
+            let checked = check_marker(previous, limit).await;
+            checked
+                .map_err(|reason| format!("objects that have not been copied yet cannot be read: {reason}"))
         };
-        match timeout(limit, marker).await {
-            Err(_) => Err(format!("the object store {url} did not respond within {limit:?}")),
-            Ok(Err(error)) if error.kind == ErrorKind::NotFound => Err(format!(
-                "the object store {url} has no '{MARKER}' object: it is missing, empty or not mounted"
-            )),
-            Ok(Err(error)) => Err(format!("the object store is unavailable: {error}")),
-            Ok(Ok(_)) => store
-                .refusal()
-                .map_or(Ok(()), |error| Err(format!("the object store rejects writes: {error}"))),
-        }
+        let (current, previous) = tokio::join!(check_marker(store, limit), previous);
+        current.and(previous)?;
+        store.refusal().map_or(Ok(()), |error| Err(format!("the object store rejects writes: {error}")))
+    }
+
+    /// The store that the cluster is leaving, as long as it has the only copy of some objects.
+    fn copy_source(&self) -> Option<&Store> {
+        let (stores, metadata) = self.stores.get()?;
+        let image = metadata.image()?;
+        image.store_copy().filter(|copy| !copy.is_complete())?;
+        stores.other(&image)
     }
 
     /// Adds to an answer what only a broker knows.
@@ -129,4 +128,24 @@ const NO_SPOOL: &str = "and too few spools have free space for the contents of a
 
 fn unavailable(reason: String) -> String {
     format!("the object store is unavailable, {NO_SPOOL}: {reason}")
+}
+
+/// Checks within `limit` that a store answers and has its marker.
+async fn check_marker(store: &Store, limit: Duration) -> Result<(), String> {
+    let url = store.url();
+    // A single failure says little.
+    let marker = async {
+        match store.head_once(MARKER).await {
+            Err(error) if error.kind.is_transient() => store.head_once(MARKER).await,
+            answer => answer,
+        }
+    };
+    match timeout(limit, marker).await {
+        Err(_) => Err(format!("the object store {url} did not respond within {limit:?}")),
+        Ok(Err(error)) if error.kind == ErrorKind::NotFound => Err(format!(
+            "the object store {url} has no '{MARKER}' object: it is missing, empty or not mounted"
+        )),
+        Ok(Err(error)) => Err(format!("the object store is unavailable: {error}")),
+        Ok(Ok(_)) => Ok(()),
+    }
 }

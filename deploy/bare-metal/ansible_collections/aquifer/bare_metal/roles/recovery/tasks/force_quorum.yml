@@ -2,8 +2,12 @@
 # Runs on the reachable hosts, and needs the results of the role preflight.
 - name: Check the arguments
   ansible.builtin.assert:
-    that: not ansible_check_mode
-    fail_msg: --check is not supported. Without aquifer_confirm_force=true, this playbook only shows a dry run
+    that:
+      - not ansible_check_mode
+      - ansible_limit is not defined
+    fail_msg: >-
+      --check is not supported, and neither is --limit, because the excluded controllers would count as lost. Without
+      aquifer_confirm_force=true, this playbook only shows a dry run
     quiet: true
 
 - name: Check whether Aquifer is installed

@@ -11,6 +11,16 @@
       from the inventory. Without aquifer_confirm_restore=true, this playbook only shows a dry run
     quiet: true
 
+- name: Check that no controller has survived
+  ansible.builtin.assert:
+    that: not recovery_has_metadata or aquifer_discard_metadata | default(false) | bool
+    fail_msg: >-
+      This controller still has its metadata, and a restore loses the writes after the restore point. Use the playbook force_quorum,
+      which recovers them from the WALs. To restore nevertheless, add -e aquifer_discard_metadata=true
+    quiet: true
+  any_errors_fatal: true
+  when: recovery_restore_confirmed
+
 # The dry run needs the binary and the configuration on one host.
 - name: Set up the hosts whose node is not running
   ansible.builtin.include_tasks: install.yml
