@@ -38,7 +38,8 @@ pub async fn stay_joined(
 ) -> Result<(), Rejection> {
     let me = Peer { node: quorum.node(), directory: quorum.directory(), address };
     let network = PeerNetwork::new(peers.clone());
-    let refused = stopping.run_until_cancelled(join(&quorum, &peers, &network, &me, &servers)).await;
+    let joining = Box::pin(join(&quorum, &peers, &network, &me, &servers));
+    let refused = stopping.run_until_cancelled(joining).await;
     refused.map_or(Ok(()), Err)
 }
 
@@ -137,8 +138,10 @@ async fn ask(
     target: &Peer,
     me: &Peer,
 ) -> Result<Result<(), NotJoined>, CallError> {
-    let image = quorum.image();
-    let origin = image.cluster_id().map(|cluster| (cluster, image.recoveries()));
+    let origin = {
+        let image = quorum.image();
+        image.cluster_id().map(|cluster| (cluster, image.recoveries()))
+    };
     let request = Request::Join(Joining { peer: me.clone(), supported: Supported::here(), origin });
     let answer = if target.node == quorum.node() {
         quorum.handle(request).await
