@@ -11,6 +11,7 @@ use aquifer_quorum::{
     RemoteQuorum, Request, Role, Storage, agree_on_formation, serve, stay_joined,
 };
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
+use aquifer_services::free_port;
 use aquifer_types::{LogIndex, NodeId};
 use futures::future::join_all;
 use tempfile::TempDir;
@@ -27,15 +28,16 @@ struct Port {
 }
 
 impl Port {
+    /// The port is not an ephemeral one, which another process could take while this node restarts.
     async fn open(node: u32, instance: u64) -> Self {
-        Self::open_at(node, instance, "127.0.0.1:0").await
+        Self::open_at(node, instance, &format!("127.0.0.1:{}", free_port())).await
     }
 
     async fn open_at(node: u32, instance: u64, address: &str) -> Self {
         let node = NodeId(node);
         let bind = async || TcpTransport::bind(address, node, &Security::Plain).await;
         let mut bound = bind().await;
-        // While nobody listened there, another connection on this machine may have got the port as its own.
+        // The node's previous listener may not be closed yet.
         let deadline = tokio::time::Instant::now() + PATIENCE;
         while bound.is_err() && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
