@@ -104,6 +104,13 @@ pub(crate) struct Content {
     pub(crate) parts: Vec<Bytes>,
 }
 
+/// The length of the content of a whole object, and the bytes that precede the object in that content.
+pub(crate) fn head_of_whole(size_bytes: u64) -> (u64, Vec<Bytes>) {
+    let Content { length, parts } =
+        Excerpt { extents: std::iter::once(0..size_bytes).collect(), parts: Vec::new() }.into_content();
+    (length, parts)
+}
+
 /// Where the extents of a copy lie in its content.
 #[derive(Debug)]
 pub(crate) struct Extents(Vec<(Range<u64>, u64)>);
@@ -173,6 +180,15 @@ mod tests {
         let extents = "0a00000000000000040000000000000014000000000000000300000000000000";
         assert_eq!(hex, format!("0100000002000000{extents}6162636478797a"));
         assert!(Extents::table_bytes(&[2, 0, 0, 0, 1, 0, 0, 0]).unwrap_err().contains("version 2"));
+    }
+
+    #[test]
+    fn a_streamed_replica_has_the_same_content_as_the_first_one() {
+        let object = Bytes::from_static(b"records");
+        let first = Excerpt::whole(vec![object.clone()]).into_content();
+        let (length, mut streamed) = head_of_whole(7);
+        streamed.push(object);
+        assert_eq!((length, streamed.concat()), (first.length, first.parts.concat()));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::pin::pin;
 use std::time::Duration;
 
 use aquifer_peer::{
@@ -9,11 +10,12 @@ use aquifer_peer::{
 };
 use aquifer_types::{NodeId, ObjectId};
 use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::content::{Content, Key};
+use crate::content::Key;
 use crate::files::{FileError, NewFile};
 use crate::{Quota, SpoolFiles};
 
@@ -49,12 +51,12 @@ const SPOOL_EXCERPTS: Channel = Channel { id: 35, name: "spool-excerpts", ..SPOO
 pub const CHANNELS: [Channel; 4] = [SPOOL_PUT, SPOOL_READ, SPOOL_ROOM, SPOOL_EXCERPTS];
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Put {
-    key: Key,
-    length: u64,
+pub(crate) struct Put {
+    pub(crate) key: Key,
+    pub(crate) length: u64,
     /// Older releases neither send nor read it.
     #[serde(default)]
-    quota: Quota,
+    pub(crate) quota: Quota,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -140,16 +142,16 @@ async fn receive(file: NewFile, mut answers: StreamSender, parts: StreamReceiver
 pub(crate) async fn send(
     peers: &Peers,
     to: NodeId,
-    key: Key,
-    content: &Content,
-    quota: Quota,
+    put: Put,
+    frames: impl Stream<Item = Result<Vec<Bytes>, String>>,
     accepted: impl Future<Output = ()>,
 ) -> Result<(), String> {
-    let asked = encode(&Put { key, length: content.length, quota });
+    let asked = encode(&put);
     let opened = peers.open(to, &SPOOL_PUT, asked, ANSWER_LIMIT).await;
     let (mut parts, mut answers) = opened.map_err(|error| error.to_string())?;
     accepted.await;
-    for frame in frames(&content.parts) {
+    let mut frames = pin!(frames);
+    while let Some(frame) = frames.next().await.transpose()? {
         step(parts.send(&frame)).await?;
     }
     match step(answers.receive()).await? {
@@ -213,7 +215,7 @@ async fn step<T, E: ToString>(step: impl Future<Output = Result<T, E>>) -> Resul
 }
 
 /// Groups the parts into frames of at most [`PIECE_BYTES`], without a copy.
-fn frames(parts: &[Bytes]) -> Vec<Vec<Bytes>> {
+pub(crate) fn frames(parts: &[Bytes]) -> Vec<Vec<Bytes>> {
     let (mut frames, mut room) = (Vec::<Vec<Bytes>>::new(), 0);
     for mut part in parts.iter().cloned() {
         while !part.is_empty() {

@@ -3,17 +3,17 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::future::ready;
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
-use aquifer_image::{Image, Level, MarkStored, ObjectState, ParkObject, Rejection};
+use aquifer_image::{CommitObject, Image, Level, MarkStored, ObjectState, ParkObject, Rejection};
 use aquifer_peer::Peers;
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{BrokerEpoch, Counted, LogIndex, NodeId, ObjectId};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
@@ -21,9 +21,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
-use crate::content::{Content, Key};
+use crate::content::{Content, Key, head_of_whole};
 use crate::placement::{self, COPIES};
-use crate::remote::{self, PIECE_BYTES};
+use crate::remote::{self, PIECE_BYTES, Put};
 use crate::{Excerpt, Quota, SpoolFiles, SpoolStatus, upkeep};
 
 /// Once enough copies are durable, the others get as long again as those took, and at least this long. Later ones are made by the upkeep.
@@ -32,6 +32,8 @@ const LATE_COPIES: Duration = Duration::from_millis(500);
 const EXCERPT_LIMIT: Duration = Duration::from_millis(500);
 /// A large excerpt gets more, for so many bytes a second.
 const EXCERPT_BYTES_PER_SECOND: f64 = 50e6;
+/// The number of pieces that one read fetches concurrently. Each is in memory twice until it has been appended to the result.
+const PIECES_IN_FLIGHT: usize = 2;
 
 /// What a spool is made from.
 #[derive(Debug)]
@@ -152,7 +154,20 @@ impl Spool {
             return Err(ParkError::TooManyRanges);
         }
         let candidates = placement::candidates(&self.image(), self.parts.node, object);
-        self.copy_to(object, parts, candidates, self.parts.min_copies..=COPIES, quota).await
+        self.copy_to(object, parts, candidates, quota).await
+    }
+
+    /// Gives up an object that this process has spooled but will not commit, so that all brokers delete their replicas. Has no effect on
+    /// a committed object. If the request fails, the replicas remain until the object's time limit.
+    pub async fn abandon(&self, object: ObjectId, now_ms: i64) {
+        let SpoolParts { node, broker_epoch, ref metadata, .. } = *self.parts;
+        let Some(size_bytes) = self.image().parked(object).map(|parked| parked.size_bytes) else { return };
+        // An object without ranges is unreferenced as soon as it is committed. The metadata rejects a second, different commit.
+        let ranges = Vec::new();
+        let commit = CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes: 0 };
+        if let Err(error) = metadata.propose(commit).await {
+            debug!(%object, %error, "could not abandon a spooled object");
+        }
     }
 
     /// Whether enough brokers have room for this many bytes, by their own word.
@@ -169,16 +184,15 @@ impl Spool {
         self.is_on() && !status.is_out_of_ranges && able >= self.parts.min_copies
     }
 
-    /// Copies an object to as many candidates as are `wanted`, the first ones that take it. Names them as its holders.
-    pub(crate) async fn copy_to(
+    /// Copies an object to the first [`COPIES`] candidates that take it. Names them as its holders.
+    async fn copy_to(
         &self,
         object: ObjectId,
         parts: Vec<Bytes>,
         candidates: Vec<NodeId>,
-        wanted: RangeInclusive<usize>,
         quota: Quota,
     ) -> Result<(), ParkError> {
-        let (need, most) = wanted.into_inner();
+        let need = self.parts.min_copies;
         if candidates.len() < need {
             return Err(ParkError::TooFew { need, reasons: "too few brokers are in service".to_owned() });
         }
@@ -192,7 +206,7 @@ impl Spool {
         };
         let send = async |to: NodeId| (to, self.send(to, Key::Whole(object), content, quota, enough()).await);
         let mut next = candidates.iter().copied();
-        let mut sending: FuturesUnordered<_> = next.by_ref().take(most).map(&send).collect();
+        let mut sending: FuturesUnordered<_> = next.by_ref().take(COPIES).map(&send).collect();
         let (began, mut deadline) = (Instant::now(), None);
         let (mut holders, mut refusals) = (Vec::new(), Vec::new());
         while let Some((to, sent)) = match deadline {
@@ -222,6 +236,32 @@ impl Spool {
         Ok(self.add_holders(object, size_bytes, holders, seen).await?)
     }
 
+    /// Streams this broker's replica from its disk to the first of the other brokers that takes it. Names that broker as a holder.
+    pub(crate) async fn replicate(
+        &self,
+        object: ObjectId,
+        size_bytes: u64,
+        targets: Vec<NodeId>,
+    ) -> Result<(), String> {
+        let (seen, mut refusals) = (self.image().applied(), Vec::new());
+        for to in targets {
+            let (length, head) = head_of_whole(size_bytes);
+            let put = Put { key: Key::Whole(object), length, quota: Quota::Ordinary };
+            let frames =
+                stream::iter([Ok(head)]).chain(self.parts(object, size_bytes).map_ok(|part| vec![part]));
+            match self.send_to_peer(to, put, frames, ready(())).await {
+                Ok(()) => {
+                    let added = self.add_holders(object, size_bytes, vec![to], seen).await;
+                    return added.map_err(|error| error.to_string());
+                }
+                // The local replica is damaged or deleted, so the other targets would fail too.
+                Err(reason) if !self.holds(object) => return Err(reason),
+                Err(reason) => refusals.push(format!("broker {to}: {reason}")),
+            }
+        }
+        Err(refusals.join("; "))
+    }
+
     /// Names holders, unless they were changed after the entry `seen`.
     pub(crate) async fn add_holders(
         &self,
@@ -247,11 +287,22 @@ impl Spool {
         if to == self.parts.node {
             return self.write_here(key, content.clone(), quota, accepted).await;
         }
+        let frames = stream::iter(remote::frames(&content.parts)).map(Ok);
+        self.send_to_peer(to, Put { key, length: content.length, quota }, frames, accepted).await
+    }
+
+    async fn send_to_peer(
+        &self,
+        to: NodeId,
+        put: Put,
+        frames: impl Stream<Item = Result<Vec<Bytes>, String>>,
+        accepted: impl Future<Output = ()>,
+    ) -> Result<(), String> {
         let mut changes = self.parts.metadata.changes();
         let fenced = async { drop(changes.wait_for(|image| !image.is_live(to)).await) };
         tokio::select! {
             biased;
-            sent = remote::send(self.peers()?, to, key, content, quota, accepted) => sent,
+            sent = remote::send(self.peers()?, to, put, frames, accepted) => sent,
             () = fenced => Err("the broker was fenced".to_owned()),
         }
     }
@@ -282,14 +333,27 @@ impl Spool {
     pub async fn read(&self, object: ObjectId, range: Range<u64>) -> Result<Bytes, String> {
         let mut refusals = Vec::new();
         for source in placement::sources(&self.image(), self.parts.node, object) {
-            let reads = pieces(range.clone()).map(|piece| self.read_piece(source, object, piece));
-            match futures::future::try_join_all(reads).await {
-                Ok(mut pieces) if pieces.len() == 1 => return Ok(pieces.remove(0)),
-                Ok(pieces) => return Ok(pieces.concat().into()),
+            match self.read_from(source, object, range.clone()).await {
+                Ok(bytes) => return Ok(bytes),
                 Err(reason) => refusals.push(format!("broker {source}: {reason}")),
             }
         }
         Err(refusals.join("; "))
+    }
+
+    async fn read_from(&self, source: NodeId, object: ObjectId, range: Range<u64>) -> Result<Bytes, String> {
+        let length = range.end.saturating_sub(range.start) as usize;
+        if (1..=PIECE_BYTES).contains(&length) {
+            return self.read_piece(source, object, range).await;
+        }
+        let reads = stream::iter(pieces(range)).map(|piece| self.read_piece(source, object, piece));
+        let (mut reads, mut bytes) = (reads.buffered(PIECES_IN_FLIGHT), BytesMut::new());
+        while let Some(piece) = reads.try_next().await? {
+            // Allocates once, and only after the source has shown that it has a replica.
+            bytes.reserve(length - bytes.len());
+            bytes.extend_from_slice(&piece);
+        }
+        Ok(bytes.freeze())
     }
 
     async fn read_piece(&self, source: NodeId, object: ObjectId, piece: Range<u64>) -> Result<Bytes, String> {
@@ -309,7 +373,20 @@ impl Spool {
         Ok(parts)
     }
 
-    /// The same, a part at a time.
+    /// Checks all of this broker's replica of a spooled object, without keeping it in memory.
+    ///
+    /// # Errors
+    /// The replica is missing or damaged.
+    pub async fn verify(&self, object: ObjectId, size_bytes: u64) -> Result<(), String> {
+        let (files, key) = (self.files()?, Key::Whole(object));
+        for piece in pieces(0..size_bytes) {
+            files.read(key, &piece).await.map_err(|error| error.to_string())?;
+        }
+        files.found_intact(key);
+        Ok(())
+    }
+
+    /// Reads this broker's replica of a spooled object, a part at a time.
     pub fn parts(&self, object: ObjectId, size_bytes: u64) -> impl Stream<Item = Result<Bytes, String>> {
         stream::iter(pieces(0..size_bytes)).then(move |piece| async move {
             self.files()?.read(Key::Whole(object), &piece).await.map_err(|error| error.to_string())

@@ -26,7 +26,7 @@ use crate::content::Key;
 use crate::inventory::Inventory;
 use crate::placement::{self, COPIES};
 use crate::status::{Capacity, Observer};
-use crate::{Quota, Spool, SpoolFiles, SpoolParts, SpoolStatus};
+use crate::{Spool, SpoolFiles, SpoolParts, SpoolStatus};
 
 /// Interval between two looks.
 const LOOK: Duration = Duration::from_millis(500);
@@ -177,17 +177,13 @@ fn next_repair(
 }
 
 async fn perform(spool: &Spool, object: ObjectId, size_bytes: u64, repair: Repair) -> Result<(), String> {
-    let seen = spool.image().applied();
-    let parts = spool.load(object, size_bytes).await?;
     match repair {
         Repair::Offer => {
-            drop(parts);
+            let seen = spool.image().applied();
+            spool.verify(object, size_bytes).await?;
             let offered = spool.add_holders(object, size_bytes, vec![spool.parts.node], seen).await;
             offered.map_err(|error| error.to_string())
         }
-        Repair::Send(targets) => spool
-            .copy_to(object, parts, targets, 1..=1, Quota::Ordinary)
-            .await
-            .map_err(|error| error.to_string()),
+        Repair::Send(targets) => spool.replicate(object, size_bytes, targets).await,
     }
 }

@@ -31,8 +31,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 const SHORTEST_OUTAGE: Duration = Duration::from_secs(2);
 /// Number of objects that are uploaded at a time, and are in memory for it.
 const IN_FLIGHT: usize = 2;
-/// Larger objects, as of a takeover, go from their file to the store in parts.
-const SINGLE_PUT_BYTES: u64 = 64 << 20;
+/// Larger objects, as of a takeover, go from their file to the store in parts. The parts in flight to S3 take this much memory too.
+const SINGLE_PUT_BYTES: u64 = 40 << 20;
 /// Number of objects that are chosen at a time.
 const ROUND: usize = 32;
 /// How long an object waits while new ones are late. Then it goes all the same, or a busy cluster would never catch up.

@@ -134,7 +134,11 @@ async fn rewrite(shared: &Arc<Shared>, image: &Image, runs: &[Run]) -> Result<()
     // Space is needed most when the spools are full.
     let draft = Draft { quota: Quota::Reserve, ..replace::draft(shared, image, batches).await? };
     let written = draft.park().await.map_err(|error| error.to_string())?;
-    replace::commit(shared, runs, draft.target.object(), &written).await
+    let committed = replace::commit(shared, runs, draft.target.object(), &written).await;
+    if let (Err(_), Some(spool)) = (&committed, &shared.spool) {
+        spool.abandon(draft.target.object(), shared.clock.wall_ms()).await;
+    }
+    committed
 }
 
 #[cfg(test)]

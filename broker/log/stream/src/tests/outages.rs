@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
 use aquifer_runtime::Random;
-use aquifer_spool::SpoolConfig;
+use aquifer_spool::{Quota, SpoolConfig};
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
 use super::world::{NOON_MS, Node, Owner, World, batch};
 use crate::shared::object_key;
+use crate::upload::prepare_object;
 use crate::{AppendError, Batch, LostRecords, LostSpool, ReadError, ReadRequest};
 
 const MIB: u64 = 1 << 20;
@@ -198,6 +199,49 @@ async fn a_put_whose_answer_was_lost_is_not_in_the_way_of_its_parked_object() {
     assert_eq!(stored_objects(&store), 2);
     node.empty_caches();
     owner.check_all(100_000).await;
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abandoned_object_leaves_the_spool_immediately_and_a_committed_one_cannot_be_abandoned() {
+    let (world, store) = world(102, 64 * MIB).await;
+    let (node, _, owner) = begun(&world).await;
+    store.set_faults(SILENT());
+    owner.write(10, 20_000).await;
+    node.streams.flush().await.expect("spooled");
+    let committed = node.metadata.image().backlog().next().map(|(object, _)| object).expect("one object");
+    let (spool, before) = (node.streams.0.spool.as_ref().expect("there is a spool"), whole_copies(&world));
+    let object = prepare_object(&node.streams.0).await.expect("prepared");
+    spool.park(object, vec![Bytes::from_static(b"records")], Quota::Reserve).await.expect("spooled");
+    sleep(SOON).await;
+    assert_eq!(whole_copies(&world).len(), before.len() + 1, "it may still be committed");
+
+    spool.abandon(object, world.clock.wall_ms()).await;
+    spool.abandon(committed, world.clock.wall_ms()).await;
+    sleep(SOON).await;
+    assert_eq!(whole_copies(&world), before);
+    store.set_faults(StoreFaults::default());
+    until_stored(&world, &node).await;
+    node.empty_caches();
+    owner.check_all(100_000).await;
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_replica_is_read_and_verified_in_pieces() {
+    let (world, _store) = world(103, 64 * MIB).await;
+    let node = world.start().await;
+    let (spool, size) = (node.streams.0.spool.as_ref().expect("there is a spool"), 3 * MIB + 100);
+    let bytes: Bytes = (0..size).map(|at| (at % 251) as u8).collect();
+    let object = prepare_object(&node.streams.0).await.expect("prepared");
+    spool.park(object, vec![bytes.clone()], Quota::Ordinary).await.expect("spooled");
+    for range in [0..size, 7..MIB + 7, 7..MIB + 8] {
+        let expected = bytes.slice(range.start as usize..range.end as usize);
+        assert!(spool.read(object, range).await.expect("the spool has it") == expected);
+    }
+    assert_eq!(spool.verify(object, size).await, Ok(()));
+    world.spool_disk.rot(&whole_copies(&world)[0], 3 * MIB, 1);
+    assert!(spool.verify(object, size).await.is_err() && !spool.holds(object));
     world.stop(node).await;
 }
 
