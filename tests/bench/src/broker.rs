@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use aquifer_services::Minio;
 use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use self::aquifer::Aquifer;
@@ -91,13 +92,16 @@ impl System {
 
     /// Whether it can do the work of a scenario.
     pub(crate) fn can(self, scenario: &Scenario) -> bool {
-        let only_produces = matches!(scenario.work, Work::Produce(Produce { commit_every: None, .. }));
+        let only_produces = matches!(
+            scenario.work,
+            Work::Produce(Produce { commit_every: None, .. }) | Work::Prebuilt { .. }
+        );
         self != Self::Model || (only_produces && !scenario.tls)
     }
 
-    /// Whether it gets faster under load: the model, which cannot be read, is as fast from the beginning.
-    pub(crate) fn warms_up(self) -> bool {
-        self != Self::Model
+    /// Whether its object store is a directory.
+    pub(crate) fn has_file_store(self) -> bool {
+        matches!(self, Self::Aquifer | Self::AquiferMirror | Self::AquiferMirrorNoJournal)
     }
 
     /// True for what is made of several nodes.
@@ -158,6 +162,8 @@ pub struct Sizes {
     pub wal: Option<&'static str>,
     /// Options of each Aquifer node, as `NAME=VALUE`, in the place of what it has.
     pub set: Vec<String>,
+    /// The absolute path under which each system gets a directory for its `file://` store; None: beside its WAL.
+    pub stores: Option<PathBuf>,
 }
 
 /// A running broker, or the nodes of a cluster, with a directory of its own; ended when it is dropped.
@@ -171,6 +177,7 @@ pub struct Broker {
     nodes: Vec<Node>,
     // Below the nodes: the store goes last.
     _minio: Option<Minio>,
+    _store: Option<TempDir>,
 }
 
 impl Broker {
@@ -189,6 +196,9 @@ impl Broker {
             System::AquiferMinio => Some(runtime.block_on(aquifer::store())?),
             _ => None,
         };
+        let stores = sizes.stores.as_ref().filter(|_| system.has_file_store());
+        let store = stores.map(|stores| TempDir::with_prefix_in(format!("{system}-"), stores)).transpose();
+        let store = store.map_err(BenchError::io(format!("create a directory for the store of {system}")))?;
         if layout == Layout::One {
             keys::make(directory)?;
         }
@@ -200,6 +210,9 @@ impl Broker {
         } else {
             let wal_size = sizes.wal.or(layout.wal_size());
             let mut set = sizes.set.clone();
+            if let Some(store) = &store {
+                set.push(format!("store.url=file://{}", store.path().join("store").display()));
+            }
             if system == System::AquiferMirrorNoJournal {
                 set.push("store.journal.enable=false".to_owned());
             }
@@ -213,6 +226,7 @@ impl Broker {
             directory: directory.to_owned(),
             nodes,
             _minio: minio,
+            _store: store,
         })
     }
 

@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -5,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use tempfile::TempDir;
 
 use crate::BenchError;
 use crate::broker::{Sizes, System};
@@ -13,13 +15,16 @@ use crate::outcome::Outcome;
 use crate::report;
 use crate::run::run;
 use crate::scale::{self, ScaleArgs};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Work};
 use crate::station::Settings;
-use crate::table::{GROUPS, SCENARIOS};
+use crate::table::{GROUPS, SCENARIOS, production};
 
 /// A second of this many bytes is what readers of old records get.
 const FILL_BYTES_PER_SECOND: f64 = 200e6;
 const QUICK_FILL_BYTES_PER_SECOND: f64 = 20e6;
+/// During a compaction, the store holds this multiple of the fill: the topic and its compacted copy.
+const FILLS_PER_COMPACTION: u64 = 3;
+const GIGA: f64 = 1e9;
 const CALM_LIMIT: Duration = Duration::from_secs(20);
 const QUICK_CALM_LIMIT: Duration = Duration::from_secs(5);
 const QUICK_SECONDS: f64 = 2.0;
@@ -90,7 +95,8 @@ struct RunArgs {
     /// Seconds of each measurement
     #[arg(long, default_value_t = 10.0)]
     secs: f64,
-    /// Seconds of full load on each system before the first measurement
+    /// Seconds of load on a Kafka broker before the first measurement; a Kafka cluster gets twice as long. Aquifer gets at
+    /// most 10 s per node
     #[arg(long, default_value_t = 60.0)]
     warm_up: f64,
     /// Heap of Kafka's JVM
@@ -102,6 +108,13 @@ struct RunArgs {
     /// Directory for all systems' data. Default: a temporary one beside the build
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// Directory for the file:// stores of Aquifer's systems, preferably on another device than --dir. Default: beside the WAL
+    #[arg(long, value_name = "DIR")]
+    store_dir: Option<PathBuf>,
+    /// Keep the stores under --store-dir below this size. A load then ends when it has written a third of this size, and
+    /// waits for earlier deletions before it begins
+    #[arg(long, value_name = "GB", requires = "store_dir")]
+    store_limit: Option<f64>,
     /// One repeat, two seconds, hardly a warm-up: to see that it works
     #[arg(long)]
     quick: bool,
@@ -142,13 +155,9 @@ pub fn main() -> ExitCode {
 fn run_command(args: &RunArgs) -> Result<ExitCode, BenchError> {
     let systems: Result<Vec<System>, _> = args.systems.iter().map(|name| System::named(name)).collect();
     let scenarios = chosen(&args.scenarios)?;
-    let parent = args.dir.clone().unwrap_or_else(target_directory);
-    fs::create_dir_all(&parent).map_err(BenchError::io(format!("create {}", parent.display())))?;
-    let directory = tempfile::Builder::new()
-        .prefix("bench-")
-        .tempdir_in(&parent)
-        .map_err(BenchError::io(format!("create a directory in {}", parent.display())))?;
-    let settings = args.settings(directory.path());
+    let directory = temporary_directory(&args.dir.clone().unwrap_or_else(target_directory))?;
+    let stores = args.store_dir.as_deref().map(temporary_directory).transpose()?;
+    let settings = args.settings(&scenarios, directory.path(), stores.as_ref().map(TempDir::path))?;
     let outcome = run(&scenarios, &systems?, &settings, &|line| eprintln!("{line}"))?;
     print!("{}", report::terminal(&outcome));
     if let Some(path) = &args.json {
@@ -159,6 +168,13 @@ fn run_command(args: &RunArgs) -> Result<ExitCode, BenchError> {
         report::write_page(&outcome, path)?;
     }
     Ok(if outcome.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Creates a directory with an absolute path, which is removed when the value is dropped.
+fn temporary_directory(parent: &Path) -> Result<TempDir, BenchError> {
+    fs::create_dir_all(parent)
+        .and_then(|()| TempDir::with_prefix_in("bench-", parent.canonicalize()?))
+        .map_err(BenchError::io(format!("create a directory in {}", parent.display())))
 }
 
 fn report_command(json: &Path, page: &Path) -> Result<(), BenchError> {
@@ -183,6 +199,10 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>, BenchError> {
     }
     let mut found = Vec::new();
     for name in names {
+        if name == production::NAME {
+            found.extend(production::members().map(|(scenario, _)| scenario));
+            continue;
+        }
         let title = GROUPS.iter().find(|(group, _)| group == name).map(|(_, title)| *title);
         let meant = |scenario: &&Scenario| scenario.name == name || Some(scenario.group) == title;
         let before = found.len();
@@ -193,14 +213,29 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>, BenchError> {
             )));
         }
     }
+    let mut seen = BTreeSet::new();
+    found.retain(|scenario| seen.insert(scenario.name));
     Ok(found)
 }
 
 impl RunArgs {
-    fn settings(&self, directory: &Path) -> Settings {
+    fn settings(
+        &self,
+        scenarios: &[&Scenario],
+        directory: &Path,
+        stores: Option<&Path>,
+    ) -> Result<Settings, BenchError> {
         let seconds = if self.quick { QUICK_SECONDS } else { self.secs };
         let fill = if self.quick { QUICK_FILL_BYTES_PER_SECOND } else { FILL_BYTES_PER_SECOND };
-        Settings {
+        let fill_bytes = (seconds * fill) as u64;
+        let has_backlog =
+            !self.quick && scenarios.iter().any(|scenario| matches!(scenario.work, Work::FetchBacklog));
+        if stores.is_some() && self.set.iter().any(|option| option.starts_with("store.url=")) {
+            return Err(BenchError::Unknown(
+                "--store-dir and --set store.url both name the store: omit one".to_owned(),
+            ));
+        }
+        let settings = Settings {
             seconds,
             repeats: if self.quick { 1 } else { self.repeats },
             rounds: if self.quick { QUICK_ROUNDS } else { self.rounds },
@@ -210,10 +245,21 @@ impl RunArgs {
                 heap: self.heap.clone(),
                 wal: self.quick.then_some(QUICK_WAL_SIZE),
                 set: self.set.clone(),
+                stores: stores.map(Path::to_owned),
             },
-            fill_bytes: (seconds * fill) as u64,
+            fill_bytes,
+            old_bytes: if has_backlog { fill_bytes.max(Work::BACKLOG_BYTES) } else { fill_bytes },
+            store_limit: self.store_limit.map(|gigabytes| (gigabytes * GIGA) as u64),
             calm_limit: if self.quick { QUICK_CALM_LIMIT } else { CALM_LIMIT },
+        };
+        let largest = settings.old_bytes.max(fill_bytes.saturating_mul(FILLS_PER_COMPACTION));
+        if largest > settings.load_bytes() {
+            return Err(BenchError::Unknown(format!(
+                "a scenario may store {:.1} GB, which exceeds a third of --store-limit: raise the limit or lower --secs",
+                largest as f64 / GIGA
+            )));
         }
+        Ok(settings)
     }
 }
 
@@ -232,6 +278,28 @@ mod tests {
         let (last, cluster) = chosen.split_last().expect("some");
         assert!(cluster.len() > 3 && cluster.iter().all(|scenario| scenario.group == cluster[0].group));
         assert_eq!(last.name, "move-1");
+    }
+
+    fn settings(arguments: &str) -> Result<Settings, BenchError> {
+        let cli = Cli::parse_from(["aquifer-bench", "run"].into_iter().chain(arguments.split(' ')));
+        let Some(Command::Run(args)) = cli.command else { panic!("the command is `run`") };
+        args.settings(&chosen(&args.scenarios)?, Path::new("/data"), args.store_dir.as_deref())
+    }
+
+    #[test]
+    fn a_store_limit_bounds_each_load() {
+        let limited = settings("production --secs 4 --store-dir /stores --store-limit 9").unwrap();
+        assert_eq!(limited.old_bytes, Work::BACKLOG_BYTES);
+        assert_eq!((limited.ramp_bytes(), limited.span_bytes()), (500_000_000, 2_500_000_000));
+        let error = settings("production --secs 10 --store-dir /stores --store-limit 9").unwrap_err();
+        assert!(error.to_string().contains("6.0 GB"), "{error}");
+        assert_eq!(settings("produce-1 --secs 4").unwrap().load_bytes(), u64::MAX);
+    }
+
+    #[test]
+    fn a_scenario_of_two_chosen_groups_is_measured_once() {
+        let chosen = chosen(&["production".to_owned(), "prebuilt".to_owned()]).expect("they exist");
+        assert_eq!(chosen.len(), production::members().count());
     }
 
     #[test]

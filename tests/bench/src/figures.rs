@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub enum Metric {
     /// Payload acknowledged or fetched, in megabytes (10^6) a second.
     Throughput,
+    /// Megabytes of payload for each CPU second of the broker.
+    ThroughputPerCore,
     /// Payload fetched by consumers that run beside producers, in megabytes a second.
     FetchThroughput,
     /// Records acknowledged or fetched a second.
@@ -35,7 +37,7 @@ pub enum Metric {
     BrokerCpu,
     /// CPU seconds of the load client for the same.
     ClientCpu,
-    /// The most memory the broker had resident while it was measured, in megabytes (10^6).
+    /// The most memory the broker had resident while it was measured, in megabytes (10^6). In a cluster, the largest node counts.
     PeakMemory,
     /// Memory the broker has resident, in megabytes.
     Memory,
@@ -58,6 +60,7 @@ impl Metric {
     pub fn heading(self) -> &'static str {
         match self {
             Self::Throughput => "MB/s",
+            Self::ThroughputPerCore => "MB/s per core",
             Self::FetchThroughput => "fetched MB/s",
             Self::Records => "records/s",
             Self::LatencyP50 => "p50 ms",
@@ -84,7 +87,14 @@ impl Metric {
 
     /// True if more is better.
     pub fn more_is_better(self) -> bool {
-        matches!(self, Self::Throughput | Self::FetchThroughput | Self::Records | Self::Counted)
+        matches!(
+            self,
+            Self::Throughput
+                | Self::ThroughputPerCore
+                | Self::FetchThroughput
+                | Self::Records
+                | Self::Counted
+        )
     }
 
     /// A value as tables show it: three digits that mean something.

@@ -67,6 +67,11 @@ impl Layout {
         }
     }
 
+    /// The Kafka with default durability that the chart compares Aquifer with.
+    pub(crate) fn kafka(self) -> System {
+        if self == Self::One { System::Kafka } else { System::KafkaRf3 }
+    }
+
     /// Whether such a system can be made of these nodes.
     pub(crate) fn suits(self, system: System) -> bool {
         system.is_cluster() != (self == Self::One)

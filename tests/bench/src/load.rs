@@ -1,9 +1,10 @@
-//! The load client: librdkafka, the same for every system.
+//! The load client: librdkafka or a generator of prebuilt batches, the same for every system.
 
 mod connection;
 mod members;
 mod options;
 mod payload;
+mod prebuilt;
 mod produce;
 mod read;
 mod reassign;
@@ -14,6 +15,7 @@ mod watch;
 pub(crate) use connection::configure_group;
 pub(crate) use members::Members;
 pub(crate) use options::{Address, shown};
+pub(crate) use prebuilt::Prebuilt;
 pub(crate) use produce::{Producers, Tally};
 pub(crate) use read::{Progress, Read, read};
 pub(crate) use reassign::reassign;

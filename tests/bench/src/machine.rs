@@ -17,11 +17,14 @@ pub struct Machine {
     pub kernel: String,
     /// Device and file system that hold all systems' data.
     pub disk: String,
+    /// Device and file system of Aquifer's `file://` stores, if `--store-dir` was given.
+    #[serde(default)]
+    pub store_disk: Option<String>,
 }
 
 impl Machine {
-    /// This one, with the disk under `directory`.
-    pub fn here(directory: &Path) -> Self {
+    /// This one, with the disks under `directory` and `stores`.
+    pub fn here(directory: &Path, stores: Option<&Path>) -> Self {
         let processor = field("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown".to_owned());
         let memory = field("/proc/meminfo", "MemTotal").unwrap_or_default();
         let kib: u64 = memory.trim_end_matches(" kB").parse().unwrap_or_default();
@@ -31,6 +34,7 @@ impl Machine {
             memory_bytes: kib << 10,
             kernel: text("/proc/sys/kernel/osrelease"),
             disk: disk_of(directory),
+            store_disk: stores.map(disk_of),
         }
     }
 }
@@ -54,8 +58,18 @@ fn field(path: &str, name: &str) -> Option<String> {
     })
 }
 
-/// The mount with the longest path that leads to `directory`.
+/// The device and file system under `directory`. For a loop device, the file system of its backing file follows.
 fn disk_of(directory: &Path) -> String {
+    let Some((device, kind)) = mount_of(directory) else { return "unknown".to_owned() };
+    let backing_file = text(&format!("/sys/block/{}/loop/backing_file", device.trim_start_matches("/dev/")));
+    match mount_of(Path::new(&backing_file)) {
+        Some((_, backing)) => format!("{device}, {kind}, backed by a file on {backing}"),
+        None => format!("{device}, {kind}"),
+    }
+}
+
+/// The device and file system of the mount with the longest path that leads to `directory`.
+fn mount_of(directory: &Path) -> Option<(String, String)> {
     let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
     let mounts = text("/proc/mounts");
     let mounts = mounts.lines().filter_map(|line| {
@@ -64,7 +78,7 @@ fn disk_of(directory: &Path) -> String {
     });
     let found =
         mounts.filter(|(_, path, _)| directory.starts_with(path)).max_by_key(|(_, path, _)| path.len());
-    found.map_or("unknown".to_owned(), |(device, _, kind)| format!("{device}, {kind}"))
+    found.map(|(device, _, kind)| (device.to_owned(), kind.to_owned()))
 }
 
 #[cfg(test)]
@@ -73,8 +87,9 @@ mod tests {
 
     #[test]
     fn this_machine_is_described() {
-        let machine = Machine::here(Path::new("/proc"));
+        let machine = Machine::here(Path::new("/proc"), Some(Path::new("/sys")));
         assert!(machine.processors > 0 && machine.memory_bytes > 1 << 20);
+        assert!(machine.store_disk.is_some_and(|disk| disk.ends_with("sysfs")));
         assert!(!machine.kernel.is_empty());
         assert!(machine.disk.ends_with("proc"), "{}", machine.disk);
     }

@@ -1,8 +1,10 @@
+mod burst;
 mod compaction;
 mod groups;
 mod interruption;
 mod life;
 mod perf_test;
+mod prebuilt;
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -24,8 +26,22 @@ const US_PER_MS: f64 = 1e3;
 /// A commit is answered before its markers are written.
 const MARKERS_LATE: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// A JVM that was restarted, or does something new, is warmed for a part of the time that it had at first.
+/// A JVM that was restarted is warmed for a part of the time that it had at first.
 const WARM_AGAIN: u32 = 4;
+
+/// Does the work that must precede a measurement, and that the systems must have finished before it begins.
+pub(crate) fn prepare(
+    station: &mut Station,
+    scenario: &Scenario,
+    settings: &Settings,
+) -> Result<(), BenchError> {
+    station.use_tls(scenario.tls);
+    if scenario.work.reads_old_records() {
+        station.old(settings)?;
+    }
+    let bytes = if scenario.work.writes_in_bulk() { settings.load_bytes() } else { settings.fill_bytes };
+    station.until_store_has_space(bytes, settings)
+}
 
 /// Takes one measurement on one system. What the report must mention goes to `notes`.
 pub(crate) fn measure(
@@ -36,9 +52,6 @@ pub(crate) fn measure(
 ) -> Result<Figures, BenchError> {
     // What an earlier load did to the copies is not to be of use to this one.
     station.until_whole(None)?;
-    if station.system.warms_up() {
-        station.connect(scenario.tls, settings.warm_up / WARM_AGAIN)?;
-    }
     let rolls = station.broker.rolls();
     let figures = take(station, scenario, settings, notes)?;
     if let (Some(before), Some(after)) = (rolls, station.broker.rolls())
@@ -62,6 +75,12 @@ fn take(
 ) -> Result<Figures, BenchError> {
     match scenario.work {
         Work::Produce(load) => produce(station, scenario.name, &load, settings),
+        Work::Prebuilt { partitions } => prebuilt::measure(station, scenario.name, partitions, settings),
+        Work::AfterBurst(load) => burst::measure(station, scenario.name, &load, settings),
+        Work::FetchBacklog => {
+            let topic = station.old(settings)?;
+            fetch(station, &topic, 1)
+        }
         Work::FetchTail => fetch_tail(station, settings),
         Work::FetchProduced => {
             let topic = station.filled(scenario.name, settings.fill_bytes)?;
@@ -129,10 +148,21 @@ fn load(
     beside: &Progress,
 ) -> Result<(Figures, Tally), BenchError> {
     let mut producers = Producers::open(topic, produce)?;
-    producers.run(settings.ramp())?;
+    producers.run_up_to(settings.ramp(), settings.ramp_bytes())?;
+    measure_load(station, &mut producers, produce, settings, beside)
+}
+
+/// The measured part of a load whose ramp is over.
+fn measure_load(
+    station: &Station,
+    producers: &mut Producers,
+    produce: &Produce,
+    settings: &Settings,
+    beside: &Progress,
+) -> Result<(Figures, Tally), BenchError> {
     let window = Window::open(station.meter())?;
     let before = (producers.measure(), beside.bytes.load(Ordering::Relaxed));
-    producers.run(settings.span())?;
+    producers.run_up_to(settings.span(), settings.span_bytes())?;
     let acknowledged = producers.tally().acknowledged - before.0;
     let fetched = (beside.bytes.load(Ordering::Relaxed) - before.1) as f64;
     let seconds = window.begun.elapsed().as_secs_f64();
@@ -142,10 +172,7 @@ fn load(
         used = used.with(Metric::FetchThroughput, fetched / MEGA / seconds);
     }
     producers.flush()?;
-    let tally = producers.tally();
-    if let Some(failure) = &tally.failure {
-        return Err(BenchError::Wrong(format!("{} records were not acknowledged: {failure}", tally.failed)));
-    }
+    let tally = producers.tally().complete()?;
     let at = |quantile| tally.latency_us.value_at_quantile(quantile) as f64 / US_PER_MS;
     let figures = used
         .with(Metric::Throughput, bytes / MEGA / seconds)
@@ -236,10 +263,10 @@ fn fetch_cold(
     settings: &Settings,
     notes: &mut Vec<String>,
 ) -> Result<Figures, BenchError> {
-    let topic = station.old(settings.fill_bytes)?;
+    let topic = station.old(settings)?;
     station.broker.stop()?;
     station.broker.start_again()?;
-    station.warm_up(settings.warm_up / WARM_AGAIN)?;
+    station.warm_up(settings.warm_up / WARM_AGAIN, settings)?;
     if !drop_page_cache()? {
         notes.push(
             "the page cache could not be dropped (it takes root): cold fetches are not cold".to_owned(),
@@ -268,7 +295,7 @@ fn replay(
     consumers: usize,
     settings: &Settings,
 ) -> Result<Figures, BenchError> {
-    let old = station.old(settings.fill_bytes)?;
+    let old = station.old(settings)?;
     let bounds = old.watermarks()?;
     let topic = station.topic("replay", produce.partitions)?;
     let figures = beside(station, &topic, produce, settings, consumers, |progress| {

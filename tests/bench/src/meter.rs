@@ -43,9 +43,9 @@ impl Meter {
     }
 
     /// The most resident memory since [`Meter::forget_peak`], or since the start where that is not allowed; of several
-    /// processes the sum of what each had at its own worst moment.
+    /// processes the largest peak.
     pub(crate) fn peak_bytes(&self) -> Result<f64, BenchError> {
-        self.sum(|process| status(process, "VmHWM:"))
+        self.processes.iter().try_fold(0.0, |largest, process| Ok(status(*process, "VmHWM:")?.max(largest)))
     }
 
     /// False if the kernel does not allow it; the peak is that of the whole life of the processes then.
@@ -97,6 +97,12 @@ mod tests {
         let (one, both) = (Meter::of_this_process(), Meter::of(vec![std::process::id(); 2]));
         let [one, both] = [one, both].map(|meter| meter.resident_bytes().expect("memory"));
         assert!(both > 1.5 * one, "{both} is not twice {one}");
+    }
+
+    #[test]
+    fn the_peak_is_that_of_the_largest_process() {
+        let many = Meter::of(vec![std::process::id(); 10]).peak_bytes().expect("a peak");
+        assert!(many < 2.0 * Meter::of_this_process().peak_bytes().expect("a peak"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::broker::System;
-use crate::figures::Figures;
+use crate::figures::{Figures, Metric};
 use crate::machine::Machine;
 
 /// All that one run of the benchmark found.
@@ -34,11 +34,14 @@ pub struct Conditions {
     pub repeats: usize,
     /// Seconds of each measurement.
     pub seconds: f64,
-    /// Seconds of full load on each system before the first measurement.
+    /// Seconds of load on a single JVM before the first measurement.
     pub warm_up_seconds: f64,
     /// How often an event happens in one measurement of it; 0 where none was measured.
     #[serde(default)]
     pub rounds: usize,
+    /// The most bytes that one load may write, if `--store-limit` was given.
+    #[serde(default)]
+    pub load_bytes: Option<u64>,
     /// What was not as it should be, such as a page cache that could not be dropped.
     pub notes: Vec<String>,
 }
@@ -59,6 +62,41 @@ impl Outcome {
     pub fn medians(&self, scenario: &str, system: System) -> Option<Figures> {
         let row = self.rows.iter().find(|row| row.scenario == scenario && row.system == system)?;
         (!row.runs.is_empty()).then(|| Figures::medians(&row.runs))
+    }
+
+    /// The lowest and the highest value among the repeats, if there are at least two.
+    pub fn range(&self, scenario: &str, system: System, metric: Metric) -> Option<(f64, f64)> {
+        let row = self.rows.iter().find(|row| row.scenario == scenario && row.system == system)?;
+        let mut values: Vec<f64> = row.runs.iter().filter_map(|run| run.get(metric)).collect();
+        values.sort_by(f64::total_cmp);
+        match values[..] {
+            [lowest, .., highest] => Some((lowest, highest)),
+            _ => None,
+        }
+    }
+
+    /// A run with one repeat for each of the given figures.
+    #[cfg(test)]
+    pub(crate) fn of(figures: &[(&str, System, Metric, f64)]) -> Self {
+        let conditions = Conditions {
+            date: String::new(),
+            command: String::new(),
+            machine: Machine::here(std::path::Path::new("/"), None),
+            versions: Vec::new(),
+            systems: Vec::new(),
+            client: Vec::new(),
+            repeats: 1,
+            seconds: 1.0,
+            warm_up_seconds: 0.0,
+            rounds: 0,
+            load_bytes: None,
+            notes: Vec::new(),
+        };
+        let mut outcome = Self { conditions, rows: Vec::new(), failures: Vec::new() };
+        for (scenario, system, metric, value) in figures {
+            outcome.add(scenario, *system, Figures::default().with(*metric, *value));
+        }
+        outcome
     }
 
     /// Adds what a reader must know, once.

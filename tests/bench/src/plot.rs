@@ -8,7 +8,7 @@ const TOP: f64 = 44.0;
 const BOTTOM: f64 = 56.0;
 /// Told apart by people who see few colours, on white and on dark pages.
 const COLOURS: [&str; 4] = ["#0072b2", "#56b4e9", "#d55e00", "#009e73"];
-const GREY: &str = "#888888";
+pub(crate) const GREY: &str = "#888888";
 /// Lines of the grid, at most.
 const STEPS: f64 = 6.0;
 
@@ -133,7 +133,7 @@ fn short(value: f64) -> String {
     format!("{}", (value * 1000.0).round() / 1000.0)
 }
 
-fn text(svg: &mut String, x: f64, y: f64, anchor: &str, words: &str) {
+pub(crate) fn text(svg: &mut String, x: f64, y: f64, anchor: &str, words: &str) {
     let words = words.replace('&', "&amp;").replace('<', "&lt;");
     let _ = writeln!(svg, "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{words}</text>");
 }

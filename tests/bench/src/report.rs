@@ -1,6 +1,8 @@
 //! The same figures for a terminal and for a page.
 
+mod goals;
 mod page;
+mod ratios;
 
 use std::fmt::Write;
 
@@ -8,7 +10,7 @@ use crate::broker::System;
 use crate::figures::{Figures, Metric};
 use crate::outcome::Outcome;
 use crate::scenario::Scenario;
-use crate::table::{GROUPS, SCENARIOS};
+use crate::table::{GROUPS, SCENARIOS, production};
 
 pub(crate) use page::write_page;
 
@@ -40,6 +42,9 @@ pub(crate) fn list() -> String {
             let _ = writeln!(text, "  {:24}   goals: {}", "", goals.join("; "));
         }
     }
+    let members: Vec<_> = production::members().map(|(scenario, _)| scenario.name).collect();
+    let _ =
+        writeln!(text, "{}: A selection from the groups above\n  {}", production::NAME, members.join(" "));
     text
 }
 
@@ -57,7 +62,8 @@ pub(crate) fn terminal(outcome: &Outcome) -> String {
     for (name, version) in &outcome.conditions.versions {
         let _ = writeln!(text, "{name}: {version}");
     }
-    for (group, rows) in tables(outcome) {
+    let goals = Some(("Goals", goals::table(outcome).0)).filter(|(_, rows)| rows.len() > 1);
+    for (group, rows) in tables(outcome).into_iter().chain(goals) {
         let widths: Vec<usize> = (0..rows[0].len())
             .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
             .collect();
@@ -103,9 +109,7 @@ fn table(outcome: &Outcome, group: &str) -> Option<Vec<Vec<String>>> {
     let mut rows = vec![head];
     for (scenario, system, figures) in &measured {
         let mut row = vec![scenario.name.to_owned(), system.name().to_owned()];
-        let cell =
-            |metric: &Metric| figures.get(*metric).map_or("–".to_owned(), |value| metric.show(value));
-        row.extend(metrics.iter().map(cell));
+        row.extend(metrics.iter().map(|metric| cell(outcome, scenario, *system, figures, *metric)));
         row.push(throughput_ratio(outcome, scenario, *system).unwrap_or_default());
         rows.push(row);
     }
@@ -113,6 +117,15 @@ fn table(outcome: &Outcome, group: &str) -> Option<Vec<Vec<String>>> {
         rows.iter_mut().for_each(|row| _ = row.pop());
     }
     Some(rows)
+}
+
+/// A median. The scenario's main figure also shows the range of the repeats.
+fn cell(outcome: &Outcome, scenario: &Scenario, system: System, medians: &Figures, metric: Metric) -> String {
+    let Some(median) = medians.get(metric).map(|median| metric.show(median)) else { return "–".to_owned() };
+    match outcome.range(scenario.name, system, metric).filter(|_| metric == scenario.about()) {
+        Some((lowest, highest)) => format!("{median} ({}–{})", metric.show(lowest), metric.show(highest)),
+        None => median,
+    }
 }
 
 /// Aquifer's throughput divided by that of `system`. Times get no ratio: that of an overloaded system grows with the length of the run.
@@ -125,4 +138,24 @@ fn throughput_ratio(outcome: &Outcome, scenario: &Scenario, system: System) -> O
     let ours = outcome.medians(scenario.name, ours)?.get(metric)?;
     let theirs = outcome.medians(scenario.name, system)?.get(metric)?;
     Some(format!("{:.2}", ours / theirs))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_main_figure_shows_its_range() {
+        let outcome = Outcome::of(&[
+            ("produce-1", System::Aquifer, Metric::Throughput, 300.0),
+            ("produce-1", System::Aquifer, Metric::Throughput, 120.0),
+            ("produce-1", System::Aquifer, Metric::Throughput, 250.0),
+            ("produce-1", System::Aquifer, Metric::BrokerCpu, 1.0),
+            ("produce-1", System::Aquifer, Metric::BrokerCpu, 2.0),
+            ("produce-1", System::Kafka, Metric::Throughput, 125.0),
+        ]);
+        let rows = &tables(&outcome)[0].1;
+        assert_eq!(rows[1], ["produce-1", "aquifer", "250 (120–300)", "1.50", ""]);
+        assert_eq!(rows[2], ["produce-1", "kafka", "125", "–", "2.00"]);
+    }
 }

@@ -6,20 +6,27 @@ use std::time::{Duration, SystemTime};
 
 use aquifer_runtime::Clock;
 use tokio::runtime::Runtime;
+use tokio::time::Instant;
 
 use crate::BenchError;
 use crate::broker::{System, binary_version};
+use crate::figures::Figures;
 use crate::layout::Layout;
 use crate::load;
 use crate::machine::{Machine, first_line};
-use crate::measure::measure;
+use crate::measure::{measure, prepare};
+use crate::meter::Meter;
 use crate::outcome::{Conditions, Outcome};
 use crate::report::line;
 use crate::scenario::{Scenario, Work};
-use crate::station::{Settings, Station, settle};
+use crate::station::{CALM, Settings, Station, settle};
 
-/// Options whose value is a place on this machine.
-const LOCAL: [&str; 2] = ["--dir", "--json"];
+/// Options whose value is a directory of this machine. A report shows a placeholder.
+const DIRECTORIES: [&str; 2] = ["--dir", "--store-dir"];
+/// The option that a report omits.
+const JSON: &str = "--json";
+/// A JVM is warmed up over TLS for this fraction of its plaintext warm-up.
+const TLS_WARM_UP_DIVISOR: u32 = 3;
 
 /// Measures the scenarios layout by layout. `systems`: those that were asked for; else those that each layout is compared
 /// with. `say` gets a line for each thing that happens.
@@ -46,8 +53,22 @@ pub(crate) fn run(
     let mut outcome = Outcome { conditions, rows: Vec::new(), failures: Vec::new() };
     for (layout, systems, scenarios) in planned {
         let directory = settings.directory.join(layout.name());
-        let stations = start(layout, &systems, &runtime, &directory, settings, &mut outcome, say)?;
-        take_turns(stations, &scenarios, settings, &mut outcome, say)?;
+        let tls = scenarios.iter().any(|scenario| scenario.tls);
+        let measured = start(layout, &systems, &runtime, &directory, settings, &mut outcome, say).and_then(
+            |mut stations| {
+                warm_up(&mut stations, tls, settings, say)?;
+                take_turns(stations, &scenarios, settings, &mut outcome, say)
+            },
+        );
+        match measured {
+            Ok(()) => {}
+            Err(error) if outcome.rows.is_empty() => return Err(error),
+            // The figures that the run already has are still reported.
+            Err(error) => {
+                outcome.failures.push(format!("layout {}: {error}", layout.name()));
+                break;
+            }
+        }
         fs::remove_dir_all(&directory).map_err(BenchError::io(format!("remove {}", directory.display())))?;
     }
     Ok(outcome)
@@ -71,7 +92,7 @@ fn compared(
     Ok(suited)
 }
 
-/// Starts the systems and warms them.
+/// Starts the systems.
 fn start(
     layout: Layout,
     systems: &[System],
@@ -88,17 +109,61 @@ fn start(
             nodes => format!(" of {nodes} nodes"),
         };
         say(&format!("starting {system}{nodes}"));
-        let mut station =
+        let station =
             Station::start(*system, layout, runtime, &directory.join(system.name()), &settings.sizes)?;
-        if system.warms_up() {
-            say(&format!("{:?} of full load to warm it", settings.warm_up));
-            station.warm_up(settings.warm_up)?;
-        }
-        let configuration = neutral(&station.broker.configuration()?, directory);
+        let configuration =
+            neutral(&station.broker.configuration()?, directory, settings.sizes.stores.as_deref());
         outcome.conditions.systems.push((*system, configuration));
         stations.push(station);
     }
     Ok(stations)
+}
+
+/// `tls` is true if a scenario uses TLS.
+fn warm_up(
+    stations: &mut [Station],
+    tls: bool,
+    settings: &Settings,
+    say: &dyn Fn(&str),
+) -> Result<(), BenchError> {
+    for station in stations {
+        say(&format!("warming up {}", station.system));
+        if tls && station.system.is_kafka() {
+            station.use_tls(true);
+            station.warm_up(settings.warm_up / TLS_WARM_UP_DIVISOR, settings)?;
+            station.use_tls(false);
+        }
+        station.warm_up(settings.warm_up, settings)?;
+        station.take_recent_topics();
+    }
+    Ok(())
+}
+
+/// Takes one measurement on `stations[at]`, and notes whether the other systems were idle.
+fn take_turn(
+    stations: &mut [Station],
+    at: usize,
+    scenario: &Scenario,
+    settings: &Settings,
+    notes: &mut Vec<String>,
+) -> Result<Figures, BenchError> {
+    let (name, system) = (scenario.name, stations[at].system);
+    prepare(&mut stations[at], scenario, settings)?;
+    if !settle(stations, settings.calm_limit)? {
+        notes.push(format!(
+            "{name} on {system} began while a system was still busy after {:?}",
+            settings.calm_limit
+        ));
+    }
+    let others = stations.iter().filter(|station| station.system != system);
+    let others = Meter::of(others.flat_map(|station| station.broker.process_ids()).collect());
+    let (begun, before) = (Instant::now(), others.cpu_seconds()?);
+    let figures = measure(&mut stations[at], scenario, settings, notes)?;
+    let cores = (others.cpu_seconds()? - before) / begun.elapsed().as_secs_f64();
+    if cores > CALM * others.processes() as f64 {
+        notes.push(format!("idle systems used {cores:.2} cores during a repeat of {name} on {system}"));
+    }
+    Ok(figures)
 }
 
 fn take_turns(
@@ -108,7 +173,6 @@ fn take_turns(
     outcome: &mut Outcome,
     say: &dyn Fn(&str),
 ) -> Result<(), BenchError> {
-    let mut restless = 0;
     for repeat in 1..=settings.repeats {
         for scenario in scenarios {
             for turn in 0..stations.len() {
@@ -117,13 +181,12 @@ fn take_turns(
                 if !stations[at].system.can(scenario) {
                     continue;
                 }
-                if !settle(&stations, settings.calm_limit)? {
-                    restless += 1;
-                }
-                let station = &mut stations[at];
-                let what = format!("[{repeat}/{}] {} {}", settings.repeats, scenario.name, station.system);
                 let mut notes = Vec::new();
-                match measure(station, scenario, settings, &mut notes) {
+                let measured = take_turn(&mut stations, at, scenario, settings, &mut notes);
+                let station = &mut stations[at];
+                let topics = station.take_recent_topics();
+                let what = format!("[{repeat}/{}] {} {}", settings.repeats, scenario.name, station.system);
+                match measured {
                     Ok(figures) => {
                         say(&format!("{what}: {}", line(&figures)));
                         outcome.add(scenario.name, station.system, figures);
@@ -132,6 +195,7 @@ fn take_turns(
                         say(&format!("{what}: FAILED: {error}"));
                         outcome.failures.push(format!("{what}: {error}"));
                         station.revive()?;
+                        topics.iter().try_for_each(|topic| topic.delete(station.runtime()))?;
                     }
                 }
                 for note in notes {
@@ -140,10 +204,6 @@ fn take_turns(
                 }
             }
         }
-    }
-    if restless > 0 {
-        let limit = settings.calm_limit;
-        outcome.note(format!("{restless} measurements began while a system was still busy after {limit:?}"));
     }
     Ok(())
 }
@@ -162,7 +222,7 @@ fn conditions(systems: &[System], events: bool, settings: &Settings) -> Result<C
     Ok(Conditions {
         date: humantime::format_rfc3339_seconds(date).to_string(),
         command: format!("tests/bench/run {}", public_arguments(env::args().skip(1))),
-        machine: Machine::here(&settings.directory),
+        machine: Machine::here(&settings.directory, settings.sizes.stores.as_deref()),
         versions,
         systems: Vec::new(),
         client: load::shown(),
@@ -170,27 +230,40 @@ fn conditions(systems: &[System], events: bool, settings: &Settings) -> Result<C
         seconds: settings.seconds,
         warm_up_seconds: settings.warm_up.as_secs_f64(),
         rounds: if events { settings.rounds } else { 0 },
+        load_bytes: settings.store_limit.map(|_| settings.load_bytes()),
         notes: Vec::new(),
     })
 }
 
-/// The arguments without those that only say where this machine keeps its files.
+/// The arguments without the paths of this machine's data.
 fn public_arguments(arguments: impl Iterator<Item = String>) -> String {
     let mut shown = Vec::new();
     let mut arguments = arguments;
     while let Some(argument) = arguments.next() {
-        if LOCAL.contains(&argument.as_str()) {
-            arguments.next();
-        } else {
+        let (option, value) = argument
+            .split_once('=')
+            .map_or((argument.as_str(), None), |(option, value)| (option, Some(value)));
+        if option != JSON && !DIRECTORIES.contains(&option) {
             shown.push(argument);
+            continue;
+        }
+        if value.is_none() {
+            arguments.next();
+        }
+        if option != JSON {
+            shown.push(format!("{option} DIR"));
         }
     }
     shown.join(" ")
 }
 
 /// A configuration without this machine's directories.
-fn neutral(text: &str, directory: &Path) -> String {
-    text.replace(&directory.display().to_string(), "DIR")
+fn neutral(text: &str, directory: &Path, stores: Option<&Path>) -> String {
+    let text = text.replace(&directory.display().to_string(), "DIR");
+    match stores {
+        Some(stores) => text.replace(&stores.display().to_string(), "STORE_DIR"),
+        None => text,
+    }
 }
 
 #[cfg(test)]
@@ -224,7 +297,10 @@ mod tests {
 
     #[test]
     fn a_page_names_no_place_of_this_machine() {
-        let given = ["run", "produce-1", "--dir", "/x", "--secs", "5", "--json", "y"];
-        assert_eq!(public_arguments(given.map(str::to_owned).into_iter()), "run produce-1 --secs 5");
+        let given = ["run", "produce-1", "--dir", "/x", "--secs", "5", "--json", "y", "--store-dir=/z"];
+        assert_eq!(
+            public_arguments(given.map(str::to_owned).into_iter()),
+            "run produce-1 --dir DIR --secs 5 --store-dir DIR"
+        );
     }
 }

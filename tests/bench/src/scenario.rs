@@ -2,7 +2,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::broker::System;
-use crate::figures::{Figures, Metric};
+use crate::figures::Metric;
 use crate::layout::Layout;
 use crate::outcome::Outcome;
 use crate::table::SCENARIOS;
@@ -22,6 +22,8 @@ pub struct Scenario {
     pub work: Work,
     /// Whether its clients connect over TLS, which takes a single broker.
     pub tls: bool,
+    /// Its main figure, if that differs from the usual one for its work.
+    pub main: Option<Metric>,
     /// What Aquifer is to reach.
     pub goals: &'static [Goal],
     /// Its place on a curve, if it is a point of one.
@@ -33,6 +35,15 @@ pub struct Scenario {
 pub enum Work {
     /// Producers alone.
     Produce(Produce),
+    /// The generator of prebuilt batches, at the maximum rate.
+    Prebuilt {
+        /// The partitions of the topic.
+        partitions: i32,
+    },
+    /// Producers directly after a burst at the maximum rate.
+    AfterBurst(Produce),
+    /// One consumer reads a backlog of at least [`Work::BACKLOG_BYTES`], without a restart of the broker.
+    FetchBacklog,
     /// One consumer reads the newest [`Work::TAIL_BYTES`] of a partition, again and again.
     FetchTail,
     /// One consumer reads all that was just written.
@@ -117,10 +128,14 @@ impl Event {
 impl Scenario {
     /// What systems are compared by.
     pub fn about(&self) -> Metric {
+        if let Some(main) = self.main {
+            return main;
+        }
         match self.work {
-            Work::Produce(Produce { rate: Some(_), .. }) | Work::Replay { .. } | Work::Compaction(_) => {
-                Metric::LatencyP99
-            }
+            Work::Produce(Produce { rate: Some(_), .. })
+            | Work::AfterBurst(_)
+            | Work::Replay { .. }
+            | Work::Compaction(_) => Metric::LatencyP99,
             Work::AtRest => Metric::Memory,
             Work::Interruption(_) => Metric::GapP99,
             Work::StartEmpty
@@ -136,6 +151,24 @@ impl Scenario {
 impl Work {
     /// Little enough to be in any system's memory.
     pub const TAIL_BYTES: u64 = 48 << 20;
+    /// Much more than the caches of an Aquifer node hold.
+    pub const BACKLOG_BYTES: u64 = 2_000_000_000;
+
+    /// Whether it reads the topic of old records, which is filled only once.
+    pub(crate) fn reads_old_records(self) -> bool {
+        matches!(self, Self::FetchBacklog | Self::FetchCold { .. } | Self::Replay { .. })
+    }
+
+    /// Whether it can write gigabytes, apart from the topic of old records.
+    pub(crate) fn writes_in_bulk(self) -> bool {
+        !matches!(
+            self,
+            Self::Produce(Produce { rate: Some(_), .. })
+                | Self::FetchBacklog
+                | Self::Replay { .. }
+                | Self::PerfTest { .. }
+        )
+    }
 }
 
 /// What producers do. All use acks=all.
@@ -232,40 +265,55 @@ pub enum Goal {
     Against(Metric, f64, System),
     /// The same against Aquifer's own figure in another scenario.
     AgainstScenario(Metric, f64, &'static str),
+    /// The same against another system's figure in another scenario.
+    AgainstSystemIn(Metric, f64, System, &'static str),
 }
 
 impl Goal {
-    /// Whether it is met; None if what it compares was not measured.
-    pub fn met(self, scenario: &Scenario, outcome: &Outcome) -> Option<bool> {
-        let system = scenario.layout.ours();
-        let ours = outcome.medians(scenario.name, system)?;
+    /// The figure that it limits.
+    pub fn metric(self) -> Metric {
         match self {
-            Self::AtMost(metric, limit) => Some(ours.get(metric)? <= limit),
-            Self::Against(metric, times, other) => {
-                reaches(&ours, &outcome.medians(scenario.name, other)?, metric, times)
-            }
-            Self::AgainstScenario(metric, times, other) => {
-                reaches(&ours, &outcome.medians(other, system)?, metric, times)
-            }
+            Self::AtMost(metric, _)
+            | Self::Against(metric, ..)
+            | Self::AgainstScenario(metric, ..)
+            | Self::AgainstSystemIn(metric, ..) => metric,
         }
     }
-}
 
-fn reaches(ours: &Figures, theirs: &Figures, metric: Metric, times: f64) -> Option<bool> {
-    let (ours, limit) = (ours.get(metric)?, theirs.get(metric)? * times);
-    Some(if metric.more_is_better() { ours >= limit } else { ours <= limit })
+    /// Aquifer's median and its limit; None if what it compares was not measured.
+    pub fn figures(self, scenario: &Scenario, outcome: &Outcome) -> Option<(f64, f64)> {
+        let ours = scenario.layout.ours();
+        let median = |name, system| outcome.medians(name, system)?.get(self.metric());
+        let limit = match self {
+            Self::AtMost(_, limit) => limit,
+            Self::Against(_, times, system) => times * median(scenario.name, system)?,
+            Self::AgainstScenario(_, times, other) => times * median(other, ours)?,
+            Self::AgainstSystemIn(_, times, system, other) => times * median(other, system)?,
+        };
+        Some((median(scenario.name, ours)?, limit))
+    }
+
+    /// Whether it is met; None if what it compares was not measured.
+    pub fn met(self, scenario: &Scenario, outcome: &Outcome) -> Option<bool> {
+        let (ours, limit) = self.figures(scenario, outcome)?;
+        Some(if self.is_lower_bound() { ours >= limit } else { ours <= limit })
+    }
+
+    fn is_lower_bound(self) -> bool {
+        !matches!(self, Self::AtMost(..)) && self.metric().more_is_better()
+    }
 }
 
 impl fmt::Display for Goal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let sign = |metric: Metric| if metric.more_is_better() { '≥' } else { '≤' };
+        write!(f, "{} {} ", self.metric().heading(), if self.is_lower_bound() { '≥' } else { '≤' })?;
+        let rounded = |times: f64| (times * 100.0).round() / 100.0;
         match *self {
-            Self::AtMost(metric, limit) => write!(f, "{} ≤ {limit}", metric.heading()),
-            Self::Against(metric, times, system) => {
-                write!(f, "{} {} {times} × {}", metric.heading(), sign(metric), system.name())
-            }
-            Self::AgainstScenario(metric, times, other) => {
-                write!(f, "{} {} {times} × {other}", metric.heading(), sign(metric))
+            Self::AtMost(_, limit) => write!(f, "{limit}"),
+            Self::Against(_, times, system) => write!(f, "{} × {system}", rounded(times)),
+            Self::AgainstScenario(_, times, other) => write!(f, "{} × {other}", rounded(times)),
+            Self::AgainstSystemIn(_, times, system, other) => {
+                write!(f, "{} × {system} in {other}", rounded(times))
             }
         }
     }

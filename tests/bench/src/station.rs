@@ -1,3 +1,6 @@
+mod store_space;
+pub(crate) mod warm_up;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,14 +13,17 @@ use tokio::time::{Instant, sleep};
 use crate::BenchError;
 use crate::broker::{Broker, Sizes, System};
 use crate::layout::Layout;
-use crate::load::{Partition, Producers, Progress, Topic, Watch, read};
+use crate::load::{Partition, Producers, Topic, Watch};
 use crate::meter::Meter;
-use crate::scenario::{Produce, Work};
+use crate::scenario::Produce;
 
 /// A broker counts as calm when it uses less than this part of a core, for each of its processes.
-const CALM: f64 = 0.05;
+pub(crate) const CALM: f64 = 0.05;
 const LOOK: Duration = Duration::from_millis(300);
-const WARM_UP_PARTITIONS: i32 = 4;
+/// The duration of the ramp is that of the measurement divided by this.
+const RAMP_DIVISOR: u32 = 5;
+/// One load may write this fraction of the store limit. The rest is for old records and pending deletions.
+const LOADS_PER_STORE: u64 = 3;
 /// For the nodes of a cluster to find each other and to have all copies again.
 const WHOLE_LIMIT: Duration = Duration::from_secs(180);
 const WHOLE_LOOK: Duration = Duration::from_millis(50);
@@ -32,14 +38,18 @@ pub(crate) struct Settings {
     pub(crate) repeats: usize,
     /// How often an event happens in one measurement of it.
     pub(crate) rounds: usize,
-    /// Full load on each system before the first measurement.
+    /// The load on a single JVM before the first measurement.
     pub(crate) warm_up: Duration,
     /// Where all systems keep their files.
     pub(crate) directory: PathBuf,
     /// What each node may take.
     pub(crate) sizes: Sizes,
-    /// What readers of old records read.
+    /// The size of a topic that is filled for one measurement.
     pub(crate) fill_bytes: u64,
+    /// The size of the topic of old records.
+    pub(crate) old_bytes: u64,
+    /// The most bytes that the stores under `--store-dir` may hold together.
+    pub(crate) store_limit: Option<u64>,
     /// How long at most a broker is given to finish what it does behind its clients.
     pub(crate) calm_limit: Duration,
 }
@@ -52,7 +62,22 @@ impl Settings {
 
     /// The part before, whose records do not count.
     pub(crate) fn ramp(&self) -> Duration {
-        Duration::from_secs_f64(self.seconds * 0.2)
+        self.span() / RAMP_DIVISOR
+    }
+
+    /// The most bytes that one load may write. The limit applies to all systems, so that their figures are comparable.
+    pub(crate) fn load_bytes(&self) -> u64 {
+        self.store_limit.map_or(u64::MAX, |limit| limit / LOADS_PER_STORE)
+    }
+
+    /// The ramp's share of these bytes.
+    pub(crate) fn ramp_bytes(&self) -> u64 {
+        self.load_bytes() / u64::from(RAMP_DIVISOR + 1)
+    }
+
+    /// The share of the part that is measured.
+    pub(crate) fn span_bytes(&self) -> u64 {
+        self.load_bytes() - self.ramp_bytes()
     }
 }
 
@@ -63,9 +88,10 @@ pub(crate) struct Station {
     runtime: Rc<Runtime>,
     topics: u32,
     old: Option<Topic>,
-    /// Whether clients connect over TLS now, and whether they ever did.
+    /// The topics that were created since the last measurement ended, except for `old`.
+    recent: Vec<Topic>,
+    /// Whether clients connect over TLS now.
     tls: bool,
-    knows_tls: bool,
 }
 
 impl Station {
@@ -84,7 +110,7 @@ impl Station {
             topics: 0,
             old: None,
             tls: false,
-            knows_tls: false,
+            recent: Vec::new(),
         };
         station.until_whole(None)?;
         Ok(station)
@@ -117,14 +143,9 @@ impl Station {
         Meter::of(self.broker.process_ids())
     }
 
-    /// Has clients of topics that are made from now on connect over TLS, or not. For the first time this takes a warm-up.
-    pub(crate) fn connect(&mut self, tls: bool, warm_up: Duration) -> Result<(), BenchError> {
+    /// Has clients of topics that are made from now on connect over TLS, or not.
+    pub(crate) fn use_tls(&mut self, tls: bool) {
         self.tls = tls;
-        if tls && !self.knows_tls {
-            self.warm_up(warm_up)?;
-            self.knows_tls = true;
-        }
-        Ok(())
     }
 
     /// A new topic of the measurement that is named.
@@ -132,7 +153,9 @@ impl Station {
         self.topics += 1;
         let name = format!("{name}-{}", self.topics);
         let address = self.broker.address(self.tls);
-        Topic::create(&self.runtime, &address, &name, partitions, self.system.copies())
+        let topic = Topic::create(&self.runtime, &address, &name, partitions, self.system.copies())?;
+        self.recent.push(topic.clone());
+        Ok(topic)
     }
 
     /// A topic with that many bytes of records.
@@ -143,32 +166,20 @@ impl Station {
     }
 
     /// The topic of old records, which outlives a measurement.
-    pub(crate) fn old(&mut self, bytes: u64) -> Result<Topic, BenchError> {
+    pub(crate) fn old(&mut self, settings: &Settings) -> Result<Topic, BenchError> {
         if let Some(topic) = &self.old {
             return Ok(topic.clone());
         }
-        let topic = self.filled("old", bytes)?;
+        self.until_store_has_space(settings.old_bytes, settings)?;
+        let topic = self.filled("old", settings.old_bytes)?;
+        self.recent.pop();
         self.old = Some(topic.clone());
         Ok(topic)
     }
 
-    /// Full load, written and read, for this long: what a JVM needs before it shows what it can.
-    pub(crate) fn warm_up(&mut self, span: Duration) -> Result<(), BenchError> {
-        let begun = Instant::now();
-        // Each node leads one at least.
-        let partitions = WARM_UP_PARTITIONS.max(self.meter().processes() as i32);
-        let topic = self.topic("warm-up", partitions)?;
-        let produce = Produce { partitions, ..Produce::FLAT_OUT };
-        let mut producers = Producers::open(&topic, &produce)?;
-        while begun.elapsed() < span {
-            let from = topic.watermarks()?;
-            producers.fill(Work::TAIL_BYTES)?;
-            let to = topic.watermarks()?;
-            let bounds: Vec<_> = from.iter().zip(&to).map(|(from, to)| (from.1, to.1)).collect();
-            read(&topic, &bounds, &Progress::default())?;
-        }
-        drop(producers);
-        topic.delete(&self.runtime)
+    /// Returns and forgets the topics of the last measurement. If the measurement failed, they may still exist.
+    pub(crate) fn take_recent_topics(&mut self) -> Vec<Topic> {
+        std::mem::take(&mut self.recent)
     }
 
     /// Starts the broker again if it is gone, so that one failure does not become many.
@@ -183,29 +194,40 @@ impl Station {
         // The timer belongs to the runtime, so the sleep is made inside of it.
         self.runtime.block_on(async { sleep(span).await });
     }
+}
 
-    /// True once it uses next to no CPU.
-    fn is_calm(&self) -> Result<bool, BenchError> {
-        let before = self.meter().cpu_seconds()?;
-        self.pause(LOOK);
-        let used = self.meter().cpu_seconds()? - before;
-        Ok(used < CALM * self.meter().processes() as f64 * LOOK.as_secs_f64())
+/// Whether all stations use next to no CPU during the same short interval.
+fn are_calm(stations: &[Station]) -> Result<bool, BenchError> {
+    let meters: Vec<Meter> = stations.iter().map(Station::meter).collect();
+    let before: Vec<f64> = meters.iter().map(Meter::cpu_seconds).collect::<Result<_, _>>()?;
+    if let Some(station) = stations.first() {
+        station.pause(LOOK);
     }
+    for (meter, before) in meters.iter().zip(before) {
+        if meter.cpu_seconds()? - before >= CALM * meter.processes() as f64 * LOOK.as_secs_f64() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Waits until no system works behind its clients and all that was written is on the disk: none is to pay for
 /// what another did before. False if one was still busy after `limit`.
 pub(crate) fn settle(stations: &[Station], limit: Duration) -> Result<bool, BenchError> {
-    sync()?;
     let begun = Instant::now();
-    for station in stations {
-        while !station.is_calm()? {
-            if begun.elapsed() > limit {
-                return Ok(false);
+    loop {
+        // The sync comes second, so that it does not write the files of a topic that is about to be removed.
+        let is_calm = are_calm(stations)?;
+        let is_late = begun.elapsed() > limit;
+        if is_calm || is_late {
+            let syncing = Instant::now();
+            sync()?;
+            // A system may have started new work during a long sync.
+            if is_late || syncing.elapsed() < LOOK {
+                return Ok(is_calm);
             }
         }
     }
-    Ok(true)
 }
 
 /// Empties the page cache. False if this user may not.

@@ -1,6 +1,8 @@
 mod cluster;
 mod groups;
 mod interruptions;
+mod prebuilt;
+pub(crate) mod production;
 
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use crate::figures::Metric::{
 };
 use crate::layout::Layout;
 use crate::scenario::Curve::{LatencyOverRate, ThroughputOverPartitions};
-use crate::scenario::Goal::{self, Against, AgainstScenario, AtMost};
+use crate::scenario::Goal::{self, Against, AgainstScenario, AgainstSystemIn, AtMost};
 use crate::scenario::{Produce, Scenario, Work};
 
 const FLAT: Produce = Produce::FLAT_OUT;
@@ -23,6 +25,7 @@ const PLAIN: Scenario = Scenario {
     layout: Layout::One,
     work: Work::Produce(FLAT),
     tls: false,
+    main: None,
     goals: &[],
     point: None,
 };
@@ -34,6 +37,7 @@ const MIXED: &str = "Concurrent reads and writes";
 const FEATURES: &str = "TLS, transactions, compaction";
 const LIFE: &str = "Startup, shutdown and memory";
 const TOOLS: &str = "Java producer";
+const PREBUILT: &str = "Prebuilt batches";
 const GROUP_PROTOCOLS: &str = "Share groups and consumer groups";
 const CLUSTER: &str = "Three nodes";
 const INTERRUPTIONS: &str = "Failover and partition moves";
@@ -46,6 +50,7 @@ pub const GROUPS: &[(&str, &str)] = &[
     ("mixed", MIXED),
     ("features", FEATURES),
     ("tools", TOOLS),
+    ("prebuilt", PREBUILT),
     ("groups", GROUP_PROTOCOLS),
     ("life", LIFE),
     ("cluster", CLUSTER),
@@ -54,6 +59,12 @@ pub const GROUPS: &[(&str, &str)] = &[
 
 /// Of MB/s for each second of CPU.
 const TWICE_PER_CPU: &[Goal] = &[Against(BrokerCpu, 0.5, Kafka)];
+
+/// The CPU per byte of one node, as a multiple of the model's.
+const CPU_OVER_MODEL: f64 = 1.5;
+const NODE_MEMORY: Goal = AtMost(PeakMemory, 300.0);
+/// Background work must not delay acknowledgements.
+const UNDISTURBED_P99: &[Goal] = &[AgainstSystemIn(LatencyP99, 2.0, Model, "latency-1000")];
 
 const fn at_rate(rate: u32) -> Work {
     Work::Produce(Produce { rate: Some(rate), ..FLAT })
@@ -72,9 +83,9 @@ pub const SCENARIOS: &[Scenario] = &[
         goals: &[
             Against(Throughput, 2.0, KafkaFsync),
             Against(Throughput, 1.0, Kafka),
-            Against(Throughput, 0.75, Model),
-            AtMost(BrokerCpu, 0.8),
-            AtMost(PeakMemory, 300.0),
+            Against(Throughput, 0.85, Model),
+            Against(BrokerCpu, CPU_OVER_MODEL, Model),
+            NODE_MEMORY,
         ],
         point: Some((ThroughputOverPartitions, 1.0)),
         ..PLAIN
@@ -100,7 +111,7 @@ pub const SCENARIOS: &[Scenario] = &[
         goals: &[
             AtMost(LatencyP50, 1.5),
             Against(LatencyP50, 1.5, Model),
-            AtMost(LatencyP99, 3.0),
+            Against(LatencyP99, 2.0, Model),
             Against(LatencyP99, 1.0, KafkaFsync),
         ],
         point: Some((LatencyOverRate, 1_000.0)),
@@ -120,6 +131,13 @@ pub const SCENARIOS: &[Scenario] = &[
         what: "one consumer reads a partition after a restart, with empty caches",
         work: Work::FetchCold { consumers: 1 },
         goals: &[Against(Throughput, 1.0, Kafka), AtMost(BrokerCpu, 0.6)],
+        ..PLAIN
+    },
+    Scenario {
+        name: "produce-8",
+        group: SCALE,
+        what: "maximum rate on 8 partitions",
+        work: Work::Produce(Produce { partitions: 8, ..FLAT }),
         ..PLAIN
     },
     Scenario {
@@ -154,7 +172,7 @@ pub const SCENARIOS: &[Scenario] = &[
         group: SCALE,
         what: "maximum rate of an idempotent librdkafka producer on 1 partition",
         work: Work::Produce(Produce { idempotent: true, ..FLAT }),
-        goals: &[AgainstScenario(Throughput, 0.95, "produce-1")],
+        goals: &[Against(Throughput, 1.0, Kafka), NODE_MEMORY],
         ..PLAIN
     },
     Scenario {
@@ -221,6 +239,8 @@ pub const SCENARIOS: &[Scenario] = &[
         group: LATENCY,
         what: "acknowledgement latency at 20 000 records/s",
         work: at_rate(20_000),
+        main: Some(LatencyP50),
+        goals: &[Against(LatencyP50, 1.5, Model)],
         point: Some((LatencyOverRate, 20_000.0)),
         ..PLAIN
     },
@@ -230,6 +250,22 @@ pub const SCENARIOS: &[Scenario] = &[
         what: "acknowledgement latency at 50 000 records/s",
         work: at_rate(50_000),
         point: Some((LatencyOverRate, 50_000.0)),
+        ..PLAIN
+    },
+    Scenario {
+        name: "latency-after-burst",
+        group: LATENCY,
+        what: "acknowledgement latency at 1 000 records/s directly after a burst at the maximum rate on 100 partitions",
+        work: Work::AfterBurst(Produce { rate: Some(1_000), ..FLAT }),
+        goals: UNDISTURBED_P99,
+        ..PLAIN
+    },
+    Scenario {
+        name: "replay-2gb",
+        group: MIXED,
+        what: "one consumer reads a backlog of at least 2 GB, without a restart of the broker",
+        work: Work::FetchBacklog,
+        goals: &[Against(Throughput, 1.25, Kafka), Against(BrokerCpu, 1.0, Kafka), NODE_MEMORY],
         ..PLAIN
     },
     Scenario {
@@ -261,7 +297,7 @@ pub const SCENARIOS: &[Scenario] = &[
         group: MIXED,
         what: "acknowledgement latency at 1 000 records/s while 4 consumers read from the beginning",
         work: Work::Replay { produce: Produce { rate: Some(1_000), ..FLAT }, consumers: 4 },
-        goals: &[AgainstScenario(LatencyP99, 1.5, "latency-1000")],
+        goals: UNDISTURBED_P99,
         ..PLAIN
     },
     Scenario {
@@ -270,6 +306,15 @@ pub const SCENARIOS: &[Scenario] = &[
         what: "1 KiB records with acks=all to 1 partition over TLS, at the maximum rate",
         tls: true,
         goals: TWICE_PER_CPU,
+        ..PLAIN
+    },
+    Scenario {
+        name: "tls-produce-8",
+        group: FEATURES,
+        what: "maximum rate on 8 partitions over TLS",
+        work: Work::Produce(Produce { partitions: 8, ..FLAT }),
+        tls: true,
+        goals: &[Against(Throughput, 1.5, Kafka), AgainstScenario(BrokerCpu, 2.0, "produce-8"), NODE_MEMORY],
         ..PLAIN
     },
     Scenario {
@@ -298,7 +343,7 @@ pub const SCENARIOS: &[Scenario] = &[
         group: FEATURES,
         what: "acknowledgement latency at 1 000 records/s during the compaction of a topic that holds 400 MB per second of measurement",
         work: Work::Compaction(Produce { rate: Some(1_000), ..FLAT }),
-        goals: &[AgainstScenario(LatencyP99, 1.5, "latency-1000")],
+        goals: UNDISTURBED_P99,
         ..PLAIN
     },
     Scenario {
@@ -306,7 +351,12 @@ pub const SCENARIOS: &[Scenario] = &[
         group: TOOLS,
         what: "kafka-producer-perf-test with 1 KiB records, acks=all and otherwise default options",
         work: Work::PerfTest { tuned: false },
-        goals: &[Against(Throughput, 2.0, KafkaFsync), Against(Throughput, 2.0, Kafka)],
+        goals: &[
+            Against(Throughput, 2.0, KafkaFsync),
+            Against(Throughput, 1.0, Kafka),
+            Against(BrokerCpu, 1.0 / 3.0, Kafka),
+            NODE_MEMORY,
+        ],
         ..PLAIN
     },
     Scenario {
@@ -317,6 +367,9 @@ pub const SCENARIOS: &[Scenario] = &[
         goals: &[Against(Throughput, 2.0, KafkaFsync), Against(Throughput, 2.0, Kafka)],
         ..PLAIN
     },
+    prebuilt::ONE,
+    prebuilt::TLS_8,
+    prebuilt::CLUSTER_16,
     groups::SHARE_1,
     groups::SHARE_4,
     groups::SHARE_4_ON_16,
@@ -388,7 +441,7 @@ mod tests {
         let names: BTreeSet<_> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
         assert_eq!(names.len(), SCENARIOS.len());
         for goal in SCENARIOS.iter().flat_map(|scenario| scenario.goals) {
-            if let Goal::AgainstScenario(_, _, other) = goal {
+            if let AgainstScenario(_, _, other) | AgainstSystemIn(_, _, _, other) = goal {
                 assert!(names.contains(other), "{goal}");
             }
         }

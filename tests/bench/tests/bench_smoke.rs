@@ -182,6 +182,37 @@ fn a_cluster_is_measured_and_interrupted() {
     assert_eq!(outcome.conditions.systems.len(), 3, "a configuration for each layout");
 }
 
+/// A run fails unless every batch has the expected offset, and unless the broker has every acknowledged record.
+#[test]
+fn prebuilt_batches_are_measured_with_a_separate_store() {
+    let (directory, stores) =
+        (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let store_dir = stores.path().to_str().expect("a path in UTF-8");
+    let mut arguments =
+        vec!["--quick", "--systems", "aquifer,model,aquifer-mirror", "--store-dir", store_dir];
+    arguments.extend(["--store-limit", "3", "prebuilt", "replay-2gb", "latency-after-burst"]);
+    let (outcome, page) = bench(directory.path(), &arguments);
+    for (scenario, system) in [
+        ("prebuilt-1", System::Aquifer),
+        ("prebuilt-1", System::Model),
+        ("prebuilt-tls-8", System::Aquifer),
+        ("cluster-prebuilt-16", System::AquiferMirror),
+    ] {
+        let figures = medians_of(system, &outcome, scenario);
+        assert!(figure(&figures, Metric::ThroughputPerCore) > 0.0, "{scenario} on {system}");
+        assert!(
+            figure(&figures, Metric::Counted) * 1024.0 <= 1.01e9,
+            "{scenario} on {system} exceeds its limit"
+        );
+    }
+    assert!(figure(&medians(&outcome, "replay-2gb"), Metric::Throughput) > 0.0);
+    assert!(figure(&medians(&outcome, "latency-after-burst"), Metric::LatencyP99) > 0.0);
+
+    assert!(outcome.conditions.systems[0].1.contains("store.url=file://STORE_DIR/aquifer-"));
+    assert!(page.contains("--store-dir DIR") && !page.contains(store_dir), "{page}");
+    assert_eq!(fs::read_dir(stores.path()).expect("the directory remains").count(), 0);
+}
+
 #[test]
 fn what_does_not_exist_is_named() {
     let run = |arguments: &[&str]| {

@@ -8,8 +8,8 @@ use crate::BenchError;
 /// Syncs a partition's log before the records are acknowledged. Kafka has no group commit over partitions.
 const SYNCED: (&str, &str) = ("log.flush.interval.messages", "1");
 
-/// Deleted topics leave the disk after ten seconds: a long benchmark has to fit on it.
-const TIDY: (&str, &str) = ("log.segment.delete.delay.ms", "10000");
+/// Deleted topics leave the disk immediately, so that their removal does not fall into the next measurement.
+const TIDY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
 
 /// A measurement of compaction need not wait for it.
 const EAGER: (&str, &str) = ("log.cleaner.backoff.ms", "1000");

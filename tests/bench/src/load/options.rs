@@ -105,6 +105,7 @@ pub(crate) fn shown() -> Vec<(String, String)> {
         ),
         ("producer at a fixed rate".to_owned(), list(AT_RATE)),
         ("producer in failover and move scenarios".to_owned(), list(STEADY)),
+        ("generator of prebuilt batches".to_owned(), super::prebuilt::shown()),
         ("consumer".to_owned(), list(CONSUMER)),
     ]
 }

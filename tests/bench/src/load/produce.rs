@@ -92,8 +92,14 @@ impl Producers {
 
     /// Sends for this long.
     pub(crate) fn run(&mut self, span: Duration) -> Result<(), BenchError> {
+        self.run_up_to(span, u64::MAX)
+    }
+
+    /// Sends for this long, or until it has sent `bytes`.
+    pub(crate) fn run_up_to(&mut self, span: Duration, bytes: u64) -> Result<(), BenchError> {
         let (begun, first) = (Instant::now(), self.sent);
-        while begun.elapsed() < span {
+        let records = bytes / self.produce.record_bytes as u64;
+        while begun.elapsed() < span && self.sent - first < records {
             if let Some(rate) = self.produce.rate {
                 let due = Duration::from_secs_f64((self.sent - first) as f64 / f64::from(rate));
                 pause(due.saturating_sub(begun.elapsed()));
@@ -203,6 +209,16 @@ pub(super) fn pause(span: Duration) {
 }
 
 impl Tally {
+    /// Returns an error if any record was not acknowledged.
+    pub(crate) fn complete(self) -> Result<Self, BenchError> {
+        match &self.failure {
+            Some(failure) => {
+                Err(BenchError::Wrong(format!("{} records were not acknowledged: {failure}", self.failed)))
+            }
+            None => Ok(self),
+        }
+    }
+
     /// Offsets that the topic must have by now.
     pub(crate) fn offsets(&self) -> u64 {
         self.acknowledged + self.markers

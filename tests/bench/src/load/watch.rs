@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::metadata::MetadataBroker;
+use rdkafka::metadata::{MetadataBroker, MetadataTopic};
 
 use super::Topic;
 use crate::BenchError;
@@ -54,6 +54,21 @@ impl Partition {
 impl Watch {
     pub(super) fn new(client: BaseConsumer, topic: &Topic) -> Self {
         Self { client, topic: topic.name.clone() }
+    }
+
+    /// The host and port of each partition's leader, in the order of the partitions.
+    pub(super) fn leaders(&self) -> Result<Vec<(String, u16)>, BenchError> {
+        let metadata = self.client.fetch_metadata(Some(&self.topic), LIMIT);
+        let metadata =
+            metadata.map_err(BenchError::client(format!("request the leaders of {}", self.topic)))?;
+        let mut partitions: Vec<_> = metadata.topics().iter().flat_map(MetadataTopic::partitions).collect();
+        partitions.sort_by_key(|partition| partition.id());
+        let leaders = partitions.iter().map(|partition| {
+            let broker = metadata.brokers().iter().find(|broker| broker.id() == partition.leader())?;
+            Some((broker.host().to_owned(), u16::try_from(broker.port()).ok()?))
+        });
+        let leaders = leaders.collect::<Option<Vec<_>>>().filter(|leaders| !leaders.is_empty());
+        leaders.ok_or_else(|| BenchError::Wrong(format!("{} has a partition without a leader", self.topic)))
     }
 
     pub(crate) fn look(&self) -> Result<Sight, BenchError> {

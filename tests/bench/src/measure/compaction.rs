@@ -13,6 +13,8 @@ use crate::station::{Settings, Station, settle};
 const TIMES_FILL: u64 = 2;
 /// The newest records, which stay as they are, are few.
 const SEGMENT: (&str, &str) = ("segment.bytes", "16777216");
+/// Kafka must keep a replaced segment while a consumer still reads it.
+const KEEP_REPLACED: (&str, &str) = ("file.delete.delay.ms", "10000");
 const COMPACT: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")];
 /// Brokers look for work once a second here.
 const BEGUN_AFTER: Duration = Duration::from_secs(2);
@@ -36,7 +38,8 @@ pub(super) fn measure(
     // What follows so much writing is no part of compaction.
     settle(std::slice::from_ref(station), settings.calm_limit)?;
     let topic = station.topic(name, produce.partitions)?;
-    old.configure(station.runtime(), &[&[SEGMENT], &COMPACT[..]].concat())?;
+    let keep = station.system.is_kafka().then_some(KEEP_REPLACED);
+    old.configure(station.runtime(), &[&[SEGMENT], &COMPACT[..], keep.as_slice()].concat())?;
     station.pause(BEGUN_AFTER);
     let (figures, tally) = load(station, &topic, produce, settings, &Progress::default())?;
     // Compaction goes from the first record to the last. One with an even offset has a successor.

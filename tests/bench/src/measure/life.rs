@@ -36,7 +36,7 @@ impl Fresh {
     fn loaded(&self, station: &Station, settings: &Settings) -> Result<(Topic, Producers), BenchError> {
         let topic = Topic::create(station.runtime(), &self.broker.address(false), "life", 1, 1)?;
         let mut producers = Producers::open(&topic, &Produce::FLAT_OUT)?;
-        producers.run(settings.span())?;
+        producers.run_up_to(settings.span(), settings.load_bytes())?;
         Ok((topic, producers))
     }
 }

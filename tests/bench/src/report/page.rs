@@ -2,12 +2,13 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use super::tables;
+use super::{goals, ratios, tables};
 use crate::BenchError;
 use crate::broker::System;
 use crate::outcome::{Conditions, Outcome};
 use crate::plot::{Line, Plot};
 use crate::scenario::Curve;
+use crate::station::warm_up;
 use crate::table::SCENARIOS;
 
 /// What stands between these belongs to the benchmark; the rest of the page to its authors.
@@ -18,13 +19,30 @@ const END: &str = "<!-- measured: end -->";
 /// figures of different runs cannot be compared.
 pub(crate) fn write_page(outcome: &Outcome, path: &Path) -> Result<(), BenchError> {
     let old = fs::read_to_string(path).unwrap_or_else(|_| "# Performance\n".to_owned());
-    let plots = draw(outcome, path.parent().unwrap_or(Path::new(".")))?;
-    let measured = measured(outcome, &plots);
+    let directory = path.parent().unwrap_or(Path::new("."));
+    let measured = ratio_chart(outcome, directory)? + &measured(outcome, &draw(outcome, directory)?);
     let page = match (old.split_once(BEGIN), old.split_once(END)) {
         (Some((before, _)), Some((_, after))) => format!("{before}{BEGIN}\n{measured}{END}{after}"),
         _ => format!("{old}\n{BEGIN}\n{measured}{END}\n"),
     };
     fs::write(path, page).map_err(BenchError::io(format!("write {}", path.display())))
+}
+
+/// Writes the chart of the group `production`, and returns the section that shows it, which is empty without a chart.
+fn ratio_chart(outcome: &Outcome, directory: &Path) -> Result<String, BenchError> {
+    let Some(svg) = ratios::svg(outcome) else { return Ok(String::new()) };
+    let path = directory.join(ratios::FILE);
+    fs::write(&path, svg).map_err(BenchError::io(format!("write {}", path.display())))?;
+    Ok(format!("\n## Comparison with Kafka\n\n![{}]({})\n", ratios::TITLE, ratios::FILE))
+}
+
+/// Appends a table whose first row is the heading, and whose first two columns hold names.
+fn markdown(text: &mut String, rows: &[Vec<String>]) {
+    let _ = writeln!(text, "\n| {} |", rows[0].join(" | "));
+    let _ = writeln!(text, "|---|---|{}", "---:|".repeat(rows[0].len() - 2));
+    for row in &rows[1..] {
+        let _ = writeln!(text, "| {} |", row.join(" | "));
+    }
 }
 
 fn measured(outcome: &Outcome, plots: &[Curve]) -> String {
@@ -36,46 +54,26 @@ fn measured(outcome: &Outcome, plots: &[Curve]) -> String {
                 let _ = writeln!(text, "- `{}`: {}", scenario.name, scenario.what);
             }
         }
-        let _ = writeln!(
-            text,
-            "\n|{}|",
-            rows[0].iter().map(|cell| format!(" {cell} ")).collect::<Vec<_>>().join("|")
-        );
-        let _ = writeln!(text, "|---|---|{}", "---:|".repeat(rows[0].len() - 2));
-        for row in &rows[1..] {
-            let _ = writeln!(text, "| {} |", row.join(" | "));
-        }
+        markdown(&mut text, &rows);
         let curves = plots.iter().filter(|curve| curve.group() == group);
         for curve in curves {
             let _ = writeln!(text, "\n![{}]({})", curve.titles()[0], curve.file());
         }
     }
-    goals(&mut text, outcome);
+    let (rows, met) = goals::table(outcome);
+    if rows.len() > 1 {
+        let _ = writeln!(
+            text,
+            "\n## Goals\n\nThis run met {met} of the {} goals that it measured.",
+            rows.len() - 1
+        );
+        markdown(&mut text, &rows);
+    }
     for failure in &outcome.failures {
         let _ = writeln!(text, "\nFailed: {failure}.");
     }
     conditions(&mut text, &outcome.conditions);
     text
-}
-
-fn goals(text: &mut String, outcome: &Outcome) {
-    let (mut met, mut missed) = (0, String::new());
-    for scenario in SCENARIOS {
-        for goal in scenario.goals {
-            match goal.met(scenario, outcome) {
-                Some(true) => met += 1,
-                Some(false) => {
-                    let _ = writeln!(missed, "| `{}` | {goal} |", scenario.name);
-                }
-                None => {}
-            }
-        }
-    }
-    let _ =
-        writeln!(text, "\n## Goals\n\nThis run met {met} of the goals that `tests/bench/run --list` shows.");
-    if !missed.is_empty() {
-        let _ = write!(text, "\n| scenario | missed goal |\n|---|---|\n{missed}");
-    }
 }
 
 /// The method and the environment of the run. The JSON results also hold the configuration of each system.
@@ -90,16 +88,24 @@ fn conditions(text: &mut String, run: &Conditions) {
         machine.kernel,
         machine.disk,
     );
+    let store_disk = machine.store_disk.as_deref().unwrap_or("the same disk");
+    let _ = writeln!(text, "| disk of Aquifer's `file://` stores | {store_disk} |");
     for (name, value) in run.versions.iter().chain(&run.client) {
         let _ = writeln!(text, "| {name} | {value} |");
     }
     let Conditions { command, repeats, seconds, warm_up_seconds, date, notes, .. } = run;
-    let _ =
-        writeln!(text, "| date | {date} |\n| warm-up of each system | {warm_up_seconds} s of full load |");
+    let _ = writeln!(text, "| date | {date} |\n| warm-up | {} |", warm_up::describe(*warm_up_seconds));
     let _ = writeln!(
         text,
-        "| measurements per figure | {repeats}, of {seconds} s each; tables show the median |"
+        "| measurements per figure | {repeats}, of {seconds} s each; tables show the median, and the range of the main figure |"
     );
+    if let Some(bytes) = run.load_bytes {
+        let _ = writeln!(
+            text,
+            "| size of a load | A load ends early after {:.1} GB, including its ramp. |",
+            bytes as f64 / 1e9
+        );
+    }
     let _ = writeln!(text, "\n```sh\n{command}\n```");
     for note in notes {
         let _ = writeln!(text, "\nNote: {note}.");

@@ -117,7 +117,7 @@ fn measure(
         set.retain(|earlier| earlier.split('=').next() != option.split('=').next());
         set.push(option.to_owned());
     }
-    let sizes = Sizes { heap: String::new(), wal: None, set };
+    let sizes = Sizes { heap: String::new(), wal: None, set, stores: None };
     let mut station = Station::start(System::Aquifer, Layout::One, runtime, directory, &sizes)?;
     let topic = station.topic("latency", args.partitions)?;
     settle(std::slice::from_ref(&station), CALM_LIMIT)?;
@@ -134,10 +134,7 @@ fn measure(
     producers.measure();
     producers.run(Duration::from_secs_f64(args.secs))?;
     producers.flush()?;
-    let (tally, ranges_merged) = (producers.tally(), merged()? - before);
-    if let Some(failure) = &tally.failure {
-        return Err(BenchError::Wrong(format!("{} records were not acknowledged: {failure}", tally.failed)));
-    }
+    let (tally, ranges_merged) = (producers.tally().complete()?, merged()? - before);
     drop((producers, station));
     fs::remove_dir_all(directory).map_err(BenchError::io(format!("remove {}", directory.display())))?;
     Ok(Measured { latency_us: tally.latency_us, ranges_merged })

@@ -1,10 +1,10 @@
 //! Three nodes with three copies of everything: the load of the single brokers, spread over them.
 
-use super::{CLUSTER, FLAT, PLAIN};
-use crate::broker::System::KafkaRf3;
+use super::{CLUSTER, CPU_OVER_MODEL, FLAT, NODE_MEMORY, PLAIN};
+use crate::broker::System::{KafkaRf3, Model};
 use crate::figures::Metric::{BrokerCpu, FetchThroughput, LatencyP99, Throughput};
 use crate::layout::Layout;
-use crate::scenario::Goal::{self, Against};
+use crate::scenario::Goal::{self, Against, AgainstSystemIn};
 use crate::scenario::{Produce, Scenario, Work};
 
 const THREE: Scenario = Scenario { group: CLUSTER, layout: Layout::Three, ..PLAIN };
@@ -16,7 +16,7 @@ const fn over(partitions: i32) -> Produce {
 
 pub(super) const PRODUCE_1: Scenario = Scenario {
     name: "cluster-produce-1",
-    what: "maximum rate on 1 partition; CPU and memory are the sum of the three nodes",
+    what: "maximum rate on 1 partition; CPU is the sum of the three nodes, and memory is that of the largest node",
     work: Work::Produce(over(1)),
     goals: TWICE_FOR_HALF,
     ..THREE
@@ -24,9 +24,13 @@ pub(super) const PRODUCE_1: Scenario = Scenario {
 
 pub(super) const PRODUCE_16: Scenario = Scenario {
     name: "cluster-produce-16",
-    what: "maximum rate on 16 partitions, spread over the three nodes",
+    what: "maximum rate on 16 partitions, spread over the three nodes; CPU is their sum, and memory is that of the largest node",
     work: Work::Produce(over(16)),
-    goals: TWICE_FOR_HALF,
+    goals: &[
+        Against(Throughput, 2.0, KafkaRf3),
+        AgainstSystemIn(BrokerCpu, 3.5 * CPU_OVER_MODEL, Model, "produce-1"),
+        NODE_MEMORY,
+    ],
     ..THREE
 };
 
