@@ -16,14 +16,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 impl Station {
     /// Waits until deletions have freed enough of the limit for this system to store `bytes` more.
     pub(crate) fn until_store_has_space(&self, bytes: u64, settings: &Settings) -> Result<(), BenchError> {
-        let (Some(stores), Some(limit)) = (&settings.sizes.stores, settings.store_limit) else {
-            return Ok(());
-        };
+        let stores = settings.sizes.stores.as_ref().filter(|_| self.system.has_file_store());
+        let (Some(stores), Some(limit)) = (stores, settings.store_limit) else { return Ok(()) };
         let begun = Instant::now();
-        while self.system.has_file_store() {
+        loop {
             let used = size_of_tree(stores);
             if used.saturating_add(bytes) <= limit {
-                break;
+                return Ok(());
             }
             if begun.elapsed() > DELETION_LIMIT {
                 return Err(BenchError::Wrong(format!(
@@ -33,7 +32,6 @@ impl Station {
             }
             self.pause(POLL_INTERVAL);
         }
-        Ok(())
     }
 }
 
