@@ -24,6 +24,7 @@ mod error;
 mod frame;
 mod future_set;
 mod identity;
+mod index;
 mod mirror;
 mod needed;
 mod opened;

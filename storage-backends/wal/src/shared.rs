@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::frame::{FRAGMENT, MAX_FRAME};
+use crate::index::RecordIndex;
 use crate::ring::RESERVE;
 use crate::roll::Control;
 use crate::watermark::{Wait, Watermark};
@@ -62,6 +63,7 @@ pub(crate) struct Shared<T> {
     /// Cancelled when the writer has ended.
     pub(crate) ended: CancellationToken,
     pub(crate) control: Control,
+    pub(crate) index: RecordIndex,
     capacity_bytes: u64,
     /// The largest frame. None crosses the end of a file.
     frame_bytes: u64,
@@ -85,6 +87,8 @@ struct Queue<T> {
     mirrors_percent: u64,
     /// The frames that are not trimmed: the LSN after the last record of each, and its size.
     marks: VecDeque<(u64, u64)>,
+    /// The sum of the sizes in `marks`.
+    marked_bytes: u64,
 }
 
 /// Changes by a new frame.
@@ -121,6 +125,7 @@ impl<T> Shared<T> {
                 files_used: 0,
                 mirrors_percent: 0,
                 marks: VecDeque::new(),
+                marked_bytes: 0,
             }),
             wake: Notify::new(),
             committed: Watermark::new(next_lsn),
@@ -138,6 +143,7 @@ impl<T> Shared<T> {
             dead: OnceLock::new(),
             ended: CancellationToken::new(),
             control,
+            index: RecordIndex::default(),
             capacity_bytes,
             frame_bytes: file_bytes.min(MAX_FRAME as u64),
         }
@@ -253,19 +259,20 @@ impl<T> Shared<T> {
         if self.trimmed.fetch_max(below.0, Ordering::AcqRel) < below.0 {
             let mut queue = self.queue();
             let base = self.base.load(Ordering::Relaxed);
-            while let Some((end, _)) = queue.marks.pop_front_if(|(end, _)| *end <= below.0) {
+            while let Some((end, bytes)) = queue.marks.pop_front_if(|(end, _)| *end <= below.0) {
+                queue.marked_bytes -= bytes;
                 self.freed_frames.fetch_add(u64::from(end > base), Ordering::Relaxed);
             }
             drop(queue);
+            self.index.trim(below);
             self.wake.notify_one();
         }
     }
 
     pub(crate) fn usage(&self) -> Usage {
         let queue = self.queue();
-        let framed = queue.marks.iter().map(|(_, bytes)| bytes).sum::<u64>();
         Usage {
-            unoffloaded_bytes: framed + queue.queued_bytes,
+            unoffloaded_bytes: queue.marked_bytes + queue.queued_bytes,
             used_bytes: queue.used(),
             room_bytes: queue.room.saturating_sub(queue.queued_bytes),
             capacity_bytes: self.capacity_bytes,
@@ -342,7 +349,7 @@ impl<T> Shared<T> {
         queue.files_used = framed.files_used;
         queue.mirrors_percent = framed.mirrors_percent;
         if framed.bytes > 0 {
-            queue.marks.push_back((framed.end, framed.bytes));
+            queue.mark(framed.end, framed.bytes);
         }
     }
 
@@ -356,12 +363,13 @@ impl<T> Shared<T> {
         let mut queue = self.queue();
         queue.queued_bytes += bytes;
         let kept = queue.marks.len() - frames;
-        queue.marks.truncate(kept);
+        let void_bytes = queue.marks.drain(kept..).map(|(_, bytes)| bytes).sum::<u64>();
+        queue.marked_bytes -= void_bytes;
     }
 
     /// Counts recovered records, which are not trimmed yet.
     pub(crate) fn recovered(&self, end: u64, bytes: u64) {
-        self.queue().marks.push_back((end, bytes));
+        self.queue().mark(end, bytes);
     }
 
     /// Moves the committed end.
@@ -430,6 +438,11 @@ impl<T> Shared<T> {
 }
 
 impl<T> Queue<T> {
+    fn mark(&mut self, end: u64, bytes: u64) {
+        self.marks.push_back((end, bytes));
+        self.marked_bytes += bytes;
+    }
+
     /// Size of the queue, and of files that cannot be reused before something is trimmed.
     fn used(&self) -> u64 {
         self.total - self.room + self.queued_bytes

@@ -5,6 +5,7 @@ use aquifer_runtime::{Histogram, Times};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
+use crate::index::RecordIndex;
 use crate::roll::Command;
 use crate::shared::Shared;
 use crate::{AppendError, Ensemble, Frozen, Lsn, MirrorHealth, Record, WalDead};
@@ -79,6 +80,11 @@ impl Usage {
 impl<T: Send + 'static> Wal<T> {
     pub(crate) fn new(shared: Arc<Shared<T>>) -> Self {
         Self { shared }
+    }
+
+    /// The positions of the records in the files.
+    pub(crate) fn index(&self) -> &RecordIndex {
+        &self.shared.index
     }
 
     /// Queues a record. Synchronous, without waiting for the disk. LSNs have the order of the calls.

@@ -423,6 +423,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         let frame = Arc::new(frame);
         let issued = Instant::now();
         self.ensemble.send(|| Bytes::from_owner(SharedFrame(frame.clone())), issued);
+        self.shared.index.add(&place, || Bytes::from_owner(SharedFrame(frame.clone())));
         let write = place.file.write(place.position, frame);
         self.local_writes.push(LocalWrite { sequence, write });
         let (synced, end) = (false, self.next_frame.lsn);

@@ -38,7 +38,7 @@ pub(crate) const WAL_READ: Channel = Channel {
 /// All channels of this crate, to be declared to [`aquifer_peer::Peers::new`]. Their ids are 20 to 22.
 pub const CHANNELS: [Channel; 3] = [WAL_MIRROR, WAL_SEAL, WAL_READ];
 
-/// An answer of [`WAL_READ`] ends with the frame that reaches this size.
+/// Maximum size of the frames in an answer of [`WAL_READ`]. Only an empty answer marks the end of a copy.
 pub(crate) const READ_BYTES: usize = 4 << 20;
 
 /// [`CopyOf`] on the wire.

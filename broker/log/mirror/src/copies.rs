@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::channels::{Read, Seal, Sealed, WAL_READ, WAL_SEAL, decode, encode, split_frames};
 
-/// How long a mirror may take to answer. It syncs a seal to its disk, or reads frames from memory.
+/// How long a mirror may take to answer. It syncs a seal to its disk, or reads frames from it.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 /// This node's own copies of the segments that its earlier processes wrote.

@@ -48,8 +48,8 @@ impl MirrorServer {
         });
         let reading = server.clone();
         listener.serve(&WAL_READ, move |_: Caller, asked: Bytes| {
-            let answer = reading.read(&asked);
-            async move { answer }
+            let server = reading.clone();
+            async move { server.read(&asked).await }
         });
         let (released, stopping) = (server.clone(), tasks.stopping().clone());
         tasks.spawn("mirror-release", OnEnd::Continue, async move {
@@ -132,9 +132,9 @@ impl MirrorServer {
         Ok(encode(&sealed))
     }
 
-    fn read(&self, asked: &[u8]) -> Result<Bytes, Declined> {
+    async fn read(&self, asked: &[u8]) -> Result<Bytes, Declined> {
         let Read { copy, from } = decode(asked).map_err(Declined)?;
-        let frames = self.store.read(copy.into(), from, READ_BYTES);
+        let frames = self.store.read(copy.into(), from, READ_BYTES).await;
         frames.map(|frames| join_frames(&frames)).map_err(|refusal| Declined(refusal.to_string()))
     }
 
@@ -169,7 +169,10 @@ async fn store_frames(
             biased;
             changed = progress.changed() => {
                 if changed.is_err() {
-                    break "the mirror's copy of the WAL segment was released".to_owned();
+                    break match copy.damage() {
+                        Some(damage) => damage.to_string(),
+                        None => "the mirror's copy of the WAL segment was released".to_owned(),
+                    };
                 }
                 let now = *progress.borrow_and_update();
                 if acks.send(&[MirrorReply::Progress(now).encode()]).await.is_err() {

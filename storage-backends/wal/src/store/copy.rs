@@ -22,6 +22,8 @@ pub(crate) struct Copy {
     pub(crate) seal: Option<Seal>,
     /// Why the copy cannot be used, if it is damaged.
     pub(crate) damage: Option<String>,
+    /// A frame could not be read back from the store's log, so the copy's frames are not rewritten.
+    pub(crate) unreadable: bool,
     /// The copy may have been longer, as the log's last bytes were damaged when this mirror started.
     doubtful: bool,
     commit: u64,
@@ -40,14 +42,26 @@ pub(crate) struct Seal {
     pub(crate) place: Lsn,
 }
 
-/// A stored frame.
-#[derive(Debug)]
+/// The description of a frame whose bytes are in the store's log.
+#[derive(Clone, Debug)]
 pub(crate) struct StoredFrame {
     sequence: u64,
     /// Its place in the store's log.
     pub(crate) place: Lsn,
     touched_end: u64,
-    pub(crate) frame: Bytes,
+    pub(crate) length: usize,
+    /// The checksum of its header, which covers the segment, the owner and the checksum of the body.
+    checksum: u32,
+    /// The bytes, if an earlier process wrote `place`. The log can read back only the records of this process.
+    pub(crate) recovered: Option<Bytes>,
+}
+
+impl StoredFrame {
+    /// Whether `frame` is the frame that was stored.
+    pub(crate) fn is(&self, frame: &Frame) -> bool {
+        (frame.header.sequence, frame.checksum, frame.bytes.len())
+            == (self.sequence, self.checksum, self.length)
+    }
 }
 
 impl Copy {
@@ -61,6 +75,7 @@ impl Copy {
             open,
             seal: None,
             damage: None,
+            unreadable: false,
             doubtful,
             commit: 0,
             whole_end: 0,
@@ -91,8 +106,8 @@ impl Copy {
         });
     }
 
-    /// Adds the next frame, which lies at `place` in the store's log.
-    pub(crate) fn push(&mut self, frame: &Frame, place: Lsn) {
+    /// Adds the next frame, which lies at `place` in the store's log. For `recovered` see [`StoredFrame`].
+    pub(crate) fn push(&mut self, frame: &Frame, place: Lsn, recovered: Option<Bytes>) {
         let Frame { bytes, header, checksum, whole_end } = frame;
         self.next = header.sequence + 1;
         self.checksum = *checksum;
@@ -101,7 +116,8 @@ impl Copy {
         self.trimmed = self.trimmed.max(header.trim_lsn);
         self.kept_bytes += bytes.len() as u64;
         let (sequence, touched_end) = (header.sequence, header.touched_end());
-        self.frames.push_back(StoredFrame { sequence, place, touched_end, frame: bytes.clone() });
+        let (length, checksum) = (bytes.len(), *checksum);
+        self.frames.push_back(StoredFrame { sequence, place, touched_end, length, checksum, recovered });
     }
 
     /// Removes frames that their owner has trimmed, and gives their places. The last frame stays, so that a restarted mirror still knows
@@ -110,8 +126,8 @@ impl Copy {
         let mut places = Vec::new();
         while self.frames.len() > 1 && self.frames[0].touched_end <= self.trimmed {
             let stored = self.frames.pop_front().expect("there is more than one");
-            self.kept_bytes -= stored.frame.len() as u64;
-            self.released_bytes += stored.frame.len() as u64;
+            self.kept_bytes -= stored.length as u64;
+            self.released_bytes += stored.length as u64;
             places.push(stored.place);
         }
         places
@@ -128,8 +144,8 @@ impl Copy {
     }
 
     /// A stored frame by its number.
-    pub(crate) fn frame(&self, sequence: u64) -> Option<Bytes> {
-        self.frames.get(self.index(sequence)?).map(|stored| stored.frame.clone())
+    pub(crate) fn frame(&self, sequence: u64) -> Option<&StoredFrame> {
+        self.frames.get(self.index(sequence)?)
     }
 
     fn index(&self, sequence: u64) -> Option<usize> {
@@ -142,7 +158,9 @@ impl Copy {
             LogEntry::Seal(_) => self.seal.as_mut().map(|seal| seal.place = to).is_some(),
             LogEntry::Frame(_, sequence) => {
                 let Some(index) = self.index(sequence) else { return false };
-                self.frames.get_mut(index).map(|stored| stored.place = to).is_some()
+                let Some(stored) = self.frames.get_mut(index) else { return false };
+                (stored.place, stored.recovered) = (to, None);
+                true
             }
         }
     }
@@ -153,14 +171,14 @@ impl Copy {
     }
 
     /// Stored frames from index `from` on, until they exceed `max_bytes`. At least one, if there is any.
-    pub(crate) fn read(&self, from: usize, max_bytes: usize) -> Vec<Bytes> {
+    pub(crate) fn frames(&self, from: usize, max_bytes: usize) -> Vec<StoredFrame> {
         let mut bytes = 0;
         let fits = |stored: &&StoredFrame| {
             let first = bytes == 0;
-            bytes += stored.frame.len();
+            bytes += stored.length;
             first || bytes <= max_bytes
         };
-        self.frames.iter().skip(from).take_while(fits).map(|stored| stored.frame.clone()).collect()
+        self.frames.iter().skip(from).take_while(fits).cloned().collect()
     }
 }
 
@@ -203,7 +221,7 @@ impl RecoveredFrames {
                 let reason = format!("frame {} does not follow the previous frame", frame.header.sequence);
                 copy.damage = Some(reason);
             }
-            copy.push(frame, *place);
+            copy.push(frame, *place, Some(frame.bytes.clone()));
         }
         copy
     }

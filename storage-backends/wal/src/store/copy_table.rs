@@ -1,9 +1,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::copy::{Copy, RecoveredFrames, Seal};
+use tokio::sync::watch;
+
+use super::copy::{Copy, RecoveredFrames, Seal, StoredFrame};
 use super::entry::{Entry, Frame};
-use super::{MirrorError, MirrorStoreConfig};
+use super::{MirrorError, MirrorStoreConfig, Progress};
 use crate::{Absence, Lsn, Recovered, Verdict};
 
 /// All copies of a mirror, and the entries of its log that they need. Pure: the log is passed to its methods.
@@ -53,11 +55,7 @@ impl CopyTable {
             let mut copy = found.copy(doubtful, lost);
             copy.trim();
             if let Some(damage) = &copy.damage {
-                tracing::error!(
-                    segment,
-                    damage,
-                    "a mirrored WAL segment is damaged; this copy will not be used for recovery"
-                );
+                log_damage(segment, damage);
             }
             table.copies.insert(segment, copy);
         }
@@ -125,7 +123,7 @@ impl CopyTable {
             return Err(MirrorError::Sealed { segment, epoch });
         }
         if !copy.open {
-            return Err(MirrorError::NotOpen { segment });
+            return Err(self.damage(segment).unwrap_or(MirrorError::NotOpen { segment }));
         }
         let header = &frame.header;
         if header.sequence != copy.next {
@@ -145,7 +143,7 @@ impl CopyTable {
             return Err(MirrorError::NoRoom { segment, owner: copy.owner, taken, limit: granted });
         }
         let place = append(Entry::Frame { segment, frame: frame.clone() }, copy)?;
-        copy.push(frame, place);
+        copy.push(frame, place, None);
         self.needed.insert(place, LogEntry::Frame(segment, header.sequence));
         for place in copy.trim() {
             self.needed.remove(&place);
@@ -183,13 +181,39 @@ impl CopyTable {
 
     /// A sealed copy, unless it is damaged.
     pub(crate) fn sealed(&self, segment: u64) -> Result<&Copy, MirrorError> {
+        if let Some(damage) = self.damage(segment) {
+            return Err(damage);
+        }
         match self.copies.get(&segment) {
-            Some(Copy { damage: Some(reason), .. }) => {
-                Err(MirrorError::Abstains { segment, reason: reason.clone() })
-            }
             Some(copy) if copy.seal.is_some() => Ok(copy),
             _ => Err(MirrorError::Abstains { segment, reason: "the copy was not sealed".to_owned() }),
         }
+    }
+
+    /// The error for a copy that is damaged.
+    pub(crate) fn damage(&self, segment: u64) -> Option<MirrorError> {
+        let reason = self.copies.get(&segment)?.damage.clone()?;
+        Some(MirrorError::Abstains { segment, reason })
+    }
+
+    /// Marks the copy with the frame at `place` as damaged, because the frame cannot be read back. Does nothing if the frame was rewritten,
+    /// trimmed or released meanwhile: its file may then have been reused.
+    ///
+    /// The copy's entries stay needed until the segment is released. If the log were trimmed beyond the damage, a restarted mirror would
+    /// take the remaining frames for a complete copy.
+    pub(crate) fn mark_unreadable(&mut self, place: Lsn, cause: &str) {
+        let Some(&LogEntry::Frame(segment, sequence)) = self.needed.get(&place) else { return };
+        let copy = self.copies.get_mut(&segment).expect("what is needed belongs to a copy");
+        if copy.unreadable {
+            return;
+        }
+        let damage = format!(
+            "frame {sequence} cannot be read from the mirror log ({cause}); check the disk of wal.dir"
+        );
+        log_damage(segment, &damage);
+        (copy.damage, copy.unreadable, copy.open) = (Some(damage), true, false);
+        // Closing the channel ends the link, so that even an idle owner rolls to a new segment.
+        copy.progress = watch::Sender::new(Progress::default());
     }
 
     /// Takes no more frames of a segment.
@@ -213,8 +237,29 @@ impl CopyTable {
         self.needed.keys().next().copied()
     }
 
-    /// The first needed entry in a range of places.
-    pub(crate) fn needed(&self, places: Range<Lsn>) -> Option<(Lsn, Entry)> {
+    /// The oldest needed frames below `end`, until they reach `max_bytes`. They end before the first frame of an unreadable copy, because
+    /// rewriting later entries would free no space.
+    pub(crate) fn oldest_frames(&self, end: Lsn, max_bytes: u64) -> Vec<StoredFrame> {
+        let (mut frames, mut bytes) = (Vec::new(), 0);
+        for (_, &what) in self.needed.range(..end) {
+            let LogEntry::Frame(segment, sequence) = what else { continue };
+            let copy = self.copies.get(&segment).expect("what is needed belongs to a copy");
+            if copy.unreadable || bytes >= max_bytes {
+                break;
+            }
+            let stored = copy.frame(sequence).expect("a frame that is needed");
+            bytes += stored.length as u64;
+            frames.push(stored.clone());
+        }
+        frames
+    }
+
+    /// The first needed entry in a range of places. A frame is taken out of `loaded`, and the result is `None` if it is not there.
+    pub(crate) fn needed(
+        &self,
+        places: Range<Lsn>,
+        loaded: &mut BTreeMap<Lsn, Frame>,
+    ) -> Option<(Lsn, Entry)> {
         let (&place, &what) = self.needed.range(places).next()?;
         let (LogEntry::Frame(segment, _) | LogEntry::Seal(segment)) = what;
         let copy = self.copies.get(&segment).expect("what is needed belongs to a copy");
@@ -223,10 +268,7 @@ impl CopyTable {
                 let seal = copy.seal.expect("a seal that is needed");
                 Entry::Seal { segment, owner: copy.owner, epoch: seal.epoch }
             }
-            LogEntry::Frame(_, sequence) => {
-                let frame = copy.frame(sequence).expect("a frame that is needed");
-                Entry::Frame { segment, frame: Frame::check(frame).expect("it was checked when it came") }
-            }
+            LogEntry::Frame(..) => Entry::Frame { segment, frame: loaded.remove(&place)? },
         };
         Some((place, entry))
     }
@@ -249,6 +291,14 @@ impl CopyTable {
     pub(crate) fn copy(&self, segment: u64) -> Option<&Copy> {
         self.copies.get(&segment)
     }
+}
+
+fn log_damage(segment: u64, damage: &str) {
+    tracing::error!(
+        segment,
+        damage,
+        "a mirrored WAL segment is damaged; this copy will not be used for recovery"
+    );
 }
 
 #[cfg(test)]

@@ -86,7 +86,13 @@ pub enum MirrorError {
     /// The store's log has refused the entry.
     #[error("the mirror cannot write: {0}")]
     Log(String),
-    /// The mirror's disk failed.
+    /// The frames of a copy were rewritten during every attempt to read them. A later read can succeed.
+    #[error("this mirror moved its copy of segment {segment} during every attempt to read it; retry")]
+    Moving {
+        /// The segment.
+        segment: u64,
+    },
+    /// The mirror's disk failed, or its log was closed.
     #[error(transparent)]
     Dead(#[from] WalDead),
 }

@@ -7,15 +7,20 @@
 //!             <─ SealedTail, only once the seal is durable ─────────┘
 //! ```
 //!
-//! The log has the same format and recovery as an owner's. Its records are frames and seals. All of them are in memory too, so that a
-//! recovery need not read the disk. Old entries that are still needed are written again at the end of the log, so that their files can be
-//! reused.
+//! The log has the same format and recovery as an owner's. Its records are frames and seals. Old entries that are still needed are written
+//! again at the end of the log, so that their files can be reused.
+//!
+//! A frame is in memory only until it is durable. A takeover and a rewrite read it back from the log, without a lock and without pinning
+//! its file. A failed read counts as damage only if the frame is still needed at the place that was read, because the file of a needed
+//! place is never reused. Frames that were recovered from an earlier process stay in memory until they are rewritten or released.
 
 mod copy;
 mod copy_table;
 mod entry;
 mod error;
+mod read_back;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -26,10 +31,12 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
+use self::copy::StoredFrame;
 use self::copy_table::CopyTable;
 use self::entry::Entry;
 pub(crate) use self::entry::Frame;
 pub use self::error::MirrorError;
+use self::read_back::{FrameReader, ReadError};
 use crate::{Identity, Lsn, OpenError, SealedTail, Usage, Wal, WalConfig, WalDead};
 
 /// Above this filling of the log, in percent, old entries are written again at the end.
@@ -41,6 +48,8 @@ const REWRITTEN_PER_BYTE: u64 = 4;
 const REWRITTEN_BYTES: u64 = 8 << 20;
 /// Number of files that owners' frames leave free, so that the needed entries of the oldest file can always be rewritten.
 const RESERVED_FILES: u64 = 2;
+/// Maximum number of attempts to read frames that are rewritten at the same time.
+const READ_ATTEMPTS: usize = 4;
 
 /// The settings of a mirror.
 #[derive(Clone, Debug)]
@@ -86,6 +95,7 @@ pub struct MirrorStore(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     wal: Wal<Tag>,
+    reader: FrameReader<Tag>,
     copies: Arc<Mutex<CopyTable>>,
     identity: Identity,
     /// Space that owners' frames leave free.
@@ -148,8 +158,17 @@ impl MirrorStore {
         let wal = opened.start(run, move |tags: &mut Vec<Tag>| durable(&for_sink, tags), tasks).await?;
         let (rewrite_allowance, rewriting_bytes, nearly_full) =
             (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
-        let inner =
-            Inner { wal, copies, identity, reserved_bytes, rewrite_allowance, rewriting_bytes, nearly_full };
+        let reader = FrameReader::new(wal.clone());
+        let inner = Inner {
+            wal,
+            reader,
+            copies,
+            identity,
+            reserved_bytes,
+            rewrite_allowance,
+            rewriting_bytes,
+            nearly_full,
+        };
         let store = Self(Arc::new(inner));
         tasks.spawn(
             "mirror-room",
@@ -186,13 +205,35 @@ impl MirrorStore {
         Ok(self.copy_table().sealed(of.segment)?.tail())
     }
 
-    /// Frames of a sealed copy from index `from` on, until they exceed `max_bytes`. None at the end.
+    /// Reads frames of a sealed copy from index `from` on, up to `max_bytes`, or fewer if the disk is slow. Returns at least one frame,
+    /// except at the end of the copy.
     ///
     /// # Errors
-    /// The copy is not sealed, or is damaged.
-    pub fn read(&self, of: CopyOf, from: usize, max_bytes: usize) -> Result<Vec<Bytes>, MirrorError> {
+    /// The copy is not sealed or is damaged, or the log has ended. After a read has found damage, [`seal`](Self::seal) reports it too.
+    pub async fn read(&self, of: CopyOf, from: usize, max_bytes: usize) -> Result<Vec<Bytes>, MirrorError> {
         self.check_disk(of.disk)?;
-        Ok(self.copy_table().sealed(of.segment)?.read(from, max_bytes))
+        for _ in 0..READ_ATTEMPTS {
+            let wanted = self.copy_table().sealed(of.segment)?.frames(from, max_bytes);
+            if let Some(frames) = self.load(&wanted).await? {
+                return Ok(frames.into_iter().map(|frame| frame.bytes).collect());
+            }
+        }
+        Err(self.copy_table().damage(of.segment).unwrap_or(MirrorError::Moving { segment: of.segment }))
+    }
+
+    /// Reads a prefix of `wanted` from the log. `None` if a frame is no longer at its place, or if its copy is now marked as damaged.
+    async fn load(&self, wanted: &[StoredFrame]) -> Result<Option<Vec<Frame>>, WalDead> {
+        if let Some(last) = wanted.iter().map(|stored| stored.place).max() {
+            self.0.wal.committed(last).await?;
+        }
+        match self.0.reader.read(wanted).await {
+            Ok(frames) => Ok(Some(frames)),
+            Err(ReadError::Ended(dead)) => Err(dead),
+            Err(ReadError::Unreadable { place, cause }) => {
+                self.copy_table().mark_unreadable(place, &cause);
+                Ok(None)
+            }
+        }
     }
 
     /// Removes the copies of segments that are not `needed`, as the metadata has released them.
@@ -270,7 +311,7 @@ impl MirrorStore {
         let working = async {
             loop {
                 self.0.nearly_full.notified().await;
-                while let Some(last) = self.rewrite() {
+                while let Some(last) = self.rewrite().await {
                     // The old places are free once the new ones are durable.
                     if self.0.wal.committed(last).await.is_err() {
                         return;
@@ -285,18 +326,27 @@ impl MirrorStore {
     }
 
     /// Rewrites needed entries of the log's older half at its end, if the log is nearly full. Gives the last new place.
-    fn rewrite(&self) -> Option<Lsn> {
+    async fn rewrite(&self) -> Option<Lsn> {
         let usage = self.0.wal.usage();
         if !is_nearly_full(&usage) {
             return None;
         }
         // Most newer entries will be trimmed before they are in the way.
-        let middle = Lsn(usage.trimmed.0.midpoint(usage.appended.0));
+        let middle = Lsn(usage.trimmed.0.midpoint(usage.appended.0)).min(usage.committed);
         let most = self.0.rewrite_allowance.load(Ordering::Relaxed).min(REWRITTEN_BYTES);
+        let wanted = self.copy_table().oldest_frames(middle, most);
+        // After a failed read, the next frame that an owner sends starts another attempt.
+        let frames = self.load(&wanted).await.ok()??;
+        let loaded = wanted.iter().map(|stored| stored.place).zip(frames).collect();
+        self.append_again(middle, most, loaded)
+    }
+
+    /// Appends up to `most` bytes of the entries below `middle` that are still needed now that their frames are `loaded`.
+    fn append_again(&self, middle: Lsn, most: u64, mut loaded: BTreeMap<Lsn, Frame>) -> Option<Lsn> {
         let (mut next, mut rewritten, mut last) = (Lsn(0), 0, None);
         while next < middle && rewritten < most {
             let copies = self.copy_table();
-            let Some((from, entry)) = copies.needed(next..middle) else { break };
+            let Some((from, entry)) = copies.needed(next..middle, &mut loaded) else { break };
             // Before the entry is in the log, as others compare the free space with this.
             self.0.rewriting_bytes.store(rewritten + entry.bytes() as u64, Ordering::Relaxed);
             let to = Arc::new(OnceLock::new());
@@ -337,7 +387,12 @@ impl MirrorCopy {
         self.store.append(self.of, frame)
     }
 
-    /// The progress to report to the owner.
+    /// The error if the copy was found to be damaged.
+    pub fn damage(&self) -> Option<MirrorError> {
+        self.store.copy_table().damage(self.of.segment)
+    }
+
+    /// The progress to report to the owner. The channel closes when the copy is released, or is found to be damaged.
     pub fn progress(&self) -> watch::Receiver<Progress> {
         let copies = self.store.copy_table();
         match copies.copy(self.of.segment) {

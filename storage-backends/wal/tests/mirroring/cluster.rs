@@ -198,7 +198,7 @@ impl Cluster {
             let of = CopyOf { segment, owner: IDENTITY.owner, disk: chosen.disk };
             let mut frames = Vec::new();
             loop {
-                let part = store.read(of, frames.len(), 10_000).expect("sealed");
+                let part = store.read(of, frames.len(), 10_000).await.expect("sealed");
                 if part.is_empty() {
                     break;
                 }

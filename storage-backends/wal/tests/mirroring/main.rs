@@ -5,4 +5,5 @@ mod histories;
 mod link;
 #[path = "../machine/mod.rs"]
 mod machine;
+mod read_back;
 mod rolls;

@@ -57,7 +57,7 @@ impl Copies for Stores {
         }
         let mut frames = Vec::new();
         loop {
-            let part = self.of(member)?.read(of, frames.len(), 1 << 16).map_err(said)?;
+            let part = self.of(member)?.read(of, frames.len(), 1 << 16).await.map_err(said)?;
             if part.is_empty() {
                 return aquifer_wal::records(of.segment, frames).map_err(CopyError::Abstains);
             }

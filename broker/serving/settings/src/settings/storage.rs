@@ -46,7 +46,7 @@ options! {
         object_bytes: u64 =
             ours("wal.object.bytes", Kind::Bytes { min: 64 << 10, max: 256 << 20 }).default("8MiB"),
         /// Size of the mirror log under `wal.dir`, in which a broker stores copies of other brokers' WAL segments. All copies together
-        /// may use half of this size, and each segment one eighth; the same limits apply to their memory. One eighth should be at
+        /// may use half of this size, and each segment one eighth. The copies are not kept in memory. One eighth should be at
         /// least `wal.unoffloaded.max.bytes`, or this option becomes the limit that throttles producers. One eighth must also hold the
         /// largest record batch twice. Startup checks this for `message.max.bytes`, but not for each topic's `max.message.bytes`.
         mirror_bytes: u64 =

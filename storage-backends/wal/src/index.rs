@@ -1,0 +1,74 @@
+//! The positions of a log's records in its files, for a user that reads records back while the log runs.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock, Weak};
+
+use aquifer_disk::BlockFile;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::Lsn;
+use crate::frame::{FRAGMENT, Fragment, HEADER, Header};
+use crate::ring::FramePosition;
+
+/// A contiguous part of a record's payload. A record has one extent for each frame that contains a part of it.
+#[derive(Clone, Debug)]
+pub(crate) struct Extent {
+    pub(crate) lsn: Lsn,
+    /// Weak, so that the disk is released when the writer ends.
+    pub(crate) file: Weak<dyn BlockFile>,
+    pub(crate) position: u64,
+    pub(crate) length: usize,
+}
+
+/// The extents of all untrimmed records, in LSN order. An owner's log does not enable the index, and then it stores nothing.
+#[derive(Debug, Default)]
+pub(crate) struct RecordIndex(OnceLock<Mutex<VecDeque<Extent>>>);
+
+impl RecordIndex {
+    /// Indexes the records that are appended from now on. The log must not roll, because a roll writes LSNs a second time.
+    pub(crate) fn enable(&self) {
+        self.0.get_or_init(Mutex::default);
+    }
+
+    /// Adds the records of a frame that is being written at `place`.
+    pub(crate) fn add(&self, place: &FramePosition, frame: impl FnOnce() -> Bytes) {
+        let Some(extents) = self.0.get() else { return };
+        let frame = frame();
+        let (header, _) = Header::open(&frame).expect("the writer has sealed the frame");
+        let fragments = Fragment::read_all(&frame.slice(HEADER..HEADER + header.body_length as usize));
+        let mut position = place.position + HEADER as u64;
+        let mut extents = extents.lock();
+        for (fragment, lsn) in fragments.iter().zip(header.lsn..) {
+            let (file, length) = (Arc::downgrade(&place.file), fragment.bytes.len());
+            position += FRAGMENT as u64;
+            extents.push_back(Extent { lsn: Lsn(lsn), file, position, length });
+            position += length as u64;
+        }
+    }
+
+    /// Removes the records below `below`.
+    pub(crate) fn trim(&self, below: Lsn) {
+        let Some(extents) = self.0.get() else { return };
+        let mut extents = extents.lock();
+        while extents.pop_front_if(|extent| extent.lsn < below).is_some() {}
+    }
+
+    /// The extents of committed records, in the order of `records`.
+    ///
+    /// # Errors
+    /// The LSN of the first record that is not in the index.
+    pub(crate) fn locate(&self, records: &[Lsn]) -> Result<Vec<Extent>, Lsn> {
+        let extents = self.0.get().expect("a reader enables the index").lock();
+        let mut found = Vec::with_capacity(records.len());
+        for &lsn in records {
+            let first = extents.partition_point(|extent| extent.lsn < lsn);
+            let known = found.len();
+            found.extend(extents.range(first..).take_while(|extent| extent.lsn == lsn).cloned());
+            if found.len() == known {
+                return Err(lsn);
+            }
+        }
+        Ok(found)
+    }
+}
