@@ -58,6 +58,11 @@ async fn frames_of(owner: u32, count: u64, bytes: usize) -> Vec<Bytes> {
     std::mem::take(&mut *frames.lock().expect("not poisoned"))
 }
 
+/// The frames that a copy keeps. The first frame of a segment has no records, so it is trimmed immediately.
+fn untrimmed(frames: &[Bytes]) -> &[Bytes] {
+    &frames[1..]
+}
+
 struct Host {
     disk: SimulatedDisk,
     store: MirrorStore,
@@ -153,7 +158,7 @@ async fn a_durable_frame_is_not_kept_in_memory() {
     assert!(!frames.iter().any(Bytes::is_unique), "the frames wait for the disk");
     host.settle().await;
     assert!(frames.iter().all(Bytes::is_unique));
-    assert!(host.take_over(1).await.expect("intact") == frames);
+    assert!(host.take_over(1).await.expect("intact") == untrimmed(&frames));
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,8 +167,8 @@ async fn interleaved_frames_are_read_back_even_if_they_span_frames_and_files_of_
     assert!(largest.iter().any(|frame| frame.len() == 1 << 20));
     let host = Host::new(large()).await;
     host.interleave(&largest, &smallest).await;
-    assert!(host.take_over(1).await.expect("intact") == largest);
-    assert!(host.take_over(2).await.expect("intact") == smallest);
+    assert!(host.take_over(1).await.expect("intact") == untrimmed(&largest));
+    assert!(host.take_over(2).await.expect("intact") == untrimmed(&smallest));
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,7 +179,7 @@ async fn many_small_frames_need_few_disk_reads() {
     host.store.seal(copy_of(1), EPOCH).await.expect("sealed");
     // With one disk read for each frame, the time limit would end the call after a small part of the copy.
     host.disk.set_latency_ms(50);
-    assert!(host.store.read(copy_of(1), 0, 4 << 20).await.expect("intact") == first);
+    assert!(host.store.read(copy_of(1), 0, 4 << 20).await.expect("intact") == untrimmed(&first));
 }
 
 #[tokio::test(start_paused = true)]
@@ -186,7 +191,7 @@ async fn a_slow_disk_returns_a_part_of_the_frames_in_time() {
     host.disk.set_latency_ms(400);
     let part = timeout(Duration::from_secs(1), host.store.read(copy_of(1), 0, 4 << 20)).await;
     assert!((1..100).contains(&part.expect("in time").expect("intact").len()));
-    assert!(host.take_over(1).await.expect("intact") == scattered);
+    assert!(host.take_over(1).await.expect("intact") == untrimmed(&scattered));
 }
 
 #[tokio::test(start_paused = true)]
@@ -198,11 +203,11 @@ async fn stored_and_recovered_frames_are_read_back_after_they_were_rewritten() {
         if restart {
             host.disk.crash();
             host = Host::on(host.disk.clone(), small()).await;
-            assert!(host.take_over(1).await.expect("intact") == frames);
+            assert!(host.take_over(1).await.expect("intact") == untrimmed(&frames));
         }
         assert!(host.churn(10..40).await);
         assert!(host.store.usage().trimmed > Lsn(100), "the first places of the frames were reused");
-        assert!(host.take_over(1).await.expect("intact") == frames);
+        assert!(host.take_over(1).await.expect("intact") == untrimmed(&frames));
     }
 }
 
@@ -218,8 +223,8 @@ async fn a_read_whose_file_is_reused_meanwhile_continues_at_the_new_place() {
     host.disk.set_latency_ms(3);
     assert!(host.churn(10..40).await);
     let part = read.await.expect("a relocation is no damage");
-    assert!(!part.is_empty() && frames.starts_with(&part));
-    assert!(host.take_over(1).await.expect("intact") == frames);
+    assert!(!part.is_empty() && untrimmed(&frames).starts_with(&part));
+    assert!(host.take_over(1).await.expect("intact") == untrimmed(&frames));
 }
 
 #[tokio::test(start_paused = true)]
@@ -238,7 +243,7 @@ async fn damaged_bytes_and_read_errors_make_only_the_affected_copy_abstain() {
         assert!(["is damaged", "frame 4", &file, cause].iter().all(|part| error.contains(part)), "{error}");
         let sealed_again = host.store.seal(copy_of(1), EPOCH + 1).await;
         assert!(matches!(sealed_again, Err(MirrorError::Abstains { .. })), "{sealed_again:?}");
-        assert!(host.take_over(2).await.expect("intact") == second);
+        assert!(host.take_over(2).await.expect("intact") == untrimmed(&second));
     }
 }
 
