@@ -1,5 +1,6 @@
 use std::fmt;
 
+use crate::crc;
 use crate::field::{shift, unshift};
 
 /// The CRC32C of some bytes, and how many they are.
@@ -12,7 +13,7 @@ pub struct Checksum {
 impl Checksum {
     /// The checksum of these bytes.
     pub fn of(bytes: &[u8]) -> Self {
-        Self::known(crc32c::crc32c(bytes), bytes.len())
+        Self::known(crc::crc32c(bytes), bytes.len())
     }
 
     /// The checksum of `length` bytes that somebody else has computed or verified.
@@ -38,7 +39,7 @@ impl Checksum {
     /// The checksum after these bytes were appended, which are read.
     #[must_use]
     pub fn append(self, bytes: &[u8]) -> Self {
-        Self { crc: crc32c::crc32c_append(self.crc, bytes), length: self.length + bytes.len() as u64 }
+        Self { crc: crc::append(self.crc, bytes), length: self.length + bytes.len() as u64 }
     }
 
     /// The checksum after the bytes of another one were appended. It takes as long as reading some hundred bytes.

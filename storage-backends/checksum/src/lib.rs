@@ -4,9 +4,10 @@
 //! on arrival therefore does not have to be read again for the checksums of the frames and blocks that contain it.
 
 mod checksum;
+mod crc;
 mod field;
 mod summed;
 
 pub use checksum::Checksum;
-pub use crc32c::crc32c;
+pub use crc::crc32c;
 pub use summed::SummedBytes;
