@@ -263,7 +263,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 }
             };
             // Large frames grow with what really arrived.
-            self.buffer.reserve(missing.min(self.buffer.len().max(TRUSTED_BYTES)).max(READ_BYTES));
+            let room = missing.min(self.buffer.len().max(TRUSTED_BYTES));
+            // Reserving more than a nearly complete frame needs would copy all of it.
+            if self.buffer.capacity() - self.buffer.len() < room {
+                self.buffer.reserve(room.max(READ_BYTES));
+            }
             let read = self.io.read_buf(&mut self.buffer);
             let read = match self.silence {
                 None => read.await?,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_pki::RejectedCertificate;
+use aquifer_runtime::ReadAhead;
 use aquifer_types::NodeId;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -30,6 +31,8 @@ const FREE_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 1_024;
+/// TLS encrypts this much before it writes to the socket.
+const SEND_BYTES: Option<usize> = Some(256 << 10);
 
 /// Listens on an address, also if a process that was killed a moment ago has not let go of it yet.
 ///
@@ -163,7 +166,10 @@ impl Transport for TcpTransport {
             };
             // Only fills a field of the protocol: the certificate is not looked at for it.
             let name = ServerName::try_from("aquifer").expect("a legal name");
-            let stream = tls.connector().connect(name, socket).await.map_err(|error| match error.kind() {
+            let connecting = tls
+                .connector()
+                .connect_with(name, ReadAhead::new(socket), |tls| tls.set_buffer_limit(SEND_BYTES));
+            let stream = connecting.await.map_err(|error| match error.kind() {
                 io::ErrorKind::InvalidData => stranger(RejectedCertificate::unwrapped(error).to_string()),
                 _ => failed(error),
             })?;
@@ -182,7 +188,9 @@ impl Transport for TcpTransport {
                 let Some(acceptor) = acceptor else {
                     return Ok(Wire { io: Box::new(socket), proven: None, sealed: false });
                 };
-                let stream = acceptor.accept(socket).await.map_err(RejectedCertificate::unwrapped)?;
+                let accepting =
+                    acceptor.accept_with(ReadAhead::new(socket), |tls| tls.set_buffer_limit(SEND_BYTES));
+                let stream = accepting.await.map_err(RejectedCertificate::unwrapped)?;
                 let node = proven(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
                 Ok(Wire { io: Box::new(stream), proven: Some(node), sealed: true })
             };

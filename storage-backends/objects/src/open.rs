@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use aquifer_options::redact_url;
 use aquifer_runtime::{Clock, Pool, Random};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use url::Url;
 
 use crate::backend::{Backend, FileBackend, HdfsBackend, IsolatedBackend, MemoryBackend, S3Backend};
@@ -35,16 +36,20 @@ pub async fn open(
         option,
         reason,
     };
+    let no_threads = |error: std::io::Error| OpenError::Unusable {
+        url: shown(&parsed).to_string(),
+        reason: format!("could not start the client threads: {error}"),
+    };
     let metrics = Arc::<Metrics>::default();
     let backend: Box<dyn Backend> = match parsed.scheme() {
         "memory" => Box::new(MemoryBackend::default()),
-        "file" => Box::new(open_file(&parsed, random.clone()).await?),
-        "s3" => Box::new(S3Backend::open(&parsed, &options.s3, clock.clone()).map_err(option)?),
+        "file" => in_background(open_file(&parsed, random.clone()).await?).map_err(no_threads)?,
+        "s3" => {
+            let backend = S3Backend::open(&parsed, &options.s3, clock.clone()).map_err(option)?;
+            in_background(backend).map_err(no_threads)?
+        }
         "hdfs" => {
-            let threads = Pool::start("aquifer-hdfs").map_err(|error| OpenError::Unusable {
-                url: shown(&parsed).to_string(),
-                reason: format!("could not start the client threads: {error}"),
-            })?;
+            let threads = Pool::background("aquifer-hdfs").map_err(no_threads)?;
             let (url, time_limit, options) = (parsed.clone(), options.time_limit, options.hdfs.clone());
             let (random, metrics) = (random.clone(), Arc::clone(&metrics));
             // It reads files.
@@ -54,6 +59,15 @@ pub async fn open(
         scheme => unreachable!("{scheme} is no scheme that parse() lets pass"),
     };
     Ok(Store::new(shown(&parsed), backend, metrics, options, clock, random))
+}
+
+/// Moves a backend's work, such as hashing, encrypting and copying whole objects, off the threads that serve clients. A single-threaded
+/// runtime keeps the work, because its clock may be simulated.
+fn in_background(backend: impl Backend + 'static) -> std::io::Result<Box<dyn Backend>> {
+    Ok(match Handle::current().runtime_flavor() {
+        RuntimeFlavor::CurrentThread => Box::new(backend),
+        _ => Box::new(IsolatedBackend::new(backend, Pool::background("aquifer-store")?)),
+    })
 }
 
 /// Whether a URL has the form of a store's; nothing is contacted.

@@ -1,4 +1,4 @@
-//! Time, randomness, tasks and retry delays.
+//! Time, randomness, tasks, threads, retry delays, and efficient reads from sockets.
 //!
 //! Other crates receive clocks and random sources as values, so that the simulator can replace them and a run depends only on its
 //! seed.
@@ -9,6 +9,7 @@
 //!   TaskGroup ── spawn(name, rule, future) ──> joined at shutdown, first failure stops the node
 //!   blocking ── work ──> a thread of tokio's pool; in place on a single-threaded runtime
 //!   Pool ── run(future, moves) ──> other threads, once the work becomes expensive
+//!   ReadAhead, LowWater ── a socket ──> few large reads, and few wake-ups for a large message
 //!   PendingConnections ── admit(address) ──> a slot; an old connection is evicted when the port is full
 //!   Backoff ── next_delay() ──> exponential delays between retries
 //!   Times ── add(how long it took) ──> a histogram for the metrics page
@@ -19,18 +20,23 @@
 mod backoff;
 mod blocking;
 mod clock;
+mod forward_writes;
+mod low_water;
 mod pending;
 mod pool;
 mod random;
+mod read_ahead;
 mod tasks;
 mod times;
 
 pub use backoff::Backoff;
 pub use blocking::{Unfinished, blocking, in_place};
 pub use clock::{Clock, SimulatedClock};
+pub use low_water::{ExpectedBytes, LowWater};
 pub use pending::{BusyGuard, PendingConnections, PendingSlot};
-pub use pool::Pool;
+pub use pool::{Pool, runtime_builder};
 pub use random::Random;
+pub use read_ahead::ReadAhead;
 pub use tasks::{Failure, OnEnd, TaskGroup};
 pub use times::{Histogram, Times};
 pub use tokio_util::sync::CancellationToken;

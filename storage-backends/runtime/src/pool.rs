@@ -3,10 +3,26 @@ use std::io;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
+use rustix::process::{getpid, getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
+
+/// A background thread gets about a third of the processor time of a busy foreground thread. With much less, uploads would fall behind
+/// on a host whose processors are saturated.
+const BACKGROUND_NICE: i32 = 5;
+/// The allocator keeps freed memory for each blocking thread, and idle threads are reused in turn. The threads that a burst leaves
+/// behind, such as the opening of a WAL, must exit before they are reused, or they never exit.
+const IDLE_THREADS_END_AFTER: Duration = Duration::from_millis(100);
+
+/// The settings of all multi-threaded runtimes of a node.
+pub fn runtime_builder(thread_name: &str) -> Builder {
+    let mut builder = Builder::new_multi_thread();
+    builder.enable_all().thread_name(thread_name).thread_keep_alive(IDLE_THREADS_END_AFTER);
+    builder
+}
 
 /// Threads beside those that tasks begin on, for tasks that keep a thread busy with many bytes.
 ///
@@ -28,7 +44,26 @@ impl Pool {
     /// # Errors
     /// Threads cannot be made.
     pub fn start(name: &str) -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread().enable_all().thread_name(name).build()?;
+        Self::build(&mut runtime_builder(name))
+    }
+
+    /// Like [`start`](Self::start), for work that must not delay acknowledgements. Its threads, including those for blocking calls,
+    /// have a lower priority than the process.
+    ///
+    /// # Errors
+    /// Threads cannot be made.
+    pub fn background(name: &str) -> io::Result<Self> {
+        let nice = getpriority_process(Some(getpid()))? + BACKGROUND_NICE;
+        Self::build(runtime_builder(name).on_thread_start(move || {
+            // On Linux, the nice value belongs to the calling thread.
+            if let Err(error) = setpriority_process(None, nice) {
+                tracing::debug!(%error, "could not lower the priority of a background thread");
+            }
+        }))
+    }
+
+    fn build(builder: &mut Builder) -> io::Result<Self> {
+        let runtime = builder.build()?;
         Ok(Self(Some(Arc::new(Owned { handle: runtime.handle().clone(), runtime: Some(runtime) }))))
     }
 
@@ -146,5 +181,14 @@ mod tests {
         }
         let panics = pool.run(async { panic!("a bug") }, || true);
         assert!(AssertUnwindSafe(panics).catch_unwind().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn only_the_threads_of_a_background_pool_have_a_lower_priority() {
+        let nice = || getpriority_process(None).expect("a priority");
+        let (before, pool) = (nice(), Pool::background("background").expect("threads"));
+        let both = async move { [nice(), crate::blocking(nice).await.expect("it ends")] };
+        assert_eq!(pool.run(both, || true).await, [(before + BACKGROUND_NICE).min(19); 2]);
+        assert_eq!(nice(), before);
     }
 }

@@ -26,13 +26,16 @@ const SIMULATED_ENTROPY: &str = "tests/sim/src/entropy.rs";
 
 /// Calls MIT's Kerberos library, which is loaded at run time (decision 0014).
 const KERBEROS_LIBRARY: &str = "broker/security/kerberos/src/library.rs";
+/// Sets a socket option that no library wraps.
+const LOW_WATER_MARK: &str = "storage-backends/runtime/src/low_water.rs";
 
 #[test]
 fn unsafe_lives_where_the_machine_begins() {
     let block = word("unsafe", " {");
     let mut offences = Vec::new();
     let allowed = |path: &str| {
-        path.starts_with("storage-backends/disk/") || [SIMULATED_ENTROPY, KERBEROS_LIBRARY].contains(&path)
+        path.starts_with("storage-backends/disk/")
+            || [SIMULATED_ENTROPY, KERBEROS_LIBRARY, LOW_WATER_MARK].contains(&path)
     };
     for file in rust_files().iter().filter(|file| !allowed(&file.path)) {
         for (number, line) in (1..).zip(file.text.lines()) {

@@ -3,11 +3,12 @@ use std::{fmt, io};
 
 use aquifer_pki::{ClientVerifier, FileVersion, Reason, RejectedCertificate, Truststore, subject};
 use aquifer_runtime::Clock;
+use aquifer_runtime::ReadAhead;
 use aquifer_sasl::{Principal, TlsNames};
 use parking_lot::Mutex;
 use rustls::server::WantsServerCert;
 use rustls::{ConfigBuilder, ServerConfig};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
@@ -65,8 +66,11 @@ impl Tls {
     /// # Errors
     /// If the handshake fails, or no rule makes a name of the certificate. [`RejectedCertificate::of`] returns subject and reason if
     /// the certificate is the cause.
-    pub async fn accept(&self, socket: TcpStream) -> io::Result<(TlsStream<TcpStream>, Option<Principal>)> {
-        let stream = TlsAcceptor::from(self.loaded().config.clone()).accept(socket).await;
+    pub async fn accept<S>(&self, socket: S) -> io::Result<(TlsStream<ReadAhead<S>>, Option<Principal>)>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let stream = TlsAcceptor::from(self.loaded().config.clone()).accept(ReadAhead::new(socket)).await;
         let stream = stream.map_err(RejectedCertificate::unwrapped)?;
         let certificates = stream.get_ref().1.peer_certificates();
         let Some(certificate) = certificates.and_then(<[_]>::first) else { return Ok((stream, None)) };

@@ -17,17 +17,9 @@ use crate::{BuildInfo, file_modes};
 /// How long a decommissioned node keeps responding, so that a command that uses this node's socket sees the result.
 const DECOMMISSION_GRACE: Duration = Duration::from_secs(1);
 
-/// The allocator keeps freed memory for each blocking thread, and idle threads are reused in turn. The threads that a burst leaves
-/// behind, such as the opening of a WAL, must exit before they are reused, or they never exit.
-const IDLE_THREADS_END_AFTER: Duration = Duration::from_millis(100);
-
 /// Builds the runtime of a node or of a command.
 pub fn runtime() -> std::io::Result<Runtime> {
-    tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .thread_name("aquifer")
-        .thread_keep_alive(IDLE_THREADS_END_AFTER)
-        .build()
+    aquifer_runtime::runtime_builder("aquifer").build()
 }
 
 /// Starts a node. A stop signal during startup exits the process immediately, which loses no data.

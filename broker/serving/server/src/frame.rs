@@ -4,6 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use aquifer_runtime::ExpectedBytes;
 use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, timeout};
@@ -27,6 +28,9 @@ const QUIET: Duration = Duration::from_secs(1);
 
 /// A large frame's buffer never has more than this many times the bytes that arrived for it.
 const GROWTH: usize = 16;
+/// For this long, a large frame wakes its reader only when a large part has arrived. After that every byte does, so that the rate of a
+/// slow client can be judged.
+const FAST_ARRIVAL: Duration = Duration::from_millis(100);
 
 /// A request as it arrived, without its size.
 #[derive(Debug)]
@@ -89,6 +93,7 @@ pub(crate) struct FrameReader<R> {
     /// Used instead of `memory` and `max_request_bytes` until the client has logged in.
     login: Option<BeforeLogin>,
     slabs: Slabs,
+    expected: ExpectedBytes,
 }
 
 /// The limits on frames of a client that has not logged in.
@@ -111,7 +116,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             memory,
             login: None,
             slabs,
+            expected: ExpectedBytes::default(),
         }
+    }
+
+    /// Tells the socket through `expected` how much of a large frame is still to come.
+    pub(crate) fn announcing_to(self, expected: ExpectedBytes) -> Self {
+        Self { expected, ..self }
     }
 
     /// Applies these limits from the next frame on; `None` lifts them.
@@ -232,13 +243,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         bytes.extend_from_slice(&self.buffer[..arrived]);
         self.buffer.advance(arrived);
         let mut pace = TransferMonitor::new(self.stall, MIN_RATE, Instant::now());
+        let fast = timeout(FAST_ARRIVAL.min(self.stall), self.read_fast(&mut bytes, size)).await;
+        self.expected.set(0);
+        fast.unwrap_or(Ok(()))?;
+        if bytes.len() < size && bytes.len() > arrived {
+            judge(&mut pace, bytes.len() - arrived, claim)?;
+        }
         while bytes.len() < size {
-            if bytes.len() == bytes.capacity() {
-                bytes.reserve((bytes.len() * (GROWTH - 1)).min(size - bytes.len()));
-            }
-            let room = bytes.capacity().min(size) - bytes.len();
-            let mut target = (&mut bytes).limit(room);
-            let more = some(&pace, self.reader.read_buf(&mut target)).await?;
+            let more = some(&pace, self.read_part(&mut bytes, size)).await?;
             if bytes.len() < size {
                 judge(&mut pace, more, claim)?;
             }
@@ -247,6 +259,26 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         // What the next one's first read brings is copied.
         self.room = 2 * BEGUN_BYTES;
         Ok(bytes)
+    }
+
+    /// Reads the rest of a large frame with few wake-ups. Cancel-safe.
+    async fn read_fast(&mut self, bytes: &mut BytesMut, size: usize) -> Result<(), FrameError> {
+        while bytes.len() < size {
+            self.expected.set(size - bytes.len());
+            if self.read_part(bytes, size).await? == 0 {
+                return Err(FrameError::Truncated);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads once into a large frame of `size` bytes, and never beyond its end.
+    async fn read_part(&mut self, bytes: &mut BytesMut, size: usize) -> io::Result<usize> {
+        if bytes.len() == bytes.capacity() {
+            bytes.reserve((bytes.len() * (GROWTH - 1)).min(size - bytes.len()));
+        }
+        let room = bytes.capacity().min(size) - bytes.len();
+        self.reader.read_buf(&mut bytes.limit(room)).await
     }
 }
 

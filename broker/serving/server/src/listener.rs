@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use aquifer_runtime::{PendingConnections, PendingSlot};
+use aquifer_runtime::{ExpectedBytes, LowWater, PendingConnections, PendingSlot};
 use aquifer_sasl::Principal;
 use aquifer_tls::Tls;
 use parking_lot::Mutex;
@@ -44,6 +44,8 @@ pub(crate) struct NewConnection {
     /// The listener's SASL configuration.
     pub(crate) sasl: Option<Arc<Sasl>>,
     pub(crate) activity: Arc<Activity>,
+    /// Tells the socket how much of a large request is still to come.
+    pub(crate) expected: ExpectedBytes,
     /// Whether it begins with a TLS handshake.
     encrypted: bool,
     /// The principal of the client certificate, set by the TLS handshake.
@@ -52,7 +54,15 @@ pub(crate) struct NewConnection {
 
 impl NewConnection {
     pub(crate) fn new(listener: Arc<str>, ip: IpAddr, sasl: Option<Arc<Sasl>>) -> Self {
-        Self { listener, ip, sasl, activity: Arc::default(), encrypted: false, certified: Arc::default() }
+        Self {
+            listener,
+            ip,
+            sasl,
+            activity: Arc::default(),
+            expected: ExpectedBytes::default(),
+            encrypted: false,
+            certified: Arc::default(),
+        }
     }
 
     /// The client before its first request. Call this after the TLS handshake.
@@ -186,13 +196,15 @@ fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStrea
     let ip = peer.ip().to_canonical();
     let mut incoming = NewConnection::new(name.clone(), ip, listener.sasl.clone());
     incoming.encrypted = listener.tls.is_some();
+    let expected = incoming.expected.clone();
     let Some(tls) = listener.tls.clone() else {
         // Halves that own the socket need no lock, and take many parts of a reply at once.
-        return server.receive(incoming, ready(Ok(socket.into_split())));
+        let (reader, writer) = socket.into_split();
+        return server.receive(incoming, ready(Ok((LowWater::new(reader, expected), writer))));
     };
     let certified = incoming.certified.clone();
     server.receive(incoming, async move {
-        let (stream, principal) = tls.accept(socket).await?;
+        let (stream, principal) = tls.accept(LowWater::new(socket, expected)).await?;
         if let Some(principal) = principal {
             certified.get_or_init(|| principal);
         }

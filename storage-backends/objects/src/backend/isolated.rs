@@ -4,10 +4,11 @@ use std::sync::Arc;
 use aquifer_runtime::Pool;
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::maybe_done;
+use futures::future::{BoxFuture, OptionFuture, maybe_done};
 use futures::{FutureExt, StreamExt, stream};
 
 use super::{Backend, Body, Chunks, Orphan, Page, Read, Session, UploadPlan};
+use crate::S3Encryption;
 use crate::error::AttemptError;
 use crate::store::ObjectInfo;
 
@@ -82,6 +83,23 @@ impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
     async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         self.threads.run(async move { backend.deletes_conditionally(&key).await }, || true).await
+    }
+
+    fn requested_encryption(&self) -> S3Encryption {
+        self.backend.requested_encryption()
+    }
+
+    async fn reported_encryption(&self, key: &str) -> Result<S3Encryption, AttemptError> {
+        let (backend, key) = (self.backend.clone(), key.to_owned());
+        self.threads.run(async move { backend.reported_encryption(&key).await }, || true).await
+    }
+
+    fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, AttemptError>>> {
+        // The future is lazy, so this only asks whether the backend has versioning.
+        drop(self.backend.keeps_versions()?);
+        let backend = self.backend.clone();
+        let asking = async move { OptionFuture::from(backend.keeps_versions()).await.unwrap_or(Ok(false)) };
+        Some(Box::pin(self.threads.run(asking, || true)))
     }
 
     fn credentials_end_ms(&self) -> Option<i64> {

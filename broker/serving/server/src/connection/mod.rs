@@ -152,7 +152,7 @@ where
             unsent: &unsent,
             changing: &changing,
         };
-        let reading = requests.read(reader, &stopping);
+        let reading = requests.read(reader, incoming.expected.clone(), &stopping);
         let writing = write(&context, writer, replies, &unsent);
         tokio::pin!(reading, writing);
         // Both halves live in one task: a request and its reply need no hop between threads.

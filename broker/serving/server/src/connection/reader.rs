@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use aquifer_runtime::CancellationToken;
+use aquifer_runtime::{CancellationToken, ExpectedBytes};
 use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -65,11 +65,13 @@ impl Requests<'_> {
     pub(super) async fn read<R: AsyncRead + Unpin>(
         mut self,
         reader: R,
+        expected: ExpectedBytes,
         stopping: &CancellationToken,
     ) -> Result<(), ConnectionError> {
         let (context, unsent) = (self.context, self.unsent);
         let mut frames =
-            FrameReader::new(reader, &context.config.limits, context.requests.clone(), context.slabs.clone());
+            FrameReader::new(reader, &context.config.limits, context.requests.clone(), context.slabs.clone())
+                .announcing_to(expected);
         let (peer, queue) = (self.login.peer().clone(), self.queue.clone());
         let watched = peer.clone();
         let stopped = async move {

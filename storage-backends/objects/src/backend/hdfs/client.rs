@@ -116,7 +116,7 @@ fn connect(
     config.extend(settings(authority, options, time_limit, order));
     site::check_namenodes(&config, authority).map_err(HdfsError::InvalidArgument)?;
     let has_kms = kms::prepare(&mut config);
-    let threads = Pool::start("aquifer-hdfs-io")?;
+    let threads = Pool::background("aquifer-hdfs-io")?;
     let mut builder = ClientBuilder::new()
         .with_url(format!("hdfs://{authority}"))
         .with_config_dir(site::NO_DIRECTORY)
