@@ -10,8 +10,10 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::channels::{Read, Seal, Sealed, WAL_READ, WAL_SEAL, decode, encode, split_frames};
 
-/// How long a mirror may take to answer. It syncs a seal to its disk, or reads frames from it.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// How long a mirror may take to sync a seal to its disk.
+const SEAL_LIMIT: Duration = Duration::from_secs(2);
+/// How long a mirror may take to read frames from its disk. It has just answered a seal, so it is more likely busy than dead.
+const READ_LIMIT: Duration = Duration::from_secs(5);
 
 /// This node's own copies of the segments that its earlier processes wrote.
 ///
@@ -95,7 +97,7 @@ impl PeerCopies {
         let mut frames = Vec::new();
         loop {
             let asked = encode(&Read { copy: of.into(), from: frames.len() });
-            let answer = self.peers.call(NodeId(member.node), &WAL_READ, asked, ANSWER_LIMIT).await;
+            let answer = self.peers.call(NodeId(member.node), &WAL_READ, asked, READ_LIMIT).await;
             let part = split_frames(answer.map_err(unreachable)?).ok_or_else(|| {
                 CopyError::Abstains("the mirror's response does not contain valid WAL frames".to_owned())
             })?;
@@ -117,7 +119,7 @@ impl Copies for PeerCopies {
             return own.tail(of.segment);
         }
         let asked = encode(&Seal { copy: of.into(), epoch });
-        let answer = self.peers.call(NodeId(member.node), &WAL_SEAL, asked, ANSWER_LIMIT).await;
+        let answer = self.peers.call(NodeId(member.node), &WAL_SEAL, asked, SEAL_LIMIT).await;
         let sealed: Sealed = decode(&answer.map_err(unreachable)?).map_err(CopyError::Abstains)?;
         sealed.into_tail().map_err(CopyError::Abstains)
     }

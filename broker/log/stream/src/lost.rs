@@ -91,7 +91,7 @@ async fn check_unlisted(shared: &Shared) {
     let (Some(spool), image) = (&shared.spool, shared.metadata.image()) else { return };
     for (object, parked) in image.backlog().filter(|(_, parked)| parked.holders.is_empty()) {
         // The spool remembers the result.
-        let _ = spool.load(object, parked.size_bytes).await;
+        let _ = spool.verify(object, parked.size_bytes).await;
     }
 }
 

@@ -50,7 +50,7 @@ use crate::{Describe, excerpts};
 /// `StreamsConfig::prepared_limit`, after which the sweep takes an upload for a left-over.
 const PREPARED_LIMIT_MS: i64 = 3_600_000;
 
-/// The same for one that is parked. If another broker was faster, it keeps its room in the spools for so long.
+/// The same for one that is parked. It keeps its space in the spools for this long if it cannot be abandoned.
 const PARKED_LIMIT_MS: i64 = 300_000;
 
 /// Access to the copies of segments: those on mirrors, and the owner's own if this broker is the owner.
@@ -165,14 +165,16 @@ impl<C: Copies> Recoverer<C> {
                 object: self.upload(&image, part).await?,
                 now_ms: self.clock.wall_ms(),
             };
-            self.propose(owner, commit.into()).await?;
+            let object = commit.object.object;
+            self.propose(owner, commit.into(), Some(object)).await?;
         }
         if let Some(part) = last {
             command.objects.push(self.upload(&image, part).await?);
         }
         command.now_ms = self.clock.wall_ms();
         let first_assigned = command.leaders.len();
-        self.propose(owner, command.into()).await?;
+        let object = command.objects.first().map(|recovered| recovered.object);
+        self.propose(owner, command.into(), object).await?;
         for lost in &given_up {
             warn!(%owner, %lost, "accepted data loss: discarded records that no reachable WAL copy contains");
         }
@@ -201,7 +203,7 @@ impl<C: Copies> Recoverer<C> {
             if count == 0 {
                 return assigned;
             }
-            if let Err(error) = self.propose(owner, command.into()).await {
+            if let Err(error) = self.propose(owner, command.into(), None).await {
                 info!(%owner, %error, "stopped assigning the remaining partitions of a failed broker");
                 return assigned;
             }
@@ -318,10 +320,20 @@ impl<C: Copies> Recoverer<C> {
         }
     }
 
-    /// Proposes until the outcome is known. The metadata answers a repeated entry as the first one.
-    async fn propose(&self, owner: NodeId, command: Command) -> Result<(), TakeOverError> {
+    /// Proposes until the outcome is known. The metadata answers a repeated entry as the first one. If it rejects the entry, the
+    /// entry's `object` is abandoned, because the next attempt writes a new one.
+    async fn propose(
+        &self,
+        owner: NodeId,
+        command: Command,
+        object: Option<ObjectId>,
+    ) -> Result<(), TakeOverError> {
         let what = format!("the takeover of broker {owner}");
-        match self.metadata.propose_until_known(command, &what).await {
+        let outcome = self.metadata.propose_until_known(command, &what).await;
+        if let (Err(_), Some(object), Some(spool)) = (&outcome, object, &self.spool) {
+            spool.abandon(object, self.clock.wall_ms()).await;
+        }
+        match outcome {
             Ok(_) => Ok(()),
             Err(Rejection::TakeOverConflict { reason, .. }) => {
                 Err(TakeOverError::Overtaken { owner, reason })

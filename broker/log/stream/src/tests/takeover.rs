@@ -359,6 +359,24 @@ async fn too_few_copies_block_a_takeover_and_the_report_names_what_is_waited_for
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_recoverer_that_loses_abandons_its_spooled_object() {
+    let mut world = World::new(21).await;
+    world.spool = Some(SpoolConfig { size_bytes: Some(64 << 20), ..SpoolConfig::default() });
+    let node = world.start().await;
+    let mut owner = Owner::new(&node, 0).await;
+    owner.write(0, 3, 70_000).await;
+    owner.fence().await;
+    let recoverer =
+        Recoverer { spool: node.streams.0.spool.clone(), ..owner.recoverer(&world, owner.stores.clone()) };
+    let (one, other) =
+        tokio::join!(recoverer.take_over(OWNER, Loss::Refused), recoverer.take_over(OWNER, Loss::Refused));
+    assert!(one.is_ok() != other.is_ok(), "{one:?}, {other:?}");
+    assert!(node.metadata.image().prepared_until(i64::MAX).next().is_none(), "an object is left");
+    owner.check().await;
+    super::outages::until_stored(&world, &node).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn of_two_recoverers_one_entry_counts() {
     let world = World::new(3).await;
     let node = world.start().await;
