@@ -7,6 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::config::WalConfig;
 use crate::frame::{FRAGMENT, MAX_FRAME};
 use crate::index::RecordIndex;
 use crate::ring::RESERVE;
@@ -16,6 +17,8 @@ use crate::{AppendError, FullLimit, Lsn, Record, Usage, WalDead};
 
 /// Maximum number of queued bytes. If the disk is slower than its users, they are refused.
 const MAX_QUEUED: u64 = 64 << 20;
+/// A queue of this size refills all frames that can be in flight. A longer one only delays the records behind it.
+const SHORT_QUEUE: u64 = (WalConfig::MAX_IN_FLIGHT * MAX_FRAME) as u64;
 
 /// A record, and its tag.
 #[derive(Debug)]
@@ -37,6 +40,8 @@ pub(crate) struct Shared<T> {
     queue: Mutex<Queue<T>>,
     /// Wakes the writer.
     pub(crate) wake: Notify,
+    /// Wakes those who wait for a short queue.
+    shortened: Notify,
     /// The end of the committed records.
     committed: Watermark,
     /// The end of the records that are synced to the local disk, in this segment or an earlier one. Never less than the committed end.
@@ -128,6 +133,7 @@ impl<T> Shared<T> {
                 marked_bytes: 0,
             }),
             wake: Notify::new(),
+            shortened: Notify::new(),
             committed: Watermark::new(next_lsn),
             synced: Watermark::new(next_lsn),
             all_synced: AtomicBool::new(false),
@@ -199,6 +205,18 @@ impl<T> Shared<T> {
     pub(crate) fn has_room(&self, bytes: u64) -> bool {
         let queue = self.queue();
         self.refuses(&queue).is_some() || self.full(&queue, bytes).is_none()
+    }
+
+    pub(crate) fn has_long_queue(&self) -> bool {
+        self.queue().queued_bytes > SHORT_QUEUE
+    }
+
+    pub(crate) async fn queue_shortened(&self) {
+        // Created before the check, so that it misses no notification.
+        let shortened = self.shortened.notified();
+        if self.has_long_queue() {
+            self.ended.run_until_cancelled(shortened).await;
+        }
     }
 
     /// The error if the log takes no more records.
@@ -343,13 +361,19 @@ impl<T> Shared<T> {
 
     pub(crate) fn framed(&self, framed: &Framed) {
         let mut queue = self.queue();
+        let was_long = queue.queued_bytes > SHORT_QUEUE;
         queue.queued_bytes -= framed.bytes;
+        let is_shortened = was_long && queue.queued_bytes <= SHORT_QUEUE;
         queue.room = framed.room;
         queue.total = framed.total;
         queue.files_used = framed.files_used;
         queue.mirrors_percent = framed.mirrors_percent;
         if framed.bytes > 0 {
             queue.mark(framed.end, framed.bytes);
+        }
+        drop(queue);
+        if is_shortened {
+            self.shortened.notify_waiters();
         }
     }
 

@@ -100,6 +100,16 @@ impl<T: Send + 'static> Wal<T> {
         self.shared.has_room(bytes)
     }
 
+    /// Whether more records are queued than it takes to keep the disk and the mirrors busy.
+    pub fn has_long_queue(&self) -> bool {
+        self.shared.has_long_queue()
+    }
+
+    /// Waits until the queue is no longer [long](Self::has_long_queue), or the log has ended. All waiters continue together, so none starves.
+    pub async fn queue_shortened(&self) {
+        self.shared.queue_shortened().await;
+    }
+
     /// The error if the log takes no more records. It then stays so.
     pub fn refusal(&self) -> Option<AppendError> {
         self.shared.refusal()

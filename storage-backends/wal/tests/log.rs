@@ -301,3 +301,23 @@ async fn finished_and_hanging_disk_writes_are_reported() {
     assert_eq!(hanging.count, idle.count);
     assert_eq!(hanging.pending_since.map(|since| since.elapsed()), Some(Duration::from_secs(5)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_long_queue_is_short_again_before_the_disk_runs_out_of_work() {
+    let mut machine = Machine::new(1);
+    (machine.config.capacity_bytes, machine.config.file_bytes) = (64 << 20, None);
+    let (_, node) = machine.start().await;
+    for tag in 0..8 {
+        node.append(tag, 1_000_000);
+    }
+    assert!(!node.wal.has_long_queue());
+    for tag in 8..30 {
+        node.append(tag, 1_000_000);
+    }
+    assert!(node.wal.has_long_queue());
+    tokio::join!(node.wal.queue_shortened(), node.wal.queue_shortened());
+    assert!(!node.wal.has_long_queue());
+    let durable = node.durable().len();
+    assert!((13..=22).contains(&durable), "{durable} of 30 records were durable");
+    node.close().await;
+}

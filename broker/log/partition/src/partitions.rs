@@ -244,6 +244,16 @@ impl Partitions {
         self.0.streams.reserve(batches, bytes).await
     }
 
+    /// Whether the WAL has more records queued than it takes to keep its disk and its mirrors busy. Cheap.
+    pub fn has_long_wal_queue(&self) -> bool {
+        self.0.streams.has_long_wal_queue()
+    }
+
+    /// Waits until [that](Self::has_long_wal_queue) has ended.
+    pub async fn wal_queue_shortened(&self) {
+        self.0.streams.wal_queue_shortened().await;
+    }
+
     /// Whether some partition may be about to open, or in the middle of a hand-over. Cheap.
     pub fn holds_any(&self) -> bool {
         self.0.holding.load(Ordering::Relaxed)

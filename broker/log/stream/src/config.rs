@@ -22,6 +22,10 @@ options! {
         /// The broker uploads records to the object store when this many bytes are waiting in the WAL.
         pub upload_bytes: u64 =
             ours("store.offload.bytes", Kind::Bytes { min: MIB, max: 1 << 30 }).default("32MiB"),
+        /// The maximum number of concurrent uploads of `store.offload.bytes` each. A broker accepts at most this many uploads per
+        /// round trip of a PUT request. Raise `store.upload.bytes.in.flight` and `wal.unoffloaded.max.bytes` in proportion.
+        pub uploads_in_flight: usize =
+            ours("store.offload.max.in.flight", Kind::Int { min: 1, max: 256 }).default("4"),
         /// The broker uploads records to the object store when the oldest one has waited this long.
         pub upload_age: Duration =
             ours("store.offload.interval.ms", Kind::Int { min: 100, max: 3_600_000 }).default("30000"),
@@ -90,8 +94,6 @@ options! {
         pub durability: Durability = Durability::Wal,
         /// Maximum number of streams that one metadata entry of a takeover commits, and of partitions that it assigns.
         pub takeover_partitions: usize = 10_000,
-        /// Maximum number of concurrent uploads. They are committed in order.
-        pub uploads_in_flight: usize = 4,
         /// How long an upload may take until it is committed. After that its object is deleted.
         pub prepared_limit: Duration = Duration::from_secs(3600),
         /// Memory for the indexes of objects.

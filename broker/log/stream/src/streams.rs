@@ -275,6 +275,16 @@ impl Streams {
         }
     }
 
+    /// Whether the WAL has more records queued than it takes to keep its disk and its mirrors busy. Cheap.
+    pub fn has_long_wal_queue(&self) -> bool {
+        self.0.wal.has_long_queue()
+    }
+
+    /// Waits until [that](Self::has_long_wal_queue) has ended.
+    pub async fn wal_queue_shortened(&self) {
+        self.0.wal.queue_shortened().await;
+    }
+
     /// Uploads everything appended before the call, and waits until it is committed.
     ///
     /// # Errors

@@ -44,6 +44,8 @@ const FULL_PAUSE: Duration = Duration::from_millis(250);
 /// and hear at once who leads next, instead of sending their records over and over; and what was sent behind a batch never overtakes it.
 const HOLD_LIMIT: Duration = Duration::from_secs(1);
 
+/// How long a large request waits for a short WAL queue. A WAL that does not advance is left to [`hold_limit`].
+const QUEUE_WAIT_LIMIT: Duration = Duration::from_millis(100);
 /// How long acks=1 waits at least, and acks=all if the request has no time limit (0 or less). A producer that is told of a timeout
 /// sends records again that are in the log.
 const LEAST_WAIT: Duration = Duration::from_secs(30);
@@ -99,11 +101,23 @@ impl From<ApiError> for BatchFailure {
     }
 }
 
-pub(super) fn handle(mut call: Call) -> Answer {
+/// A large request waits while the WAL's queue is long. The backlog of bulk producers then stays in their sockets, where it neither takes
+/// memory nor delays the small requests of other producers.
+pub(super) fn handle(call: Call) -> Answer {
+    if call.frame_bytes <= SMALL_FRAME_BYTES || !call.context.services.partitions.has_long_wal_queue() {
+        return parse(call);
+    }
+    Answer::Held(Box::pin(async move {
+        let _ = timeout(QUEUE_WAIT_LIMIT, call.context.services.partitions.wal_queue_shortened()).await;
+        parse(call)
+    }))
+}
+
+fn parse(mut call: Call) -> Answer {
     if call.peer.forward_queue().is_full() {
         return Answer::Held(Box::pin(async move {
             call.peer.forward_queue().capacity().await;
-            handle(call)
+            parse(call)
         }));
     }
     let body = call.body.split();
