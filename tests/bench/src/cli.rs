@@ -197,7 +197,7 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>, BenchError> {
     if names.iter().any(|name| name == ALL) {
         return Ok(SCENARIOS.iter().collect());
     }
-    let mut found = Vec::new();
+    let mut found: Vec<&'static Scenario> = Vec::new();
     for name in names {
         if name == production::NAME {
             found.extend(production::members().map(|(scenario, _)| scenario));

@@ -289,6 +289,9 @@ fn follow(
     Ok(figures)
 }
 
+/// The nice value of consumers that only provide background load.
+const LOWEST_PRIORITY: i32 = 19;
+
 fn replay(
     station: &mut Station,
     produce: &Produce,
@@ -299,6 +302,10 @@ fn replay(
     let bounds = old.watermarks()?;
     let topic = station.topic("replay", produce.partitions)?;
     let figures = beside(station, &topic, produce, settings, consumers, |progress| {
+        // Real consumers run on other hosts. Here they must not take the processor from the producer whose latency is measured. The
+        // client's threads inherit the priority of this one.
+        let lowered = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
+        lowered.map_err(std::io::Error::from).map_err(BenchError::io("lower the priority of a consumer"))?;
         while !progress.stop.load(Ordering::Relaxed) {
             read(&old, &bounds, progress)?;
         }

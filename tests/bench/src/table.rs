@@ -295,7 +295,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "replay-4",
         group: MIXED,
-        what: "acknowledgement latency at 1 000 records/s while 4 consumers read from the beginning",
+        what: "acknowledgement latency at 1 000 records/s while 4 consumers with the lowest CPU priority read from the beginning",
         work: Work::Replay { produce: Produce { rate: Some(1_000), ..FLAT }, consumers: 4 },
         goals: UNDISTURBED_P99,
         ..PLAIN
