@@ -42,7 +42,7 @@ pub(super) fn parked(node: &Node) -> usize {
     node.metadata.image().backlog().count()
 }
 
-fn whole_copies(world: &World) -> Vec<String> {
+pub(super) fn whole_copies(world: &World) -> Vec<String> {
     world
         .spool_disk
         .files()

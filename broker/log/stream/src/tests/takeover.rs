@@ -373,7 +373,9 @@ async fn the_recoverer_that_loses_abandons_its_spooled_object() {
     assert!(one.is_ok() != other.is_ok(), "{one:?}, {other:?}");
     assert!(node.metadata.image().prepared_until(i64::MAX).next().is_none(), "an object is left");
     owner.check().await;
-    super::outages::until_stored(&world, &node).await;
+    // The winner's object stays in the spool until a leader has written a checkpoint.
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    assert_eq!((super::outages::parked(&node), super::outages::whole_copies(&world).len()), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]
