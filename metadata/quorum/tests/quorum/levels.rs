@@ -57,6 +57,7 @@ async fn the_leader_knows_what_the_members_support_and_lets_nobody_in_who_could_
     let lab = Lab::new();
     let members = three(&lab, aquifer_image::features::newest_levels()).await;
     let leader = leader_of(&members).await;
+    until("the leader is known", || members[1].status().leader == Some(leader.node())).await;
     let described = members[1].describe().await.unwrap();
     assert!(
         described.members.iter().all(|member| member.supported == Some(Supported::here())),
