@@ -1,5 +1,7 @@
 //! The messages between a WAL segment's owner, its mirrors, and brokers that recover it.
 
+use std::time::Duration;
+
 use aquifer_peer::{Channel, Class};
 use aquifer_types::{DiskId, NodeId, SegmentId};
 use aquifer_wal::{CopyOf, Lsn, Progress, SealedTail};
@@ -16,6 +18,8 @@ pub(crate) const WAL_MIRROR: Channel = Channel {
     in_flight_bytes: 8 << 20,
     in_flight_calls: 64,
 };
+/// Carries a share of the large frames of a copy, beside its [`WAL_MIRROR`] stream.
+pub(crate) const WAL_STRIPE: Channel = Channel { id: 23, name: "wal-stripe", ..WAL_MIRROR };
 /// Asks a mirror to seal its copy of a segment.
 pub(crate) const WAL_SEAL: Channel = Channel {
     id: 21,
@@ -35,8 +39,12 @@ pub(crate) const WAL_READ: Channel = Channel {
     in_flight_calls: 16,
 };
 
-/// All channels of this crate, to be declared to [`aquifer_peer::Peers::new`]. Their ids are 20 to 22.
-pub const CHANNELS: [Channel; 3] = [WAL_MIRROR, WAL_SEAL, WAL_READ];
+/// All channels of this crate, to be declared to [`aquifer_peer::Peers::new`]. Their ids are 20 to 23.
+pub const CHANNELS: [Channel; 4] = [WAL_MIRROR, WAL_SEAL, WAL_READ, WAL_STRIPE];
+
+/// How long it may take to connect to a mirror. The WAL replaces a slow mirror sooner if another one is free. If none is, a lost packet
+/// (TCP sends the first one again after 1 s and after 3 s) or a busy machine must not cost another segment roll.
+pub(crate) const OPEN_LIMIT: Duration = Duration::from_secs(5);
 
 /// Maximum size of the frames in an answer of [`WAL_READ`]. Only an empty answer marks the end of a copy.
 pub(crate) const READ_BYTES: usize = 4 << 20;

@@ -8,6 +8,7 @@
 //! ```text
 //!   owner                                   mirror
 //!   WAL writer ─> Links ═══ WAL_MIRROR ═══> MirrorServer ─> MirrorStore on its disk
+//!                       ═══ WAL_STRIPE ═══>
 //!        <─────── acknowledgements ────────
 //!
 //!   any broker, after the owner's death     mirrors
@@ -21,6 +22,7 @@ mod channels;
 mod copies;
 mod link;
 mod server;
+mod stripes;
 mod takeovers;
 
 pub use channels::CHANNELS;

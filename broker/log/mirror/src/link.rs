@@ -1,18 +1,14 @@
 use std::convert::Infallible;
-use std::time::Duration;
 
-use aquifer_peer::{Peers, StreamReceiver, StreamSender};
+use aquifer_peer::{Peers, StreamReceiver};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{NodeId, SegmentId};
 use aquifer_wal::{CopyOf, Member, Mirror, MirrorAcks};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::channels::{Copy, MirrorReply, WAL_MIRROR, encode};
-
-/// How long it may take to connect to a mirror. The WAL replaces a slow mirror sooner if another one is free. If none is, a lost packet
-/// (TCP sends the first one again after 1 s and after 3 s) or a busy machine must not cost another segment roll.
-const OPEN_LIMIT: Duration = Duration::from_secs(5);
+use crate::channels::{Copy, MirrorReply, OPEN_LIMIT, WAL_MIRROR, encode};
+use crate::stripes::StripedSender;
 
 /// Connects the WAL to its mirrors.
 #[derive(Clone, Debug)]
@@ -43,11 +39,12 @@ impl Links {
     /// Begins to connect to `member`, for its copy of a segment that this node begins to write. Does not wait.
     pub fn connect(&self, segment: SegmentId, member: Member, acks: MirrorAcks) -> Box<dyn Mirror> {
         let (frames, queue) = mpsc::unbounded_channel();
-        let peers = self.peers.clone();
-        let of = CopyOf { segment: segment.get(), owner: peers.node().get(), disk: member.disk };
+        let of = CopyOf { segment: segment.get(), owner: self.peers.node().get(), disk: member.disk };
+        let Self { peers, tasks } = self.clone();
+        let sender = StripedSender { peers, tasks, mirror: NodeId(member.node), segment };
         let stopping = self.tasks.stopping().clone();
         self.tasks.spawn("wal-link", OnEnd::Continue, async move {
-            let linked = run(&peers, NodeId(member.node), of.into(), queue, &acks);
+            let linked = run(&sender, of.into(), queue, &acks);
             tokio::select! {
                 () = stopping.cancelled() => {}
                 ended = linked => if let Err(reason) = ended {
@@ -62,28 +59,17 @@ impl Links {
 
 /// Sends frames until the owner drops the link.
 async fn run(
-    peers: &Peers,
-    node: NodeId,
+    sender: &StripedSender,
     copy: Copy,
     queue: mpsc::UnboundedReceiver<Bytes>,
     acks: &MirrorAcks,
 ) -> Result<(), String> {
-    let opened = peers.open(node, &WAL_MIRROR, encode(&copy), OPEN_LIMIT).await;
-    let (sender, receiver) =
-        opened.map_err(|error| format!("could not connect to the WAL mirror: {error}"))?;
+    let opened = sender.peers.open(sender.mirror, &WAL_MIRROR, encode(&copy), OPEN_LIMIT).await;
+    let (main, receiver) = opened.map_err(|error| format!("could not connect to the WAL mirror: {error}"))?;
     tokio::select! {
-        sent = send(sender, queue) => sent,
+        sent = sender.send_all(main, queue) => sent.map_err(|error| error.to_string()),
         reason = receive_replies(receiver, acks) => Err(reason),
     }
-}
-
-async fn send(mut sender: StreamSender, mut queue: mpsc::UnboundedReceiver<Bytes>) -> Result<(), String> {
-    while let Some(frame) = queue.recv().await {
-        sender.send_checked(frame).await.map_err(|error| error.to_string())?;
-    }
-    // The segment has ended. The mirror need not hear of it.
-    let _ = sender.end().await;
-    Ok(())
 }
 
 /// Passes the mirror's acknowledgements on. Gives the reason why no more will come.

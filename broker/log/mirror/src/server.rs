@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{Image, Segment, SegmentState};
-use aquifer_peer::{Caller, Declined, Listener, Serve, StreamReceiver, StreamSender};
+use aquifer_peer::{Caller, Declined, Listener, Serve, StreamSender};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{LogIndex, NodeId, SegmentId};
 use aquifer_wal::{MirrorCopy, MirrorStore};
@@ -16,6 +16,7 @@ use crate::channels::{
     Copy, MirrorReply, READ_BYTES, Read, Seal, Sealed, WAL_MIRROR, WAL_READ, WAL_SEAL, decode, encode,
     join_frames,
 };
+use crate::stripes::{Frames, StripeServer};
 
 /// How long a mirror waits for the metadata entry that opened a segment. The segment's owner may have it earlier.
 const KNOWN_LIMIT: Duration = Duration::from_secs(1);
@@ -25,6 +26,7 @@ const KNOWN_LIMIT: Duration = Duration::from_secs(1);
 pub struct MirrorServer {
     store: MirrorStore,
     metadata: MetadataClient,
+    stripes: StripeServer,
 }
 
 impl MirrorServer {
@@ -35,7 +37,7 @@ impl MirrorServer {
         listener: &Listener,
         tasks: &TaskGroup,
     ) -> Self {
-        let server = Self { store, metadata };
+        let server = Self { store, metadata, stripes: StripeServer::serve(listener) };
         let opening = server.clone();
         listener.serve_streams(&WAL_MIRROR, move |caller: Caller, asked: Bytes| {
             let server = opening.clone();
@@ -89,7 +91,10 @@ impl MirrorServer {
         }
         self.may_write(copy).await?;
         let kept = self.store.begin(copy.into()).map_err(|refusal| Declined(refusal.to_string()))?;
-        Ok(Box::new(move |acks, frames| Box::pin(store_frames(copy.segment, kept, acks, frames))))
+        let stripes = self.stripes.clone();
+        Ok(Box::new(move |acks, main| {
+            Box::pin(store_frames(copy.segment, kept, acks, stripes.frames(copy.segment, main)))
+        }))
     }
 
     /// Checks in the metadata that the segment is open and mirrored on this disk. So a released segment is never begun again, also when
@@ -156,13 +161,8 @@ fn may_be_needed(image: &Image, segment: u64) -> bool {
 }
 
 /// Stores an owner's frames and acknowledges them, until either side ends the link.
-async fn store_frames(
-    segment: SegmentId,
-    copy: MirrorCopy,
-    mut acks: StreamSender,
-    mut frames: StreamReceiver,
-) {
-    let owner = frames.node();
+async fn store_frames(segment: SegmentId, copy: MirrorCopy, mut acks: StreamSender, mut frames: Frames) {
+    let owner = frames.owner();
     let mut progress = copy.progress();
     let refused = loop {
         tokio::select! {
