@@ -4,10 +4,11 @@
 )]
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
+use std::collections::VecDeque;
 use std::fmt;
 use std::fs::File;
 use std::io;
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, RangeInclusive};
 use std::os::fd::AsRawFd;
 use std::ptr::{NonNull, copy_nonoverlapping};
 use std::sync::Arc;
@@ -15,6 +16,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::BLOCK;
+use crate::arena::Arena;
+
+/// The capacities of the buffers that come from a pool's [`Arena`] while it has space.
+const ARENA_CAPACITIES: RangeInclusive<usize> = 256 << 10..=1 << 20;
 
 /// Memory for one I/O: starts at a [`BLOCK`] boundary, its capacity is whole blocks, and it goes back
 /// to its [`BufferPool`] when dropped.
@@ -40,7 +45,7 @@ impl AlignedBuf {
         // SAFETY: the layout's size is not zero, as asserted above.
         let start = unsafe { alloc(layout) };
         let Some(start) = NonNull::new(start) else { handle_alloc_error(layout) };
-        Self { memory: Memory { start, written: 0 }, capacity, len: 0, pool }
+        Self { memory: Memory { start, written: 0, in_arena: false }, capacity, len: 0, pool }
     }
 
     /// Bytes that fit.
@@ -152,7 +157,8 @@ impl AsRef<[u8]> for AlignedBuf {
 impl Drop for AlignedBuf {
     fn drop(&mut self) {
         if !self.pool.put_back(self.memory, self.capacity) {
-            // SAFETY: allocated by `allocate` with the same layout, and not used after this.
+            // SAFETY: the pool takes all memory of its arena back. This was therefore allocated by `allocate` with the same layout,
+            // and is not used after this.
             unsafe { dealloc(self.memory.start.as_ptr(), Self::layout(self.capacity)) };
         }
     }
@@ -210,6 +216,8 @@ struct Memory {
     start: NonNull<u8>,
     /// How many of its first bytes were ever written.
     written: usize,
+    /// Whether it is a part of the pool's arena. Each buffer keeps its pool, and thus the arena, alive.
+    in_arena: bool,
 }
 
 // SAFETY: the memory is owned by one buffer or one shelf alone, like a `Box<[u8]>`; nothing in it is tied to a thread.
@@ -222,30 +230,60 @@ struct Shelves(Mutex<PooledBuffers>);
 
 #[derive(Default)]
 struct PooledBuffers {
-    bytes: usize,
-    /// Shelf `n` holds buffers of `BLOCK << n` bytes.
-    shelves: Vec<Vec<Memory>>,
+    /// The size of the shelved buffers that are not a part of the arena.
+    allocated_bytes: usize,
+    /// Shelf `n` holds buffers of `BLOCK << n` bytes. Those of the arena are at its back, and are taken first.
+    shelves: Vec<VecDeque<Memory>>,
+    /// Mapped when it is first needed.
+    arena: Option<Arena>,
+}
+
+impl PooledBuffers {
+    /// The memory that the pool would hold if no buffer were in use.
+    fn bytes(&self) -> usize {
+        self.allocated_bytes + self.arena.as_ref().map_or(0, Arena::used)
+    }
+
+    fn take_shelved(&mut self, capacity: usize) -> Option<Memory> {
+        let memory = self.shelves.get_mut(shelf(capacity))?.pop_back()?;
+        if !memory.in_arena {
+            self.allocated_bytes -= capacity;
+        }
+        Some(memory)
+    }
+
+    fn take_from_arena(&mut self, capacity: usize) -> Option<Memory> {
+        if !ARENA_CAPACITIES.contains(&capacity) || self.bytes() + capacity > BufferPool::KEPT_BYTES {
+            return None;
+        }
+        self.arena = self.arena.take().or_else(Arena::map);
+        Some(Memory { start: self.arena.as_mut()?.take(capacity)?, written: 0, in_arena: true })
+    }
 }
 
 impl Shelves {
     fn take(&self, capacity: usize) -> Option<Memory> {
         let mut kept = self.0.lock();
-        let memory = kept.shelves.get_mut(shelf(capacity))?.pop()?;
-        kept.bytes -= capacity;
-        Some(memory)
+        kept.take_shelved(capacity).or_else(|| kept.take_from_arena(capacity))
     }
 
     fn put_back(&self, memory: Memory, capacity: usize) -> bool {
         let mut kept = self.0.lock();
-        if kept.bytes + capacity > BufferPool::KEPT_BYTES {
+        if !memory.in_arena && kept.bytes() + capacity > BufferPool::KEPT_BYTES {
             return false;
         }
         let shelf = shelf(capacity);
         if kept.shelves.len() <= shelf {
-            kept.shelves.resize_with(shelf + 1, Vec::new);
+            kept.shelves.resize_with(shelf + 1, VecDeque::new);
         }
-        kept.bytes += capacity;
-        kept.shelves[shelf].push(memory);
+        if !memory.in_arena {
+            kept.allocated_bytes += capacity;
+        }
+        if !memory.in_arena && ARENA_CAPACITIES.contains(&capacity) {
+            kept.shelves[shelf].push_front(memory);
+        } else {
+            kept.shelves[shelf].push_back(memory);
+        }
         true
     }
 }
@@ -254,7 +292,7 @@ impl Drop for Shelves {
     fn drop(&mut self) {
         let kept = self.0.get_mut();
         for (shelf, buffers) in kept.shelves.iter_mut().enumerate() {
-            for memory in buffers.drain(..) {
+            for memory in buffers.drain(..).filter(|memory| !memory.in_arena) {
                 // SAFETY: a buffer on shelf `n` was allocated with the layout of `BLOCK << n` bytes, and
                 // nobody else holds it.
                 unsafe { dealloc(memory.start.as_ptr(), AlignedBuf::layout(BLOCK << shelf)) };
@@ -266,7 +304,7 @@ impl Drop for Shelves {
 impl fmt::Debug for Shelves {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kept = self.0.lock();
-        write!(f, "Shelves({} bytes kept)", kept.bytes)
+        write!(f, "Shelves({} bytes kept)", kept.bytes())
     }
 }
 
@@ -324,7 +362,27 @@ mod tests {
         let pool = BufferPool::new();
         let buffers: Vec<_> = (0..40).map(|_| pool.take(1 << 20)).collect();
         drop(buffers);
-        assert_eq!(pool.0.0.lock().bytes, BufferPool::KEPT_BYTES);
+        assert_eq!(pool.0.0.lock().bytes(), BufferPool::KEPT_BYTES);
+    }
+
+    #[test]
+    fn large_buffers_come_from_the_arena_first_and_outlive_their_pool() {
+        let pool = BufferPool::new();
+        let filled = |number: u8| {
+            let mut buffer = pool.take(1 << 20);
+            buffer.extend_from_slice(&vec![number; 1 << 20]);
+            buffer
+        };
+        for _ in 0..2 {
+            let buffers: Vec<_> = (0..20).map(filled).collect();
+            let in_arena = buffers.iter().take_while(|buffer| buffer.memory.in_arena).count();
+            assert_eq!(in_arena, Arena::BYTES >> 20);
+            assert!(buffers.iter().zip(0..).all(|(buffer, number)| **buffer == vec![number; 1 << 20]));
+        }
+        assert!(!pool.take(BLOCK).memory.in_arena);
+        let last = filled(9);
+        drop(pool);
+        assert!(*last == vec![9; 1 << 20]);
     }
 
     #[test]

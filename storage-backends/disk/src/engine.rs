@@ -177,9 +177,9 @@ fn start_ring(
             };
             match begin() {
                 Ok((ring, measured)) => {
-                    let (strategy, plain) = (measured.strategy, measured.plain);
+                    let (strategy, plain_bytes) = (measured.strategy, measured.plain_bytes);
                     if tell.send(Ok(measured)).is_ok() {
-                        ring.serve(mailbox, strategy, plain);
+                        ring.serve(mailbox, strategy, plain_bytes);
                     }
                 }
                 // Nobody listens only if the starting thread panicked.

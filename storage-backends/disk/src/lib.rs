@@ -10,6 +10,7 @@
 //!              └─ simulated engine  from a seed: lost caches, torn and reordered writes, errors, rot, crash
 //! ```
 
+mod arena;
 mod buffer;
 mod device;
 mod directory;

@@ -18,6 +18,9 @@ const BUDGET: Duration = Duration::from_millis(30);
 const ROUNDS: std::ops::Range<usize> = 3..40;
 /// Plain calls keep others from the disk while they run: no longer than this.
 const PLAIN_US: u64 = 1_000;
+/// The largest writes for plain calls, on a device that needs a flush and on one that does not.
+const PLAIN_FLUSHED_BYTES: usize = 1 << 20;
+const PLAIN_BYTES: usize = 64 << 10;
 /// A strategy that was not expected to win must be better by this many percent.
 const CONVINCING_PERCENT: u64 = 10;
 
@@ -25,8 +28,8 @@ const CONVINCING_PERCENT: u64 = 10;
 #[derive(Debug)]
 pub(crate) struct ProbeResult {
     pub(crate) strategy: SyncStrategy,
-    /// A small write that is alone is better done with plain system calls.
-    pub(crate) plain: bool,
+    /// A write of at most this size that is alone is better done with plain system calls.
+    pub(crate) plain_bytes: usize,
     /// Median time of a durable 4 KiB write.
     pub(crate) commit_us: u64,
 }
@@ -89,9 +92,9 @@ pub(crate) fn ring(
     let [dsync_us, linked_us, plain_us] = times.map(median_us);
     let strategy = choose(device, dsync_us, linked_us);
     let ring_us = if strategy == SyncStrategy::Dsync { dsync_us } else { linked_us };
-    let plain = plain_us <= ring_us.min(PLAIN_US);
-    tracing::debug!(dsync_us, linked_us, plain_us, %strategy, plain, "probed the disk");
-    Ok(ProbeResult { strategy, plain, commit_us: if plain { plain_us } else { ring_us } })
+    let plain_bytes = plain_bytes(device, ring_us, plain_us);
+    tracing::debug!(dsync_us, linked_us, plain_us, %strategy, plain_bytes, "probed the disk");
+    Ok(ProbeResult { strategy, plain_bytes, commit_us: if plain_bytes > 0 { plain_us } else { ring_us } })
 }
 
 /// Measures plain writes, each with its own `fdatasync`.
@@ -112,20 +115,42 @@ pub(crate) fn threads(directory: &Directory, pool: &BufferPool) -> Result<ProbeR
         times.push(now() - before);
     }
     remove(directory);
-    Ok(ProbeResult { strategy: SyncStrategy::BatchedSync, plain: true, commit_us: median_us(times) })
+    Ok(ProbeResult {
+        strategy: SyncStrategy::BatchedSync,
+        plain_bytes: usize::MAX,
+        commit_us: median_us(times),
+    })
 }
 
 /// The faster one; with little between them the one that stays fast when the processors are busy: a flush must follow
 /// anyway on a device with a cache and without FUA, and there the linked sync was seen to win.
 fn choose(device: Option<&BlockDevice>, dsync_us: u64, linked_us: u64) -> SyncStrategy {
-    let flushes = device.is_some_and(|device| device.write_back && !device.fua);
     let convincing = |better: u64, worse: u64| better * (100 + CONVINCING_PERCENT) < worse * 100;
-    match flushes {
+    match needs_flush(device) {
         true if convincing(dsync_us, linked_us) => SyncStrategy::Dsync,
         true => SyncStrategy::LinkedSync,
         false if convincing(linked_us, dsync_us) => SyncStrategy::LinkedSync,
         false => SyncStrategy::Dsync,
     }
+}
+
+/// The size up to which a lone write uses plain calls. The probe runs on an idle machine, where the kernel thread that flushes for the
+/// ring starts at once. On a busy one, that thread waits for milliseconds, so plain calls need not win the probe on such a device.
+fn plain_bytes(device: Option<&BlockDevice>, ring_us: u64, plain_us: u64) -> usize {
+    if plain_us > PLAIN_US {
+        0
+    } else if needs_flush(device) {
+        PLAIN_FLUSHED_BYTES
+    } else if plain_us <= ring_us {
+        PLAIN_BYTES
+    } else {
+        0
+    }
+}
+
+/// Whether the device has a volatile cache that a write cannot bypass.
+fn needs_flush(device: Option<&BlockDevice>) -> bool {
+    device.is_some_and(|device| device.write_back && !device.fua)
 }
 
 fn median_us(mut times: Vec<Duration>) -> u64 {
@@ -142,10 +167,20 @@ fn now() -> std::time::Instant {
 mod tests {
     use super::*;
 
+    fn device(fua: bool) -> BlockDevice {
+        BlockDevice { name: "d".to_owned(), sector: 512, write_back: true, fua, rotational: false }
+    }
+
+    #[test]
+    fn a_fast_device_that_needs_a_flush_gets_plain_calls_even_if_the_ring_won_the_probe() {
+        assert_eq!(plain_bytes(Some(&device(false)), 90, 100), PLAIN_FLUSHED_BYTES);
+        assert_eq!(plain_bytes(Some(&device(false)), 9_000, 8_000), 0);
+        assert_eq!(plain_bytes(Some(&device(true)), 90, 100), 0);
+        assert_eq!(plain_bytes(Some(&device(true)), 100, 90), PLAIN_BYTES);
+    }
+
     #[test]
     fn a_strategy_must_be_convincing_to_win_against_the_expected_one() {
-        let device =
-            |fua| BlockDevice { name: "d".to_owned(), sector: 512, write_back: true, fua, rotational: false };
         assert_eq!(choose(Some(&device(false)), 95, 100), SyncStrategy::LinkedSync);
         assert_eq!(choose(Some(&device(false)), 50, 100), SyncStrategy::Dsync);
         assert_eq!(choose(Some(&device(true)), 100, 95), SyncStrategy::Dsync);

@@ -16,8 +16,6 @@ use crate::{DeviceFailure, DiskError, SyncStrategy};
 const FLIGHTS: usize = 28;
 /// Each flight takes at most two entries (a write and its sync), and the event one.
 const ENTRIES: u32 = 64;
-/// The largest write that may be done without the ring, see [`write_now`].
-const SMALL: usize = 64 << 10;
 /// Marks the completion of the event's read.
 const EVENT: u64 = u64::MAX;
 
@@ -80,8 +78,8 @@ impl Ring {
 
     /// Serves a mailbox until it is closed and everything in it is done.
     ///
-    /// With `plain`, a small write that is alone is done by [`write_now`].
-    pub(crate) fn serve(mut self, mailbox: &Mailbox, strategy: SyncStrategy, plain: bool) {
+    /// A write of at most `plain_bytes` that is alone is done by [`write_now`].
+    pub(crate) fn serve(mut self, mailbox: &Mailbox, strategy: SyncStrategy, plain_bytes: usize) {
         let mut backlog = VecDeque::new();
         loop {
             // Armed before looking, so that whatever is posted after the look rings a bell that is heard.
@@ -92,7 +90,7 @@ impl Ring {
             {
                 match mailbox.failure() {
                     Some(failure) => operation.refuse(failure.clone().into()),
-                    None if plain && self.idle() && backlog.is_empty() && operation.writes_at_most(SMALL) => {
+                    None if self.idle() && backlog.is_empty() && operation.writes_at_most(plain_bytes) => {
                         write_now(mailbox, operation);
                     }
                     None => self.start(operation, strategy),
@@ -232,8 +230,8 @@ impl Flights {
 
 /// Writes and syncs with plain system calls, and answers.
 ///
-/// A linked sync is done by a thread of the kernel's, which waits for a core behind everything else that runs. That is worth it
-/// only for the writes that go on meanwhile.
+/// On the ring, a linked sync and the flush of `RWF_DSYNC` are done by a kernel thread, which waits for a core behind everything else
+/// that runs. That is worth it only for the writes that go on meanwhile.
 pub(crate) fn write_now(mailbox: &Mailbox, operation: Operation) {
     let Operation::Write { file, position, blocks, .. } = &operation else {
         unreachable!("reads are for the ring")
