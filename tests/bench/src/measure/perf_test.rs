@@ -11,12 +11,13 @@ const CLASS: &str = "org.apache.kafka.tools.ProducerPerformance";
 /// As Kafka's own script starts it.
 pub(super) const JVM: [&str; 3] = ["-Xms512m", "-Xmx512m", "-server"];
 const RECORD_BYTES: u64 = 1024;
+/// More than the tool sends in a second, because its JVM needs several seconds to reach its speed.
+const RECORDS_PER_SECOND: f64 = 250_000.0;
 /// A tenth of the records warms the tool's JVM and is left out of its sums.
-const RECORDS_PER_SECOND: f64 = 60_000.0;
 const WARM_UP_PART: f64 = 0.1;
 const TUNED: [&str; 3] = ["linger.ms=5", "batch.size=1000000", "buffer.memory=268435456"];
 
-/// Kafka's producer-perf-test, with a number of records that fits the seconds.
+/// Kafka's producer-perf-test, with a number of records in proportion to the seconds.
 pub(super) fn measure(
     station: &mut Station,
     name: &str,
