@@ -1,4 +1,4 @@
-#![expect(unsafe_code, reason = "maps memory directly, because the allocator breaks huge pages up")]
+#![expect(unsafe_code, reason = "maps memory directly, because the allocator cannot be asked for huge pages")]
 
 //! Memory on transparent huge pages, for large buffers of direct I/O.
 //!
@@ -43,10 +43,13 @@ impl Arena {
         self.used
     }
 
-    /// Hands out `bytes` at a block boundary, which stay valid until the arena is dropped. Returns `None` if they do not fit.
+    /// Hands out `bytes` at a block boundary, which stay valid until the arena is dropped.
+    ///
+    /// Returns `None` if they do not fit, or while the process has disabled huge pages, as an idle node does. Memory that is first
+    /// written at such a time would stay on ordinary pages.
     pub(crate) fn take(&mut self, bytes: usize) -> Option<NonNull<u8>> {
         assert!(bytes.is_multiple_of(BLOCK), "an arena hands out whole blocks");
-        if bytes > Self::BYTES - self.used {
+        if bytes > Self::BYTES - self.used || crate::sys::huge_pages_are_disabled() {
             return None;
         }
         // SAFETY: `first` is less than a huge page and `used` is at most `BYTES`, so the offset lies within the mapping.

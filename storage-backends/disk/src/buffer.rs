@@ -264,7 +264,16 @@ impl PooledBuffers {
 impl Shelves {
     fn take(&self, capacity: usize) -> Option<Memory> {
         let mut kept = self.0.lock();
-        kept.take_shelved(capacity).or_else(|| kept.take_from_arena(capacity))
+        let shelved = kept.take_shelved(capacity);
+        if shelved.is_some_and(|memory| memory.in_arena) {
+            return shelved;
+        }
+        let Some(memory) = kept.take_from_arena(capacity) else { return shelved };
+        if let Some(replaced) = shelved {
+            // SAFETY: it was on the shelf of this capacity, is not a part of the arena, and nobody else holds it.
+            unsafe { dealloc(replaced.start.as_ptr(), AlignedBuf::layout(capacity)) };
+        }
+        Some(memory)
     }
 
     fn put_back(&self, memory: Memory, capacity: usize) -> bool {
@@ -383,6 +392,14 @@ mod tests {
         let last = filled(9);
         drop(pool);
         assert!(*last == vec![9; 1 << 20]);
+    }
+
+    #[test]
+    fn a_large_buffer_from_the_time_without_huge_pages_is_replaced() {
+        let pool = BufferPool::new();
+        drop(AlignedBuf::allocate(1 << 20, pool.0.clone()));
+        assert!(pool.take(1 << 20).memory.in_arena);
+        assert_eq!(pool.0.0.lock().bytes(), 1 << 20);
     }
 
     #[test]

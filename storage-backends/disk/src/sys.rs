@@ -69,3 +69,10 @@ pub(crate) fn ask_for_real_time() -> bool {
         libc::sched_setscheduler(0, libc::SCHED_FIFO | libc::SCHED_RESET_ON_FORK, &raw const lowest) == 0
     }
 }
+
+/// Whether this process has disabled transparent huge pages for itself.
+pub(crate) fn huge_pages_are_disabled() -> bool {
+    let unused: libc::c_ulong = 0;
+    // SAFETY: takes no pointers.
+    unsafe { libc::prctl(libc::PR_GET_THP_DISABLE, unused, unused, unused, unused) != 0 }
+}
