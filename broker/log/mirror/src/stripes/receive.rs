@@ -14,12 +14,13 @@ use crate::channels::{WAL_STRIPE, decode};
 
 /// A frame of a stripe, or the error that has ended the stripe.
 type Received = Result<Bytes, StreamError>;
+/// The stripes that their owners may still open.
+type Expected = BTreeMap<(NodeId, Stripe), mpsc::Sender<Received>>;
 
 /// Accepts stripes, and passes their frames to the [`Frames`] of their copy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StripeServer {
-    /// The stripes that their owners may still open.
-    expected: Arc<Mutex<BTreeMap<(NodeId, Stripe), mpsc::Sender<Received>>>>,
+    expected: Arc<Mutex<Expected>>,
 }
 
 impl StripeServer {

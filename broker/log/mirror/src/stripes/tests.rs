@@ -1,11 +1,11 @@
+use std::convert::Infallible;
 use std::time::Duration;
 
 use aquifer_peer::{Caller, Channel, Listener, Peers, Serve, SimulatedNetwork, StreamError};
-use aquifer_runtime::{Random, TaskGroup};
+use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::{NodeId, SegmentId};
 use bytes::Bytes;
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Frames, STRIPED_BYTES, Stripe, StripeServer, StripedSender};
@@ -28,7 +28,7 @@ struct Link {
     tasks: TaskGroup,
     owner: Peers,
     queue: mpsc::UnboundedSender<Bytes>,
-    sending: JoinHandle<Result<(), StreamError>>,
+    sending: oneshot::Receiver<Result<(), StreamError>>,
     frames: Frames,
 }
 
@@ -62,7 +62,11 @@ impl Link {
         let sender =
             StripedSender { peers: owner.clone(), tasks: tasks.clone(), mirror: MIRROR, segment: SEGMENT };
         let (queue, queued) = mpsc::unbounded_channel();
-        let sending = tokio::spawn(async move { sender.send_all(main, queued).await });
+        let (ended, sending) = oneshot::channel();
+        tasks.spawn("owner", OnEnd::Continue, async move {
+            let _ = ended.send(sender.send_all(main, queued).await);
+            Ok::<_, Infallible>(())
+        });
         Self { network, tasks, owner, queue, sending, frames: copies.recv().await.unwrap() }
     }
 
