@@ -255,8 +255,9 @@ impl RunArgs {
         let largest = settings.old_bytes.max(fill_bytes.saturating_mul(FILLS_PER_COMPACTION));
         if largest > settings.load_bytes() {
             return Err(BenchError::Unknown(format!(
-                "a scenario may store {:.1} GB, which exceeds a third of --store-limit: raise the limit or lower --secs",
-                largest as f64 / GIGA
+                "a scenario may store {:.1} GB, which exceeds a third of --store-limit: raise the limit to at least {}",
+                largest as f64 / GIGA,
+                (3.0 * largest as f64 / GIGA).ceil()
             )));
         }
         Ok(settings)
