@@ -92,12 +92,15 @@ impl Pacing {
         let step_ms = self.stepping.update(view.always_outside(Band::TOLERATED), now_ms);
         let is_lasting = step_ms >= LASTING_STEP_MS;
         let is_step = is_lasting || view.always_outside(band).next().is_some();
-        // Waves distort the averages, and a small correction of these would not lower the peaks.
-        let drift_band = if self.steps < STEPS_IN_A_ROW { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY };
-        let drifting = view.averages.iter().filter_map(|it| Some((it.node, it.outside(drift_band)?)));
+        let drifting = view.averages.iter().filter_map(|it| Some((it.node, it.outside(Band::TOLERATED)?)));
+        let drift_ms = self.drifting.update(drifting, now_ms);
+        // Waves distort the averages, and a small correction of these would not lower the peaks. The wider band does not apply to
+        // the whole spell, because the ripple of the averages would interrupt it in every period.
+        let is_worthwhile = self.steps < STEPS_IN_A_ROW
+            || view.averages.iter().any(|it| it.outside(Band::TOLERATED_BRIEFLY).is_some());
         // The averages lag behind a step that will soon count as lasting, and would correct only a part of it.
         let is_watched = (NEARLY_LASTING_MS..LASTING_STEP_MS).contains(&step_ms);
-        let is_drift = self.drifting.update(drifting, now_ms) >= DRIFT_MS && !is_watched;
+        let is_drift = drift_ms >= DRIFT_MS && is_worthwhile && !is_watched;
         if !is_step && !is_drift {
             self.obstacle = None;
             return None;

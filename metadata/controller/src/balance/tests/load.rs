@@ -133,6 +133,21 @@ fn waves_are_followed_only_a_few_times() {
 }
 
 #[test]
+fn an_imbalance_that_rounds_at_the_crests_of_waves_have_left_is_corrected() {
+    for period in 20..90 {
+        let mut world = World { noise: 0.08, random: period, ..World::spread(3, 24) };
+        let rates: Vec<f64> = (0..24).map(|_| 25.0 + 50.0 * world.random()).collect();
+        let rate = |index: i32| rates[index.unsigned_abs() as usize];
+        world.run(20, |_, index| rate(index));
+        world.run(400, |second, index| {
+            rate(index)
+                * (1.0 + 0.8 * (TAU * (second as f64 / period as f64 + f64::from(index % 3) / 3.0)).sin())
+        });
+        assert!(world.peak(rate) <= 1.25, "period {period}: {:?}", world.ratios(rate));
+    }
+}
+
+#[test]
 fn a_load_that_keeps_chasing_one_broker_exhausts_the_quick_rounds() {
     let mut world = warm(3, 60);
     let mut rounds = 0;
