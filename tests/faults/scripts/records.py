@@ -10,6 +10,7 @@ Each command is answered with "done" and its result:
   read TOPIC                     describes partition 0 as runs of "OFFSET=LABEL:FIRST..END"
   ends TOPIC                     lists the end offsets, once all partitions have a leader
   commit GROUP TOPIC OFFSET      commits an offset for partition 0
+  transact GROUP TOPIC OFFSET    the same in a transaction without records; returns the number of aborts
   committed GROUP TOPIC          returns that offset, or "none"
 """
 
@@ -18,6 +19,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 
 from confluent_kafka import Consumer, IsolationLevel, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
@@ -27,6 +29,7 @@ from topics import create_topics, when_served
 
 BOOTSTRAP = sys.argv[1]
 TIMEOUT_S = 120
+MOST_ABORTS = 5
 COMMON = {"bootstrap.servers": BOOTSTRAP, "reconnect.backoff.max.ms": 200, "log_level": 2}
 
 
@@ -120,6 +123,30 @@ def commit(group: str, topic: str, offset: str) -> str:
     return ""
 
 
+@cache
+def transactional_producer() -> Producer:
+    producer = Producer(COMMON | {"transactional.id": "records", "transaction.timeout.ms": TIMEOUT_S * 1_000})
+    producer.init_transactions(TIMEOUT_S)
+    return producer
+
+
+def transact(group: str, topic: str, offset: str) -> str:
+    producer, consumer = transactional_producer(), consumer_of(group)
+    membership = consumer.consumer_group_metadata()
+    consumer.close()
+    errors: list[KafkaException] = []
+    while True:
+        producer.begin_transaction()
+        try:
+            producer.send_offsets_to_transaction([TopicPartition(topic, 0, int(offset))], membership, TIMEOUT_S)
+            producer.commit_transaction(TIMEOUT_S)
+            return str(len(errors))
+        except KafkaException as error:
+            errors.append(error)
+            check(error.args[0].txn_requires_abort() and len(errors) <= MOST_ABORTS, errors)
+            producer.abort_transaction(TIMEOUT_S)
+
+
 def committed(group: str, topic: str) -> str:
     consumer = consumer_of(group)
     [result] = when_served(lambda: consumer.committed([TopicPartition(topic, 0)], timeout=TIMEOUT_S))
@@ -128,7 +155,7 @@ def committed(group: str, topic: str) -> str:
     return str(result.offset) if result.offset >= 0 else "none"
 
 
-COMMANDS: list[Callable[..., str]] = [create, delete, topics, write, read, ends, commit, committed]
+COMMANDS: list[Callable[..., str]] = [create, delete, topics, write, read, ends, commit, transact, committed]
 while True:
     name, *arguments = told().split()
     say("done", {command.__name__: command for command in COMMANDS}[name](*arguments))

@@ -9,7 +9,7 @@ use aquifer_messages::apis::txn_offset_commit_response::{
 use aquifer_messages::apis::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use aquifer_partition::VerificationGuard;
 use aquifer_server::handler::{Answer, ApiError, Call, VerifyOptions, owned};
-use aquifer_transactions::{Partitions, Producer, TransactionError};
+use aquifer_transactions::{Partitions, Producer};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::TopicName;
 
@@ -77,6 +77,12 @@ async fn commit(
         knows_abortable: call.version() >= ABORTABLE_FROM,
         retry: Code::CoordinatorNotAvailable,
     };
+    if call.image().is_producer_from_before_restore(id) {
+        // The transaction cannot commit, so its offsets are discarded. With the first protocol, no error of this API makes a client
+        // ask for a new producer id. The error of its next record or of its commit does.
+        let discarded = offsets.iter().map(|_| Ok(())).collect();
+        return if options.join { Err(Code::TransactionAbortable.code()) } else { Ok(discarded) };
+    }
     let transactional_id = request.transactional_id.as_str();
     let admitted = verify(call, groups, transactional_id, Producer { id, epoch }, &request.group_id, options)
         .await
@@ -105,11 +111,6 @@ async fn verify(
     group_id: &str,
     options: VerifyOptions,
 ) -> Result<VerificationGuard, ApiError> {
-    if call.image().is_producer_from_before_restore(producer.id) {
-        // Older clients treat INVALID_TXN_STATE as fatal in this API, but abort after UNKNOWN_MEMBER_ID.
-        let code = if options.knows_abortable { Code::TransactionAbortable } else { Code::UnknownMemberId };
-        return Err(ApiError::new(code, TransactionError::FromBeforeRestore.to_string()));
-    }
     let local = &call.services().partitions;
     let noted = local.verification_guard();
     let Some(index) = groups.partition_of(group_id) else {

@@ -73,7 +73,7 @@ impl Bank {
     }
 }
 
-/// Creates a user with an ACL and a quota, and a topic with a config, records and a committed offset.
+/// Creates a user with an ACL and a quota, and a topic with a config, records and committed offsets.
 async fn create_metadata(cluster: &Cluster, records: &mut Records, dir: &Path) {
     let password = dir.join("password");
     fs::write(&password, PASSWORD).expect("the file can be written");
@@ -83,6 +83,7 @@ async fn create_metadata(cluster: &Cluster, records: &mut Records, dir: &Path) {
     cluster.client("topic create archive --partitions 3 --config max.message.bytes=54321").await;
     records.run("write archive old 0 100").await;
     records.run("commit readers archive 40").await;
+    assert_eq!(records.run("transact movers archive 30").await, "0");
 }
 
 async fn check_metadata(cluster: &Cluster, records: &mut Records, dir: &Path) {
@@ -100,6 +101,9 @@ async fn check_metadata(cluster: &Cluster, records: &mut Records, dir: &Path) {
     assert!(topics.contains("archive") && !topics.contains("ledger"), "the user's ACL allows: {topics}");
     assert_eq!(records.run("read archive").await, "0=old:0..100");
     assert_eq!(records.run("committed readers archive").await, "40");
+    assert_eq!(records.run("committed movers archive").await, "30");
+    assert_eq!(records.run("transact movers archive 60").await, "1", "the stale producer must abort once");
+    assert_eq!(records.run("committed movers archive").await, "60");
 }
 
 /// Runs the dry run and the restore on node 1, and returns the report of the dry run.

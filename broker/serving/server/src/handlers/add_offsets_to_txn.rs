@@ -25,6 +25,11 @@ async fn add(call: &Call, request: &AddOffsetsToTxnRequest) -> Result<(), i16> {
         .and_then(|()| call.allow(Operation::Read, Resource::Group(&request.group_id)))
         .and_then(|()| call.transactions());
     let transactions = allowed.map_err(|failure| failure.code)?;
+    // After an error in this API, librdkafka aborts but keeps its producer id, so every later transaction would fail in the same
+    // way. The transaction cannot commit, and the error of its next record or of its commit makes the client ask for a new id.
+    if call.image().is_producer_from_before_restore(request.producer_id.0) {
+        return Ok(());
+    }
     let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let joined = transactions.join_group(id, producer, &request.group_id).await;
     joined.map_err(|error| transactional::code(error, call.version >= FENCED_FROM))
