@@ -125,20 +125,22 @@ def commit(group: str, topic: str, offset: str) -> str:
 
 @cache
 def transactional_producer() -> Producer:
-    producer = Producer(COMMON | {"transactional.id": "records", "transaction.timeout.ms": TIMEOUT_S * 1_000})
+    settings = {"transactional.id": "records", "transaction.timeout.ms": TIMEOUT_S * 1_000}
+    producer = Producer(COMMON | settings)
     producer.init_transactions(TIMEOUT_S)
     return producer
 
 
 def transact(group: str, topic: str, offset: str) -> str:
     producer, consumer = transactional_producer(), consumer_of(group)
+    offsets = [TopicPartition(topic, 0, int(offset))]
     membership = consumer.consumer_group_metadata()
     consumer.close()
     errors: list[KafkaException] = []
     while True:
         producer.begin_transaction()
         try:
-            producer.send_offsets_to_transaction([TopicPartition(topic, 0, int(offset))], membership, TIMEOUT_S)
+            producer.send_offsets_to_transaction(offsets, membership, TIMEOUT_S)
             producer.commit_transaction(TIMEOUT_S)
             return str(len(errors))
         except KafkaException as error:

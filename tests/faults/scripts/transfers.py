@@ -27,7 +27,13 @@ PATIENCE_S = 600
 COMMON = {"bootstrap.servers": sys.argv[1], "reconnect.backoff.max.ms": 500, "log_level": 2}
 
 producer = Producer(
-    COMMON | {"transactional.id": "teller-librdkafka", "transaction.timeout.ms": PATIENCE_S * 1_000}
+    COMMON
+    | {
+        "transactional.id": "teller-librdkafka",
+        "transaction.timeout.ms": PATIENCE_S * 1_000,
+        # After a re-bootstrap, librdkafka waits for the discarded handle of the group coordinator.
+        "metadata.recovery.strategy": "none",
+    }
 )
 consumer = Consumer(
     COMMON

@@ -102,8 +102,9 @@ async fn check_metadata(cluster: &Cluster, records: &mut Records, dir: &Path) {
     assert_eq!(records.run("read archive").await, "0=old:0..100");
     assert_eq!(records.run("committed readers archive").await, "40");
     assert_eq!(records.run("committed movers archive").await, "30");
-    assert_eq!(records.run("transact movers archive 60").await, "1", "the stale producer must abort once");
-    assert_eq!(records.run("committed movers archive").await, "60");
+    // The group is new, because librdkafka may have discarded the broker that it has cached as the coordinator of the first one.
+    assert_eq!(records.run("transact copiers archive 60").await, "1", "the stale producer must abort once");
+    assert_eq!(records.run("committed copiers archive").await, "60");
 }
 
 /// Runs the dry run and the restore on node 1, and returns the report of the dry run.
