@@ -20,7 +20,7 @@ use crate::event;
 use crate::machine::{Loss, Machine, Order};
 use crate::nemesis::a_while;
 use crate::scenario::Fault;
-use crate::spools::have_their_copies;
+use crate::spools::{have_their_copies, sole_excerpts};
 use crate::world::World;
 
 /// How often a condition is looked at that is waited for.
@@ -202,6 +202,10 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
     let losses = machine.losses();
     if !machine.order(Order::Lose { loss, down: Duration::from_millis(world.random.below(1_000)) }) {
         return;
+    }
+    if loss.wal {
+        let sole = sole_excerpts(&world.spools(), machine.node);
+        world.outage().lost_excerpts.extend(sole);
     }
     eventually(world, || machine.losses() > losses).await;
     if loss.wal {

@@ -6,12 +6,13 @@
 //!                              calm: progress? one node dies: progress?      calm: the same          enough
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::Image;
+use aquifer_types::ObjectId;
 use tokio::time::sleep;
 
 use crate::checkers::{Fate, Observation};
@@ -49,6 +50,8 @@ pub(crate) struct Outage {
     /// By partition: the offsets of what was first sent, and acknowledged, since the store is away.
     acknowledged: BTreeMap<i32, Range<i64>>,
     done: Done,
+    /// The objects whose only excerpt the test has destroyed since the store is away. Partitions that need one wait for the store.
+    pub(crate) lost_excerpts: BTreeSet<ObjectId>,
 }
 
 /// What clients have got done since a moment.
@@ -132,7 +135,13 @@ async fn calm_moment(world: &Arc<World>) {
     world.outage().is_calm = true;
     nemesis::mend_machines(world);
     if let Err(text) = goes_on_with_all_and_without_one(world).await {
-        world.trace.violation(PROGRESS, format_args!("{text}; {}", world.states()));
+        let names = |object: &ObjectId| text.contains(&format!("/{:020}'", object.0));
+        let is_unavoidable = world.outage().lost_excerpts.iter().any(names);
+        if is_unavoidable {
+            event!(world.trace, "the only excerpt of an object was on a lost disk: {text}");
+        } else {
+            world.trace.violation(PROGRESS, format_args!("{text}; {}", world.states()));
+        }
     }
     event!(world.trace, "the calm moment ends");
     world.outage().is_calm = false;

@@ -106,6 +106,15 @@ impl SpoolDisk {
     }
 }
 
+/// The objects of which `node` has an excerpt, and no other spool has anything.
+pub(crate) fn sole_excerpts(spools: &Spools, node: NodeId) -> Vec<ObjectId> {
+    let is_elsewhere = |object: &ObjectId| {
+        let mut others = spools.iter().filter(|(other, _)| **other != node);
+        others.any(|(_, copies)| copies.excerpts.contains(object) || copies.has_intact(*object))
+    };
+    spools[&node].excerpts.iter().copied().filter(|object| !is_elsewhere(object)).collect()
+}
+
 /// Whether an object is prepared by a process that can still commit it, or is younger than the image.
 pub(crate) fn may_be_committed(image: &Image, object: ObjectId) -> bool {
     match image.object(object) {
