@@ -31,7 +31,9 @@ producer = Producer(
     | {
         "transactional.id": "teller-librdkafka",
         "transaction.timeout.ms": PATIENCE_S * 1_000,
-        # After a re-bootstrap, librdkafka waits for the discarded handle of the group coordinator.
+        # librdkafka waits forever for a cached group coordinator whose handle it has discarded. These options
+        # prevent the re-bootstrap that discards all handles, and let the cache expire during the outage.
+        "metadata.max.age.ms": 500,
         "metadata.recovery.strategy": "none",
     }
 )
