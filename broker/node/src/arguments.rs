@@ -1,112 +1,14 @@
-//! The arguments of the `aquifer` binary. Commands that use the Kafka protocol define theirs in `aquifer-cli`.
+//! The arguments of the commands that work on this host or through the admin API. Commands that use the Kafka protocol define theirs in `aquifer-cli`.
 
 use std::path::PathBuf;
 
-use aquifer_cli::{OutputFormat, acl, cluster, config, consume, group, produce, quota, user};
-use aquifer_settings::Format;
-use clap::{Args, Parser, Subcommand};
-use clap_complete::Shell;
+use aquifer_cli::OutputFormat;
+use clap::{Args, Subcommand};
 
 /// Where a quickstart goes that names no directory.
 pub(crate) const QUICKSTART_DIR: &str = "aquifer-quickstart";
 /// Where its clients connect if it names no address.
 pub(crate) const QUICKSTART_LISTEN: &str = aquifer_cli::DEFAULT_ADDRESS;
-
-/// Kafka for private datacenters: stateless brokers over the object store you already run.
-#[derive(Debug, Parser)]
-#[command(name = "aquifer", version = crate::version::VERSION, propagate_version = true)]
-pub(crate) struct Cli {
-    #[command(subcommand)]
-    pub(crate) command: Command,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Command {
-    /// Run a local node or cluster for evaluation, with all data in one directory.
-    Quickstart(Quickstart),
-    /// Demonstrate a feature on a temporary local cluster.
-    #[command(subcommand)]
-    Demo(DemoCommand),
-    /// Check the health of a cluster.
-    Cluster(cluster::ClusterArguments),
-    /// List, describe, create, alter and delete topics.
-    Topic(crate::deleted_topics::TopicCommand),
-    /// Produce records to a topic, one per input line.
-    Produce(produce::Produce),
-    /// Consume records from a topic and print them.
-    Consume(consume::Consume),
-    /// List, describe and delete consumer, share and streams groups, and reset or delete their offsets.
-    Group(group::GroupArguments),
-    /// Describe and alter the dynamic configuration of topics, brokers and groups.
-    Config(config::ConfigArguments),
-    /// List, create and delete ACLs.
-    Acl(acl::AclArguments),
-    /// List, create and delete SCRAM users.
-    User(user::UserArguments),
-    /// List and alter client quotas.
-    Quota(quota::QuotaArguments),
-    /// Drain, resume, decommission and inspect nodes.
-    ///
-    /// These commands use the admin socket of a running node on this host, and can target any node of the cluster.
-    #[command(subcommand)]
-    Node(NodeCommand),
-    /// Show how the load is distributed over the brokers, and control automatic balancing.
-    ///
-    /// These commands use the admin socket of a running node on this host, which forwards them to the active controller.
-    #[command(subcommand)]
-    Balance(BalanceCommand),
-    /// Run a node in the foreground.
-    Serve(Serve),
-    /// Validate a node's configuration without starting the node.
-    Check(Check),
-    /// Diagnose this host and its node, and suggest fixes.
-    ///
-    /// Run it before installing a node or while the node is running. Exits with 3 if it finds a problem.
-    Doctor(Doctor),
-    /// Create a support bundle for the node on this host.
-    ///
-    /// The archive contains the configuration with secrets redacted, the node's state, its metrics and its logs.
-    Bundle(Bundle),
-    /// Show what blocks the takeover of a failed broker, or force the takeover.
-    ///
-    /// Exits with 3 while the takeover is blocked.
-    Recover(Recover),
-    /// Restore a cluster from its object store, after the loss of all controllers.
-    ///
-    /// Run it on one stopped controller whose `metadata.dir` and `wal.dir` are empty. It prints the restore point and asks for
-    /// confirmation. The other nodes then start with empty directories and join. See docs/recovery.md.
-    Restore(crate::restore::Restore),
-    /// Recover the metadata quorum after the loss of a majority of the controllers.
-    #[command(subcommand)]
-    Quorum(crate::restore::QuorumCommand),
-    /// Create a CA and TLS certificates for internal ports and client listeners.
-    Certs(Certs),
-    /// Manage users and ACLs declaratively, through a node's admin socket.
-    #[command(subcommand)]
-    Access(AccessCommand),
-    /// Test an object store, or inspect, verify and change the cluster's store.
-    ///
-    /// All commands except `probe` use the admin socket of a running broker on this host.
-    #[command(subcommand)]
-    Store(StoreCommand),
-    /// Print a shell completion script.
-    Completion {
-        /// Shell to generate the script for.
-        shell: Shell,
-    },
-    /// Generate the man pages for all commands and for aquifer.properties(5).
-    Man {
-        /// Output directory.
-        #[arg(value_name = "DIR")]
-        dir: PathBuf,
-    },
-    /// Print all configuration options with their types, defaults and descriptions.
-    Options {
-        /// Output format.
-        #[arg(long, value_enum, default_value = "markdown")]
-        format: Format,
-    },
-}
 
 #[derive(Debug, Args)]
 pub(crate) struct Serve {

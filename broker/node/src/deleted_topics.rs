@@ -219,7 +219,7 @@ mod tests {
     use clap::{CommandFactory as _, Parser as _};
 
     use super::*;
-    use crate::arguments::{Cli, Command};
+    use crate::commands::{Cli, Command};
 
     fn parse(line: &str) -> TopicCommand {
         match Cli::try_parse_from(line.split(' ')).expect(line).command {

@@ -33,7 +33,7 @@ use clap::Parser;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    match commands::run(arguments::Cli::parse().command) {
+    match commands::run(commands::Cli::parse().command) {
         Ok(code) => code,
         Err(error) => {
             aquifer_cli::report(&*error);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use aquifer_settings::Format;
 use clap::CommandFactory as _;
 
-use crate::arguments::Cli;
+use crate::commands::Cli;
 
 /// The pages cannot be written.
 #[derive(Debug, thiserror::Error)]

@@ -246,7 +246,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::arguments::{Cli, Command};
+    use crate::commands::{Cli, Command};
 
     fn arguments(words: &str) -> Quickstart {
         let words = ["aquifer", "quickstart"].into_iter().chain(words.split_whitespace());

@@ -110,7 +110,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::arguments::{Cli, Command};
+    use crate::commands::{Cli, Command};
 
     fn parse(arguments: &[&str]) -> Result<Restore, clap::Error> {
         match Cli::try_parse_from(["aquifer", "restore"].iter().chain(arguments))?.command {

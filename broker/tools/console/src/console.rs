@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::admission::{AccessDenied, AccessMode, HttpPeer};
+use crate::assets::{CSS, ICON, SCRIPT};
 use crate::clients::Clients;
 use crate::fields::{Fields, link};
 use crate::host::Host;
@@ -38,10 +39,6 @@ const PROXIES: [HeaderName; 4] = [
     HeaderName::from_static("x-forwarded-for"),
     HeaderName::from_static("x-real-ip"),
 ];
-
-const CSS: &str = include_str!("assets/console.css");
-const SCRIPT: &str = include_str!("assets/console.js");
-const ICON: &str = include_str!("assets/icon.svg");
 
 /// Answers browsers.
 pub struct Console {

@@ -45,6 +45,11 @@ pub trait Host: Send + Sync + 'static {
     /// The clients of all brokers that use protocol versions which Kafka 4 has removed.
     async fn legacy_clients(&self) -> Result<LegacyClients, String>;
 
+    /// The site's schema registry, if one is configured.
+    fn schemas(&self) -> Option<&aquifer_schemas::Registry> {
+        None
+    }
+
     /// Somebody wanted to sign in as `user` and was refused.
     fn refused(&self, user: &str, address: &str, reason: &str);
 }

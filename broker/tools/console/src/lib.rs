@@ -10,6 +10,7 @@
 //! The crate does not handle sockets or TLS, and does not collect metrics.
 
 mod admission;
+mod assets;
 mod chart;
 mod clients;
 mod console;

@@ -166,7 +166,7 @@ async fn route(
         (&Method::POST, "topic") => return Ok(topic::change(context, form).await),
         (&Method::GET, "topic/options") => topic::options(context).await?,
         (&Method::POST, "topic/options") => return Ok(topic::set_option(context, form).await),
-        (&Method::GET, "topic/records") => records::show(context).await?,
+        _ if page.starts_with("topic/records") => return records::route(context, method, page, form).await,
         (&Method::GET, "groups") => groups::list(context).await?,
         (&Method::GET, "group") => group::show(context).await?,
         (&Method::POST, "group") => return Ok(group::delete(context, form).await),
@@ -187,7 +187,6 @@ async fn route(
             | "topics/new"
             | "topic"
             | "topic/options"
-            | "topic/records"
             | "groups"
             | "group"
             | "group/offsets"

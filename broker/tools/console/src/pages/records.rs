@@ -12,7 +12,7 @@ use bytes::Bytes;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use super::{PageContext, PageError, topic};
+use super::{Outcome, PageContext, PageError, topic};
 use crate::fields::{Fields, link};
 use crate::format::{bytes, count};
 use crate::layout::{Page, Section, table};
@@ -25,6 +25,20 @@ const MOST_PARTITIONS: usize = 100;
 const READ_LIMIT: Duration = Duration::from_secs(5);
 /// Pages of records that are read at once: each may hold an answer of every broker. Others wait.
 pub(crate) const MOST_READERS: usize = 2;
+
+/// Answers a request for a page below `topic/records`.
+pub(super) async fn route(
+    context: &PageContext<'_>,
+    method: &hyper::Method,
+    page: &str,
+    _form: &Fields,
+) -> Result<Outcome, PageError> {
+    match (method, page) {
+        (&hyper::Method::GET, "topic/records") => Ok(Outcome::Page(show(context).await?)),
+        (_, "topic/records") => Err(PageError::Method),
+        _ => Err(PageError::Unknown),
+    }
+}
 /// Bytes of a key or value that are shown.
 const MOST_SHOWN: usize = 16 << 10;
 /// The same of a header.
@@ -134,7 +148,7 @@ struct RecordPage {
     later: Option<i64>,
 }
 
-pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
+async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
     let topic = topic::found(context).await?;
     let partition = context.query.read::<i32>("partition");
     let places: Vec<_> = topic

@@ -1,0 +1,1 @@
+// Charts and the diagnosis of a group.

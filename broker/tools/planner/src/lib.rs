@@ -1,0 +1,1 @@
+//! Sizes a cluster for a load.
