@@ -17,8 +17,8 @@ const SERVERS: &str = "AQUIFER_BOOTSTRAP_SERVER";
 const CONFIG: &str = "AQUIFER_COMMAND_CONFIG";
 
 /// The connection and output flags of all commands that use the Kafka protocol.
-#[derive(Debug, Args)]
-pub(crate) struct ConnectionArgs {
+#[derive(Clone, Debug, Args)]
+pub struct ConnectionArgs {
     /// Brokers for the initial connection. Default: bootstrap.servers in the --command-config file, then
     /// $AQUIFER_BOOTSTRAP_SERVER, then 127.0.0.1:9092.
     #[arg(long, short = 'b', value_name = "HOST:PORT,…", value_delimiter = ',', global = true, help_heading = HEADING)]
@@ -29,7 +29,7 @@ pub(crate) struct ConnectionArgs {
     pub(crate) command_config: Option<PathBuf>,
     /// Output format.
     #[arg(long, value_enum, default_value = "text", global = true, help_heading = HEADING)]
-    pub(crate) format: OutputFormat,
+    pub format: OutputFormat,
 }
 
 impl ConnectionArgs {
@@ -48,8 +48,16 @@ impl ConnectionArgs {
         }
     }
 
-    /// A client of that cluster.
-    pub(crate) fn client(&self) -> Result<Client, ClientError> {
+    /// Whether a flag, rather than the environment or the current profile, selects the cluster.
+    pub fn names_cluster(&self) -> bool {
+        !self.bootstrap_server.is_empty() || self.command_config.is_some()
+    }
+
+    /// A client of the selected cluster.
+    ///
+    /// # Errors
+    /// The client configuration cannot be read or used.
+    pub fn client(&self) -> Result<Client, ClientError> {
         let ClientFile { mut config, warnings } = self.file()?;
         for warning in warnings {
             // A closed standard error is no reason to fail the command.
