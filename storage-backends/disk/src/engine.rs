@@ -110,13 +110,15 @@ impl RealDisk {
             return Err(DiskError::SectorTooLarge { path: path.to_owned(), sector: device.sector });
         }
         let pool = BufferPool::new();
-        let (mailbox, directory, measured, thread) = match engine {
-            Engine::Uring => start_ring(directory, &pool, block_device.clone())?,
-            Engine::Threads => start_threads(directory, &pool)?,
+        let ((mailbox, directory, measured, thread), fallback) = match engine {
+            Engine::Auto => start_either(directory, &pool, block_device.clone())?,
+            Engine::Uring => (start_ring(Arc::new(directory), &pool, block_device.clone())?, None),
+            Engine::Threads => (start_threads(directory, &pool)?, None),
         };
         let info = DeviceInfo {
             path: path.to_owned(),
-            engine: if engine == Engine::Uring { "io_uring" } else { "threads" },
+            engine: if engine == Engine::Threads || fallback.is_some() { "threads" } else { "io_uring" },
+            fallback,
             sync: measured.strategy,
             direct: directory.direct,
             filesystem: sys::filesystem(path).unwrap_or_else(|_| "an unknown filesystem".to_owned()),
@@ -155,8 +157,25 @@ impl RealDisk {
 
 type Started = (Arc<Mailbox>, Arc<Directory>, ProbeResult, IoThread);
 
-fn start_ring(
+/// Starts the io_uring engine if possible. Otherwise starts the threads engine, and also returns the reason.
+fn start_either(
     directory: Directory,
+    pool: &BufferPool,
+    block_device: Option<crate::BlockDevice>,
+) -> Result<(Started, Option<String>), DiskError> {
+    let directory = Arc::new(directory);
+    let error = match start_ring(directory.clone(), pool, block_device) {
+        Ok(started) => return Ok((started, None)),
+        Err(error) => error,
+    };
+    let Some(obstacle) = error.ring_obstacle() else { return Err(error) };
+    let directory =
+        Arc::into_inner(directory).expect("the I/O thread releases the directory before it reports");
+    Ok((start_threads(directory, pool)?, Some(obstacle)))
+}
+
+fn start_ring(
+    directory: Arc<Directory>,
     pool: &BufferPool,
     block_device: Option<crate::BlockDevice>,
 ) -> Result<Started, DiskError> {
@@ -164,7 +183,6 @@ fn start_ring(
     let bells = sys::eventfd().and_then(|event| Ok((event.try_clone()?, event)));
     let (bell, event) = bells.map_err(|error| DiskError::io(&path, "creating an eventfd", &error))?;
     let mailbox = Arc::new(Mailbox::with_event(bell.into()));
-    let directory = Arc::new(directory);
     let (tell, told) = sync_channel::<Result<ProbeResult, DiskError>>(1);
     let thread = {
         let (directory, pool) = (directory.clone(), pool.clone());
@@ -175,7 +193,9 @@ fn start_ring(
                 let measured = probe::ring(&mut ring, mailbox, &directory, &pool, block_device.as_ref())?;
                 Ok((ring, measured))
             };
-            match begin() {
+            let begun = begin();
+            drop(directory);
+            match begun {
                 Ok((ring, measured)) => {
                     let (strategy, plain_bytes) = (measured.strategy, measured.plain_bytes);
                     if tell.send(Ok(measured)).is_ok() {

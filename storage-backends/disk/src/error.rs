@@ -108,6 +108,20 @@ pub struct DeviceFailure {
 }
 
 impl DiskError {
+    /// Describes the obstacle, if this error affects only the io_uring engine.
+    pub(crate) fn ring_obstacle(&self) -> Option<String> {
+        match self {
+            Self::RingUnavailable { cause } => Some(format!(
+                "io_uring is not available ({cause}), because the kernel is older than 5.6, or because the sysctl \
+                 kernel.io_uring_disabled or a seccomp profile disables it"
+            )),
+            Self::DirectIoRefused { filesystem, .. } => {
+                Some(format!("the filesystem ({filesystem}) does not support O_DIRECT"))
+            }
+            _ => None,
+        }
+    }
+
     pub(crate) fn io(path: impl Into<PathBuf>, operation: impl Into<String>, cause: &io::Error) -> Self {
         let path = path.into();
         match cause.kind() {

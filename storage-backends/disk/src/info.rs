@@ -32,6 +32,8 @@ pub struct DeviceInfo {
     pub path: PathBuf,
     /// `io_uring`, `threads` or `simulated`.
     pub engine: &'static str,
+    /// Why [`Engine::Auto`](crate::Engine::Auto) could not use io_uring, if it selected the threads engine.
+    pub fallback: Option<String>,
     /// How a write is made durable.
     pub sync: SyncStrategy,
     /// Whether the page cache is bypassed.

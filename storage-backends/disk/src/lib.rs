@@ -6,7 +6,7 @@
 //! ```text
 //!            Disk (directory) ── BlockFile::read / write ──> Pending (a future)
 //!              ├─ io_uring engine   O_DIRECT, one thread with a ring, several operations in flight
-//!              ├─ threads engine    pread/pwrite and one fdatasync per batch; must be asked for
+//!              ├─ threads engine    pread/pwrite and one fdatasync per batch; the fallback without io_uring
 //!              └─ simulated engine  from a seed: lost caches, torn and reordered writes, errors, rot, crash
 //! ```
 

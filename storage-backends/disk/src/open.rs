@@ -7,10 +7,12 @@ use crate::{DeviceFailure, Disk, DiskError};
 /// What drives a real directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Engine {
-    /// io_uring with `O_DIRECT`; the default.
+    /// [`Self::Uring`] where the kernel and the file system support it, and otherwise [`Self::Threads`].
     #[default]
+    Auto,
+    /// io_uring with `O_DIRECT`.
     Uring,
-    /// Plain system calls on a thread, for kernels and containers without io_uring. Must be asked for.
+    /// Plain system calls on a thread, for kernels and containers without io_uring.
     Threads,
 }
 
@@ -20,9 +22,12 @@ impl std::str::FromStr for Engine {
     /// The values of `wal.io.engine`.
     fn from_str(text: &str) -> Result<Self, String> {
         match text {
+            "auto" => Ok(Self::Auto),
             "io_uring" => Ok(Self::Uring),
             "threads" => Ok(Self::Threads),
-            other => Err(format!("'{other}' is not an I/O engine; use io_uring (the default) or threads")),
+            other => {
+                Err(format!("'{other}' is not an I/O engine; use auto (the default), io_uring or threads"))
+            }
         }
     }
 }
@@ -48,6 +53,13 @@ pub async fn open(path: &Path, options: &DiskOptions) -> Result<Arc<dyn Disk>, D
         )
         .into())
     })?;
+    if let Some(reason) = &disk.info().fallback {
+        tracing::warn!(
+            path = %disk.info().path.display(),
+            "falling back to the threads I/O engine, which is as durable as io_uring but slower: {reason}; \
+             remove the cause, or set wal.io.engine=threads to accept this engine without a warning"
+        );
+    }
     tracing::info!("WAL disk: {}", disk.info());
     Ok(Arc::new(disk))
 }

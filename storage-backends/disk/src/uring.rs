@@ -58,6 +58,17 @@ impl Drop for Flights {
     }
 }
 
+/// Rejects a ring that could be set up, but on which every operation would fail.
+fn usable(ring: IoUring) -> io::Result<IoUring> {
+    // Linux 5.1 to 5.5 have rings without the read and write operations. This feature arrived together with them.
+    if !ring.params().is_feature_rw_cur_pos() {
+        return Err(io::Error::other("the kernel's io_uring has no read and write operations"));
+    }
+    // A seccomp profile may allow `io_uring_setup` and deny `io_uring_enter`.
+    ring.submit()?;
+    Ok(ring)
+}
+
 impl Ring {
     /// Sets up a ring for the calling thread.
     pub(crate) fn new(event: File) -> Result<Self, DiskError> {
@@ -70,6 +81,7 @@ impl Ring {
                 Some(libc::EINVAL) => IoUring::new(ENTRIES),
                 _ => Err(error),
             })
+            .and_then(usable)
             .map_err(|error| DiskError::RingUnavailable { cause: error.to_string() })?;
         let slots = (0..FLIGHTS).map(|_| None).collect();
         let counter = Box::leak(Box::new(0_u64));

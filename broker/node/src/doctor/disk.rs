@@ -14,6 +14,8 @@ use super::unit::Unit;
 const METADATA_BYTES: u64 = 1 << 30;
 /// A slower disk is felt by producers, in microseconds.
 const SLOW_US: u64 = 4_000;
+/// With the value 1, only privileged processes and the members of one group may use io_uring.
+const IO_URING_DISABLED: &str = "/proc/sys/kernel/io_uring_disabled";
 
 /// A directory that a node writes.
 pub(super) struct DataDir<'a> {
@@ -30,7 +32,7 @@ impl DataDir<'static> {
         Self {
             option: "disk",
             path: Path::new("/var/lib/aquifer"),
-            engine: Engine::Uring,
+            engine: Engine::Auto,
             needed: METADATA_BYTES,
         }
     }
@@ -68,7 +70,14 @@ impl<'a> DataDir<'a> {
             Err(error) => findings.refusal(subject, format!("{}: {error}", existing.display())),
         }
         match measure(&existing, self.engine).await {
-            Ok(info) => judge(subject, &info, findings),
+            Ok(info) => {
+                judge(subject, &info, findings);
+                if self.engine != Engine::Threads {
+                    let is_restricted =
+                        fs::read_to_string(IO_URING_DISABLED).is_ok_and(|mode| mode.trim() == "1");
+                    judge_engine(&info, is_restricted && rustix::process::geteuid().is_root(), findings);
+                }
+            }
             Err(error) => findings.refusal(subject, error),
         }
     }
@@ -99,6 +108,23 @@ async fn measure(directory: &Path, engine: Engine) -> Result<DeviceInfo, DiskErr
     // What cannot be removed was not made.
     let _ = fs::remove_dir_all(&own);
     info
+}
+
+/// `needed_privilege` means that this process could use io_uring although an ordinary user may be denied.
+fn judge_engine(info: &DeviceInfo, needed_privilege: bool, findings: &mut Findings) {
+    const SUBJECT: &str = "I/O engine";
+    const REMEDY: &str = "the threads engine is as durable as io_uring but slower. Remove the cause (see \
+                          docs/platforms.md), or set wal.io.engine=threads to accept this engine";
+    match &info.fallback {
+        Some(reason) => findings.warn(SUBJECT, format!("the node falls back to threads: {reason}"), REMEDY),
+        None if needed_privilege => findings.warn(
+            SUBJECT,
+            "kernel.io_uring_disabled is 1: root can use io_uring, but the node's user can use it only as a \
+             member of kernel.io_uring_group",
+            REMEDY,
+        ),
+        None => findings.fine(SUBJECT, info.engine),
+    }
 }
 
 fn judge(subject: &str, info: &DeviceInfo, findings: &mut Findings) {
@@ -169,6 +195,7 @@ mod tests {
         DeviceInfo {
             path: PathBuf::from("/w"),
             engine: "threads",
+            fallback: None,
             sync: SyncStrategy::BatchedSync,
             direct: false,
             filesystem: filesystem.to_owned(),
@@ -176,6 +203,19 @@ mod tests {
             commit_us: Some(commit_us),
             class: "",
         }
+    }
+
+    #[test]
+    fn a_fallback_and_io_uring_that_only_root_may_use_are_warnings() {
+        let state = |fallback: Option<&str>, needed_privilege| {
+            let info = DeviceInfo { fallback: fallback.map(str::to_owned), ..info("ext4", false, 100) };
+            let mut findings = Findings::default();
+            judge_engine(&info, needed_privilege, &mut findings);
+            findings.0[0].state
+        };
+        assert_eq!(state(None, false), State::Ok);
+        assert_eq!(state(None, true), State::Warning);
+        assert_eq!(state(Some("io_uring is not available"), false), State::Warning);
     }
 
     #[test]

@@ -33,6 +33,7 @@ impl Attachment {
         let info = DeviceInfo {
             path: path(""),
             engine: "simulated",
+            fallback: None,
             sync: SyncStrategy::Simulated,
             direct: true,
             filesystem: "simulated".to_owned(),
