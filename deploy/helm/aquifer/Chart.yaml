@@ -1,0 +1,9 @@
+apiVersion: v2
+name: aquifer
+description: A Kafka-compatible broker that keeps its records in an object store
+type: application
+version: 0.3.0
+appVersion: 0.3.0
+kubeVersion: ">=1.25.0-0"
+home: https://github.com/aquifer-io/aquifer
+keywords: [kafka, streaming, s3, hdfs]

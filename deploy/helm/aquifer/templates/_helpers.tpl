@@ -1,0 +1,123 @@
+{{- define "aquifer.name" -}}
+{{- .Values.fullnameOverride | default (ternary .Release.Name (printf "%s-aquifer" .Release.Name) (contains "aquifer" .Release.Name)) -}}
+{{- end }}
+
+{{- define "aquifer.selector" -}}
+app.kubernetes.io/name: aquifer
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* The namespace and the labels of every object. */}}
+{{- define "aquifer.metadata" -}}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "aquifer.selector" . | nindent 2 }}
+  app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+  app.kubernetes.io/managed-by: {{ .Release.Service }}
+  helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- end }}
+
+{{/* The DNS domain of the pods. */}}
+{{- define "aquifer.domain" -}}
+{{ include "aquifer.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "aquifer.image" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- end }}
+
+{{- define "aquifer.protocol" -}}
+{{ if .Values.sasl.existingSecret }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
+
+{{/* Takes (list EXTERNAL-VALUES ID). An empty result stands for the address of the pod's Kubernetes node. */}}
+{{- define "aquifer.externalHost" -}}
+{{- $external := index . 0 }}{{ $id := index . 1 }}
+{{- if $external.hosts }}{{ index $external.hosts $id }}{{ else }}{{ replace "{id}" (toString $id) $external.host }}{{ end }}
+{{- end }}
+
+{{/* Takes (list EXTERNAL-VALUES ID). */}}
+{{- define "aquifer.externalPort" -}}
+{{- $external := index . 0 }}
+{{- if eq $external.type "NodePort" }}{{ add $external.firstNodePort (index . 1) }}{{ else }}{{ int $external.port }}{{ end }}
+{{- end }}
+
+{{/* The options that the chart derives from its values, one per line. configure.sh adds those of each pod. */}}
+{{- define "aquifer.derivedOptions" -}}
+{{- $controllers := list }}
+{{- range until (int .Values.controllers) }}
+{{- $controllers = append $controllers (printf "%s-%d.%s:9093" (include "aquifer.name" $) . (include "aquifer.domain" $)) }}
+{{- end }}
+{{- $protocol := include "aquifer.protocol" . -}}
+controller.quorum.bootstrap.servers={{ join "," $controllers }}
+listeners=CLIENT://:9092,CONTROLLER://:9093{{ if .Values.external.enabled }},EXTERNAL://:9094{{ end }}
+listener.security.protocol.map=CLIENT:{{ $protocol }},CONTROLLER:SSL{{ if .Values.external.enabled }},EXTERNAL:{{ $protocol }}{{ end }}
+listener.name.controller.ssl.keystore.location=/etc/aquifer/internal.pem
+listener.name.controller.ssl.truststore.location=/etc/aquifer/internal-ca.pem
+metadata.dir=/var/lib/aquifer/metadata
+wal.dir=/var/lib/aquifer/wal
+wal.mode={{ .Values.wal.mode }}
+store.url={{ .Values.store.url }}
+{{- with .Values.store.s3.endpoint }}
+store.s3.endpoint={{ . }}
+{{- end }}
+{{- if .Values.store.s3.caSecret }}
+store.s3.ca.file=/etc/aquifer-secrets/store/ca.crt
+{{- end }}
+{{- if .Values.tls.existingSecret }}
+ssl.keystore.type=PEM
+ssl.keystore.location={{ if .Values.tls.keystoreKey }}/etc/aquifer-secrets/tls{{ else }}/etc/aquifer{{ end }}/keystore.pem
+{{- include "aquifer.truststore" . }}
+{{- end }}
+{{- if .Values.tls.http }}
+http.security.protocol=SSL
+{{- end }}
+{{- end }}
+
+{{- define "aquifer.truststore" -}}
+{{- if and .Values.tls.existingSecret .Values.tls.caKey }}
+ssl.truststore.type=PEM
+ssl.truststore.location=/etc/aquifer-secrets/tls/ca.crt
+{{- end }}
+{{- end }}
+
+{{/* The options that come from Secrets, as a map from the option to the Secret's name and key. */}}
+{{- define "aquifer.secretOptions" -}}
+{{- $options := deepCopy (.Values.secretConfig | default dict) }}
+{{- with .Values.store.s3 }}{{ if .existingSecret }}
+{{- $_ := set $options "store.s3.access.key" (dict "name" .existingSecret "key" .accessKeyKey) }}
+{{- $_ := set $options "store.s3.secret.key" (dict "name" .existingSecret "key" .secretKeyKey) }}
+{{- end }}{{ end }}
+{{- toJson $options }}
+{{- end }}
+
+{{/* The files of the ConfigMap that do not depend on the number of pods. */}}
+{{- define "aquifer.files" -}}
+{{- $options := deepCopy (.Values.config | default dict) }}
+{{- if .Values.sasl.existingSecret }}
+{{- $options = merge $options (dict
+      "sasl.enabled.mechanisms" "SCRAM-SHA-256,SCRAM-SHA-512"
+      "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer") }}
+{{- $_ := set $options "super.users" (list (printf "User:%s" .Values.sasl.admin) (get $options "super.users") | compact | join ";") }}
+{{- end -}}
+aquifer.properties: |
+  {{- include "aquifer.derivedOptions" . | nindent 2 }}
+  {{- /* toJson keeps large numbers out of scientific notation. */}}
+  {{- range $name, $value := $options }}
+  {{ $name }}={{ if kindIs "string" $value }}{{ $value | replace "\\" "\\\\" | replace "\n" "\\n" }}{{ else }}{{ toJson $value }}{{ end }}
+  {{- end }}
+client.properties: |
+  security.protocol={{ include "aquifer.protocol" . }}
+  {{- include "aquifer.truststore" . | replace "\n" "\n  " }}
+  {{- if .Values.sasl.existingSecret }}
+  sasl.mechanism=SCRAM-SHA-512
+  {{- end }}
+{{- with .Values.racks.byNode }}
+racks: |
+  {{- range $node, $rack := . }}
+  {{ $node }} {{ $rack }}
+  {{- end }}
+{{- end }}
+{{ (.Files.Glob "files/*.sh").AsConfig }}
+{{- end }}
