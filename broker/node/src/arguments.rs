@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use aquifer_cli::OutputFormat;
+use aquifer_cli::{ConnectionArgs, OutputFormat};
 use clap::{Args, Subcommand};
 
 /// Where a quickstart goes that names no directory.
@@ -61,12 +61,18 @@ pub(crate) struct Doctor {
 pub(crate) struct Bundle {
     #[command(flatten)]
     pub(crate) installed: Installed,
-    /// Path of the archive. Default: aquifer-node-ID-TIME.tar.gz in the current directory.
+    /// Path of the archive. Default: aquifer-node-ID-TIME.tar.gz in the current directory, or
+    /// aquifer-cluster-TIME.tar.gz if the bundle includes no node on this host.
     #[arg(long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
     /// Log file to include. May be repeated. Default: the running node's log file, or the journal of the `aquifer` unit.
     #[arg(long = "log", value_name = "FILE")]
     pub(crate) logs: Vec<PathBuf>,
+    /// Include only the node on this host, and neither the other nodes nor the cluster's topics and groups.
+    #[arg(long)]
+    pub(crate) node_only: bool,
+    #[command(flatten)]
+    pub(crate) connect: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
@@ -119,8 +125,8 @@ pub(crate) struct Quickstart {
     /// Number of nodes. Multiple nodes run as separate processes, on consecutive ports starting at --listen.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub(crate) nodes: u32,
-    /// Enable TLS, SCRAM authentication and ACLs, and print the client settings. Single node only.
-    #[arg(long, conflicts_with_all = ["nodes", "demo"])]
+    /// Enable TLS, SCRAM authentication and ACLs, and print the client settings.
+    #[arg(long, conflicts_with = "demo")]
     pub(crate) secure: bool,
     /// Object store URL. Default: a directory under --dir.
     #[arg(long, value_name = "URL")]
@@ -195,26 +201,17 @@ pub(crate) enum BalanceCommand {
     /// Show each broker's load, the recent moves, and why partitions are moving or are not.
     ///
     /// Exits with 3 if the metadata quorum is lost.
-    Status(BalanceArgs),
+    Status(AdminArgs),
     /// Show the moves that the balancer would make now if it did not wait, even during a pause. Moves nothing.
     ///
     /// Exits with 3 if the metadata quorum is lost.
-    Plan(BalanceArgs),
+    Plan(AdminArgs),
     /// Stop automatic moves in the whole cluster until `resume`. Drains and takeovers still move partitions.
-    Pause(BalanceArgs),
+    Pause(AdminArgs),
     /// Resume automatic moves after `pause`.
-    Resume(BalanceArgs),
+    Resume(AdminArgs),
     /// Remove the manual replica assignment of partitions, so that the balancer may move them.
     Unpin(Unpin),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct BalanceArgs {
-    /// Output format.
-    #[arg(long, value_enum, default_value = "text")]
-    pub(crate) format: OutputFormat,
-    #[command(flatten)]
-    pub(crate) admin: AdminSocketArgs,
 }
 
 #[derive(Debug, Args)]
@@ -226,18 +223,15 @@ pub(crate) struct Unpin {
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partitions: Vec<i32>,
     #[command(flatten)]
-    pub(crate) common: BalanceArgs,
+    pub(crate) admin: AdminArgs,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct NodeTarget {
     /// The node's `node.id`.
     pub(crate) id: u32,
-    /// Output format.
-    #[arg(long, value_enum, default_value = "text")]
-    pub(crate) format: OutputFormat,
     #[command(flatten)]
-    pub(crate) admin: AdminSocketArgs,
+    pub(crate) admin: AdminArgs,
 }
 
 #[derive(Debug, Args)]
@@ -258,6 +252,15 @@ pub(crate) struct NodeWait {
     /// Maximum time to wait. The operation continues in the cluster after a timeout.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     pub(crate) timeout: u64,
+}
+
+/// The flags of a command that uses either the admin socket of a node on this host, or a broker's client listener.
+#[derive(Debug, Args)]
+pub(crate) struct AdminArgs {
+    #[command(flatten)]
+    pub(crate) local: AdminSocketArgs,
+    #[command(flatten)]
+    pub(crate) connect: ConnectionArgs,
 }
 
 /// The flags that locate the admin socket of a running node.

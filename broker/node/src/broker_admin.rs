@@ -1,39 +1,96 @@
-//! The flags and the prompts that the store commands and the commands for deleted topics share.
+//! Selects the node that a command of the admin API is sent to, and provides the prompts that these commands share.
 
 use std::error::Error;
 use std::io::{IsTerminal as _, Write as _, stderr, stdin};
 use std::time::{Duration, UNIX_EPOCH};
 
-use aquifer_cli::OutputFormat;
+use aquifer_cli::{ConnectionArgs, OutputFormat};
 use aquifer_daemon::admin::AdminClient;
 use aquifer_types::printable;
 use clap::Args;
 use serde::Serialize;
 
-use crate::arguments::AdminSocketArgs;
+use crate::arguments::{AdminArgs, AdminSocketArgs, ConfigOverrides};
+use crate::installed;
 use crate::node_commands::{say, socket};
 
-/// The flags of a command that uses the admin socket of a running broker.
-#[derive(Debug, Args)]
-pub(crate) struct BrokerArgs {
-    /// Output format.
-    #[arg(long, value_enum, default_value = "text")]
-    format: OutputFormat,
-    /// The same as `--format json`.
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    admin: AdminSocketArgs,
-}
-
-impl BrokerArgs {
+impl AdminArgs {
+    /// A client of the cluster that the flags select. Without flags, a running node on this host takes precedence over the
+    /// environment and the current profile.
     pub(crate) fn client(&self) -> Result<AdminClient, Box<dyn Error>> {
-        Ok(AdminClient::new(socket(&self.admin)?))
+        let Self { local, connect } = self;
+        if connect.names_cluster() && local.names_node() {
+            let reason = "--config, --set and --socket select a node on this host, and cannot be combined with \
+                          --bootstrap-server, --command-config or --profile";
+            return Err(reason.into());
+        }
+        if connect.names_cluster() || (!local.names_node() && uses_default_cluster(connect)) {
+            return Ok(AdminClient::remote(connect.client()?));
+        }
+        let advice =
+            if local.names_node() { "" } else { ", or a cluster with --bootstrap-server or --profile" };
+        Ok(AdminClient::new(socket(local).map_err(|error| match installed::usual() {
+            None => format!("{error}{advice}").into(),
+            Some(_) => error,
+        })?))
     }
 
     /// Prints the result in the requested format.
     pub(crate) fn print(&self, result: &impl Serialize, text: &str) {
-        say(if self.json { OutputFormat::Json } else { self.format }, result, text);
+        say(self.connect.format, result, text);
+    }
+}
+
+impl AdminSocketArgs {
+    fn names_node(&self) -> bool {
+        self.config.is_some() || self.socket.is_some() || !self.overrides.assignments.is_empty()
+    }
+}
+
+/// Whether a command without flags uses the cluster of the environment or of the current profile, because this host has no admin
+/// socket. If a node is configured on this host, a note says so: the operator may have meant that node's cluster.
+pub(crate) fn uses_default_cluster(connect: &ConnectionArgs) -> bool {
+    let usual = AdminSocketArgs {
+        config: None,
+        overrides: ConfigOverrides { assignments: Vec::new() },
+        socket: None,
+    };
+    let socket = socket(&usual);
+    if !has_default_cluster(connect) || socket.as_ref().is_ok_and(|socket| socket.exists()) {
+        return false;
+    }
+    if socket.is_ok() || installed::usual().is_some() {
+        note(
+            "aquifer: warning: found no admin socket of the node on this host; using the cluster of the environment or of \
+             the current profile",
+        );
+    }
+    true
+}
+
+fn has_default_cluster(_: &ConnectionArgs) -> bool {
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    ["AQUIFER_BOOTSTRAP_SERVER", "AQUIFER_COMMAND_CONFIG"].into_iter().any(is_set)
+}
+
+/// The flags of a command that needs a running broker.
+#[derive(Debug, Args)]
+pub(crate) struct BrokerArgs {
+    /// The same as `--format json`.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl BrokerArgs {
+    pub(crate) fn client(&self) -> Result<AdminClient, Box<dyn Error>> {
+        self.admin.client()
+    }
+
+    /// Prints the result in the requested format.
+    pub(crate) fn print(&self, result: &impl Serialize, text: &str) {
+        say(if self.json { OutputFormat::Json } else { self.admin.connect.format }, result, text);
     }
 }
 

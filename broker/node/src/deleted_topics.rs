@@ -1,6 +1,4 @@
-//! `aquifer topic deleted`, `undelete` and `purge`, which use the admin socket of a running broker.
-
-use std::path::PathBuf;
+//! `aquifer topic deleted`, `undelete` and `purge`, which use the admin API of a running broker.
 
 use aquifer_cli::topic::TopicArguments;
 use aquifer_cli::{Outcome, Table};
@@ -47,26 +45,15 @@ impl FromArgMatches for TopicCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeletedCommand {
-    /// List the deleted topics that can still be undeleted. Run it on the host of a broker.
-    Deleted(LocalArgs),
-    /// Bring back a deleted topic with its records and its groups' offsets. Run it on the host of a broker.
+    /// List the deleted topics that can still be undeleted.
+    Deleted(BrokerArgs),
+    /// Bring back a deleted topic with its records and its groups' offsets.
     ///
     /// The topic's retention applies again immediately, so records that have expired since the deletion are removed. Use
     /// --retention-ms to keep them.
     Undelete(Undelete),
-    /// End the grace period of a deleted topic, so that its records are erased. Run it on the host of a broker.
+    /// End the grace period of a deleted topic, so that its records are erased.
     Purge(Purge),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct LocalArgs {
-    #[command(flatten)]
-    broker: BrokerArgs,
-    // These two replace the global flags of `aquifer topic`, so that the help omits them and `client` can reject them.
-    #[arg(long, short = 'b', hide = true)]
-    bootstrap_server: Vec<String>,
-    #[arg(long, hide = true)]
-    command_config: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -90,7 +77,7 @@ pub(crate) struct Undelete {
     #[arg(long, value_name = "MS", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
     retention_ms: Option<i64>,
     #[command(flatten)]
-    local: LocalArgs,
+    broker: BrokerArgs,
 }
 
 #[derive(Debug, Args)]
@@ -101,31 +88,19 @@ pub(crate) struct Purge {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    local: LocalArgs,
-}
-
-impl LocalArgs {
-    /// An operator who names another cluster must not change the local one.
-    fn client(&self) -> Result<AdminClient, Box<dyn std::error::Error>> {
-        if !self.bootstrap_server.is_empty() || self.command_config.is_some() {
-            let reason = "this command uses the admin socket of a broker on this host, and not the Kafka protocol; \
-                          remove --bootstrap-server and --command-config, and select the broker with --config";
-            return Err(reason.into());
-        }
-        self.broker.client()
-    }
+    broker: BrokerArgs,
 }
 
 /// Runs one of the subcommands.
 pub(crate) async fn run(command: &DeletedCommand) -> Outcome {
     match command {
-        DeletedCommand::Deleted(local) => {
-            let topics = list(&local.client()?).await?;
+        DeletedCommand::Deleted(broker) => {
+            let topics = list(&broker.client()?).await?;
             let text = match topics.is_empty() {
                 true => "no deleted topic is in its grace period".to_owned(),
                 false => table(&topics),
             };
-            local.broker.print(&topics, &text);
+            broker.print(&topics, &text);
             Ok(())
         }
         DeletedCommand::Undelete(arguments) => undelete(arguments).await,
@@ -137,8 +112,8 @@ async fn list(client: &AdminClient) -> Result<Vec<DeletedTopicReport>, Box<dyn s
     Ok(client.ask(Method::GET, "/v1/deleted-topics").await?)
 }
 
-async fn undelete(Undelete { selection, new_name, retention_ms, local }: &Undelete) -> Outcome {
-    let client = local.client()?;
+async fn undelete(Undelete { selection, new_name, retention_ms, broker }: &Undelete) -> Outcome {
+    let client = broker.client()?;
     let DeletedTopicReport { topic, id, .. } = selection.find(list(&client).await?)?;
     let name = new_name.as_ref().unwrap_or(&topic);
     let request = UndeleteRequest { id: id.clone(), name: name.clone(), retention_ms: *retention_ms };
@@ -156,12 +131,12 @@ async fn undelete(Undelete { selection, new_name, retention_ms, local }: &Undele
         Counted(partitions, "partition"),
         BinaryBytes(bytes)
     );
-    local.broker.print(&json!({ "topic": name, "id": id, "partitions": partitions, "bytes": bytes }), &text);
+    broker.print(&json!({ "topic": name, "id": id, "partitions": partitions, "bytes": bytes }), &text);
     Ok(())
 }
 
-async fn purge(Purge { selection, yes, local }: &Purge) -> Outcome {
-    let client = local.client()?;
+async fn purge(Purge { selection, yes, broker }: &Purge) -> Outcome {
+    let client = broker.client()?;
     let DeletedTopicReport { topic, id, bytes, deleted_ms, .. } = selection.find(list(&client).await?)?;
     let size = BinaryBytes(bytes);
     if !yes {
@@ -174,7 +149,7 @@ async fn purge(Purge { selection, yes, local }: &Purge) -> Outcome {
     let text = format!(
         "purged topic '{topic}' ({size}); the brokers remove its records from the store in the background"
     );
-    local.broker.print(&purged, &text);
+    broker.print(&purged, &text);
     Ok(())
 }
 
@@ -238,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn a_bootstrap_server_is_rejected_in_any_position() {
+    fn a_bootstrap_server_in_any_position_is_not_combined_with_a_local_node() {
         for line in
             ["aquifer topic -b host:1 purge a --socket s", "aquifer topic purge a -b host:1 --socket s"]
         {
             let TopicCommand::Deleted(DeletedCommand::Purge(purge)) = parse(line) else { panic!("{line}") };
             assert!(
-                purge.local.client().is_err_and(|error| error.to_string().contains("--bootstrap-server"))
+                purge.broker.client().is_err_and(|error| error.to_string().contains("--bootstrap-server"))
             );
         }
     }

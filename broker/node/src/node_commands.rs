@@ -1,4 +1,4 @@
-//! `aquifer node …` and `aquifer recover`: node administration through the admin socket of any running node.
+//! `aquifer node …` and `aquifer recover`: node administration through the admin API of any running node.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -50,18 +50,20 @@ pub(crate) fn run(command: &NodeCommand) -> Outcome {
             NodeCommand::Drain(wait) => wait_for(wait, "drain", State::Drained).await,
             NodeCommand::Decommission(wait) => wait_for(wait, "decommission", State::Decommissioned).await,
             NodeCommand::Resume(target) => {
-                let report: NodeReport = ask(target, Method::POST, "/resume").await?;
-                say(target.format, &report, &format!("node {}: {}", target.id, report.state));
+                let report: NodeReport =
+                    ask(&target.admin.client()?, target, Method::POST, "/resume").await?;
+                target.admin.print(&report, &format!("node {}: {}", target.id, report.state));
                 Ok(ExitCode::SUCCESS)
             }
             NodeCommand::Status(target) => {
-                let report: NodeReport = ask(target, Method::GET, "").await?;
-                say(target.format, &report, &described(&report));
+                let report: NodeReport = ask(&target.admin.client()?, target, Method::GET, "").await?;
+                target.admin.print(&report, &described(&report));
                 Ok(if report.quorum_lost.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
             }
             NodeCommand::SafeToStop(target) => {
-                let verdict: Verdict = ask(target, Method::GET, "/safe-to-stop").await?;
-                say(target.format, &verdict, &verdict_text(&verdict));
+                let verdict: Verdict =
+                    ask(&target.admin.client()?, target, Method::GET, "/safe-to-stop").await?;
+                target.admin.print(&verdict, &verdict_text(&verdict));
                 Ok(if verdict.safe { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
             }
         }
@@ -73,16 +75,17 @@ pub(crate) fn recover(command: &Recover) -> Outcome {
     let target = &command.target;
     runtime()?.block_on(async {
         if command.accept_loss {
-            let given_up: LossReport = ask(target, Method::POST, "/accept-loss").await?;
-            say(target.format, &given_up, &loss_text(&given_up));
+            let given_up: LossReport =
+                ask(&target.admin.client()?, target, Method::POST, "/accept-loss").await?;
+            target.admin.print(&given_up, &loss_text(&given_up));
             return Ok(ExitCode::SUCCESS);
         }
-        let recovery: Recovery = ask(target, Method::GET, "/recovery").await?;
+        let recovery: Recovery = ask(&target.admin.client()?, target, Method::GET, "/recovery").await?;
         let text = recovery
             .blocked
             .clone()
             .unwrap_or_else(|| format!("no takeover of node {} is blocked", target.id));
-        say(target.format, &recovery, &text);
+        target.admin.print(&recovery, &text);
         Ok(if recovery.blocked.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
     })
 }
@@ -117,11 +120,11 @@ fn wal_loss_text(given_up: &LossReport) -> String {
 }
 
 async fn ask<T: serde::de::DeserializeOwned>(
+    client: &AdminClient,
     target: &NodeTarget,
     method: Method,
     action: &str,
 ) -> Result<T, Box<dyn Error>> {
-    let client = AdminClient::new(socket(&target.admin)?);
     Ok(client.ask(method, &format!("/v1/nodes/{}{action}", target.id)).await?)
 }
 
@@ -147,7 +150,8 @@ pub(crate) fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>>
 async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
     let (target, limit) = (&wait.target, Duration::from_secs(wait.timeout));
     let deadline = Instant::now() + limit;
-    let mut report: NodeReport = ask(target, Method::POST, &format!("/{action}")).await?;
+    let client = target.admin.client()?;
+    let mut report: NodeReport = ask(&client, target, Method::POST, &format!("/{action}")).await?;
     let mut shown = String::new();
     let mut trouble = None;
     while report.state != wanted {
@@ -160,7 +164,7 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
             return Err(WaitTimeout { node: target.id, wanted, limit, status: shown }.into());
         }
         sleep(LOOK_AGAIN).await;
-        match ask(target, Method::GET, "").await {
+        match ask(&client, target, Method::GET, "").await {
             Ok(NodeReport { quorum_lost: Some(lost), .. }) => trouble = Some(lost),
             Ok(newer) => report = newer,
             // The node that is asked may itself be the one that goes.
@@ -176,7 +180,7 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
         }
         _ => format!("node {} is decommissioned and can be switched off", target.id),
     };
-    say(target.format, &report, &text);
+    target.admin.print(&report, &text);
     Ok(ExitCode::SUCCESS)
 }
 

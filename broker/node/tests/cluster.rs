@@ -1,4 +1,4 @@
-//! Three real processes: `aquifer quickstart --nodes 3`, one of them killed.
+//! Three real processes: `aquifer quickstart --nodes 3`, one of them killed; and the same with `--secure`.
 
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -130,4 +130,47 @@ fn three_processes_form_a_cluster_that_outlives_the_leader_of_its_quorum() {
     until("it starts", || get(&first_http, "/readyz").filter(|answer| answer.contains("starting")));
     let refused = TcpStream::connect(format!("127.0.0.1:{port}")).expect_err("it cannot answer yet");
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+}
+
+/// The status code of a sign-in to the console.
+fn sign_in(http: &str, password: &str) -> String {
+    let form = format!("user=admin&password={password}");
+    let mut socket = TcpStream::connect(http).expect("the node listens");
+    let head = "POST /console/sign-in HTTP/1.1\r\nHost: node\r\nConnection: close";
+    write!(socket, "{head}\r\nContent-Length: {}\r\n\r\n{form}", form.len()).expect("sent");
+    let mut response = String::new();
+    socket.read_to_string(&mut response).expect("a response");
+    response.split(' ').nth(1).unwrap_or_default().to_owned()
+}
+
+#[test]
+fn a_secured_cluster_keeps_its_password_and_topics_across_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // Apart from the ports of the other test, which may run in the same process.
+    let port = 10_000 + std::process::id() % 1_000 * 10;
+    let aquifer = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_aquifer"));
+        command.current_dir(dir.path()).args(line.split(' '));
+        command
+    };
+    let open = format!(
+        "quickstart --nodes 3 --listen 127.0.0.1:{port} --dir . --set wal.size=64MiB --set wal.mirror.size=64MiB"
+    );
+    let (settings, mut passwords) = (dir.path().join("security/client.properties"), Vec::new());
+    for topic_command in ["create", "describe"] {
+        let quickstart = aquifer(&format!("{open} --secure")).stdout(Stdio::null()).spawn();
+        let _quickstart = Running(quickstart.expect("the binary runs"));
+        until("the cluster is ready", || settings.exists().then_some(()));
+        let password = fs::read_to_string(dir.path().join("security/password")).expect("a password");
+        let nodes = nodes(dir.path()).expect("the nodes are ready");
+        assert!(nodes.iter().all(|node| sign_in(&node.http, &password) == "303"));
+        assert_eq!(sign_in(&nodes[0].http, "wrong"), "401");
+        let line = format!("topic {topic_command} kept --command-config security/client.properties");
+        assert!(aquifer(&line).status().expect("the binary runs").success(), "{line}");
+        passwords.push(password);
+        fs::remove_file(&settings).expect("each start writes the file");
+    }
+    assert_eq!(passwords[0], passwords[1]);
+    let refused = String::from_utf8(aquifer(&open).output().expect("the binary runs").stderr).expect("text");
+    assert!(refused.contains("a secured cluster") && refused.contains("--secure --nodes 3"), "{refused}");
 }

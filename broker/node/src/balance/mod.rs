@@ -1,18 +1,18 @@
-//! `aquifer balance …`: inspects and controls balancing through the admin socket of any running node.
+//! `aquifer balance …`: inspects and controls balancing through the admin API of any running node.
 
 mod text;
 
 use std::error::Error;
 use std::process::ExitCode;
 
-use aquifer_daemon::admin::{AdminClient, PauseReport, Queried, UnpinReport};
+use aquifer_daemon::admin::{PauseReport, Queried, UnpinReport};
 use aquifer_daemon::runtime;
 use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::arguments::{BalanceArgs, BalanceCommand, Unpin};
-use crate::node_commands::{NOT_NOW, say, socket};
+use crate::arguments::{AdminArgs, BalanceCommand, Unpin};
+use crate::node_commands::NOT_NOW;
 
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
@@ -30,32 +30,31 @@ pub(crate) fn run(command: &BalanceCommand) -> Outcome {
 }
 
 async fn query<T: Serialize + DeserializeOwned>(
-    arguments: &BalanceArgs,
+    arguments: &AdminArgs,
     path: &str,
     render: fn(&T) -> String,
 ) -> Outcome {
-    let response: Queried<T> = AdminClient::new(socket(&arguments.admin)?).ask(Method::GET, path).await?;
+    let response: Queried<T> = arguments.client()?.ask(Method::GET, path).await?;
     let (text, code) = match &response {
         Queried::Current(current) => (render(current), ExitCode::SUCCESS),
         Queried::Unavailable { quorum_lost } => {
             (format!("{quorum_lost}\nno partition can move until then"), ExitCode::from(NOT_NOW))
         }
     };
-    say(arguments.format, &response, &text);
+    arguments.print(&response, &text);
     Ok(code)
 }
 
-async fn set_paused(arguments: &BalanceArgs, path: &str) -> Outcome {
-    let report: PauseReport = AdminClient::new(socket(&arguments.admin)?).ask(Method::POST, path).await?;
-    say(arguments.format, &report, text::pause(report));
+async fn set_paused(arguments: &AdminArgs, path: &str) -> Outcome {
+    let report: PauseReport = arguments.client()?.ask(Method::POST, path).await?;
+    arguments.print(&report, text::pause(report));
     Ok(ExitCode::SUCCESS)
 }
 
-async fn unpin(Unpin { topic, partitions, common }: &Unpin) -> Outcome {
+async fn unpin(Unpin { topic, partitions, admin }: &Unpin) -> Outcome {
     let (path, body) = (format!("/v1/topics/{topic}/unpin"), serde_json::to_vec(partitions)?);
-    let report: UnpinReport =
-        AdminClient::new(socket(&common.admin)?).send(Method::POST, &path, body).await?;
-    say(common.format, &report, &text::unpin(&report, partitions.is_empty()));
+    let report: UnpinReport = admin.client()?.send(Method::POST, &path, body).await?;
+    admin.print(&report, &text::unpin(&report, partitions.is_empty()));
     Ok(ExitCode::SUCCESS)
 }
 

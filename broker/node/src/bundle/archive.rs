@@ -3,11 +3,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use aquifer_daemon::admin::Secrets;
 use aquifer_runtime::Clock;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-
-use super::redact::Secrets;
 
 /// A compressed archive of texts, none of which has a secret.
 pub(super) struct Archive {

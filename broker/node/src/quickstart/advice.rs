@@ -79,18 +79,28 @@ pub(crate) fn advice(kafka: &str) -> String {
     )
 }
 
+/// The addresses of several nodes, for clients to begin with.
+pub(crate) fn bootstrap(entries: &[NodeEntry]) -> String {
+    entries.iter().map(NodeEntry::kafka).collect::<Vec<_>>().join(",")
+}
+
 /// What to say of several nodes.
 pub(crate) fn cluster_greeting(entries: &[NodeEntry], dir: &Path) -> String {
-    let mut text = String::from("\n  Aquifer is ready.\n\n");
-    for entry in entries {
-        text.push_str(&format!("    {entry}\n"));
-    }
-    let (first, last) = (&entries[0], &entries[entries.len() - 1]);
-    let bootstrap: Vec<&str> = entries.iter().map(NodeEntry::kafka).collect();
-    text.push_str(&format!(
-        "\n    console   http://{}/\n    \
+    let nodes: String = entries.iter().map(|entry| format!("    {entry}\n")).collect();
+    format!(
+        "\n  Aquifer is ready.\n\n{nodes}\n    console   http://{}/\n    \
          files     {}\n\n  \
-         Each record is written to the disks of up to three nodes before it is acknowledged (wal.mode=mirror).\n\n  \
+         Each record is written to the disks of up to three nodes before it is acknowledged (wal.mode=mirror).\n",
+        entries[0].http(),
+        dir.display(),
+    )
+}
+
+/// What to try with several open nodes.
+pub(crate) fn cluster_advice(entries: &[NodeEntry], dir: &Path) -> String {
+    let (first, last) = (&entries[0], &entries[entries.len() - 1]);
+    format!(
+        "\n  \
          Try these commands in another terminal:\n\n\
          {}\n  \
          Test a node failure, using kcat as the client:\n\n    \
@@ -99,16 +109,13 @@ pub(crate) fn cluster_greeting(entries: &[NodeEntry], dir: &Path) -> String {
          kcat -C -b {first} -t greetings -e        # other nodes take over its partitions\n    \
          {}        # restart it in that terminal\n\n  \
          Ctrl-C stops all nodes; the records are kept.\n",
-        first.http(),
-        dir.display(),
         commands(&ClientTarget::Address(first.kafka())),
-        bootstrap.join(","),
+        bootstrap(entries),
         last.pid(),
         last.id(),
         serve_again(&file_of(dir, last.id())),
         first = first.kafka(),
-    ));
-    text
+    )
 }
 
 /// What to say when one of several nodes has ended.

@@ -24,6 +24,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::options_file;
+use crate::quickstart::security::QuickstartSecurity;
 
 /// How long all nodes may take until they serve.
 const READY_LIMIT: Duration = Duration::from_secs(120);
@@ -174,6 +175,8 @@ pub(crate) struct Plan {
     pub(crate) store: String,
     /// What the operator gave, for all of them.
     pub(crate) given: RawConfig,
+    /// Present with `--secure`.
+    pub(crate) security: Option<QuickstartSecurity>,
     /// What all of them together may use, as the system says.
     pub(crate) memory_bytes: Option<u64>,
 }
@@ -204,6 +207,9 @@ impl LocalCluster {
             return Err(ClusterError::Runs { id, dir: plan.dir.display().to_string() }.into());
         }
         let ports = ports(plan)?;
+        if let Some(security) = &plan.security {
+            security.certify_nodes(plan.nodes)?;
+        }
         let controllers = ports.iter().take(CONTROLLERS).map(|ports| ports.internal.to_string());
         let controllers: Vec<String> = controllers.collect();
         let dir = plan.dir.clone();
@@ -340,8 +346,10 @@ fn ports(plan: &Plan) -> Outcome<Vec<Ports>> {
     if first.ip().is_unspecified() {
         return Err(unfit().into());
     }
-    // The internal ports are plain, which nodes take on loopback addresses only.
+    // The internal ports may be plain, which nodes take on loopback addresses only.
     let internal = if first.ip().is_loopback() { first.ip() } else { IpAddr::V4(Ipv4Addr::LOCALHOST) };
+    // Passwords for the console must not cross the network, and the HTTP ports have no TLS.
+    let http = if plan.security.is_some() { internal } else { first.ip() };
     let count = plan.nodes;
     // Held until all are chosen, so that none is chosen twice.
     let mut held = Vec::new();
@@ -362,7 +370,7 @@ fn ports(plan: &Plan) -> Outcome<Vec<Ports>> {
             Ok(Ports {
                 kafka: choose(first.ip(), at)?,
                 internal: choose(internal, count + at)?,
-                http: choose(first.ip(), 2 * count + at)?,
+                http: choose(http, 2 * count + at)?,
             })
         })
         .collect()
@@ -389,6 +397,10 @@ fn options(plan: &Plan, id: u32, ports: &Ports, controllers: &[String]) -> BTree
     .map(|(name, value)| (name.to_owned(), value))
     .into_iter()
     .collect::<BTreeMap<_, _>>();
+    if let Some(security) = &plan.security {
+        let secured = security.node_options(id, ports.kafka, ports.internal);
+        options.extend(secured.into_iter().map(|(name, value)| (name.to_owned(), value)));
+    }
     if let Some(bytes) = plan.memory_bytes {
         options.insert(MEMORY_LIMIT.to_owned(), memory_share(bytes, plan.nodes).to_string());
     }
@@ -438,7 +450,7 @@ mod tests {
         let mut given = RawConfig::default();
         overrides.iter().for_each(|set| given.set(set));
         let (dir, listen, store) = (dir.to_owned(), listen.to_owned(), "file:///s".to_owned());
-        Plan { dir, listen, nodes, store, given, memory_bytes: Some(6 << 30) }
+        Plan { dir, listen, nodes, store, given, security: None, memory_bytes: Some(6 << 30) }
     }
 
     #[test]

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 
 use tokio::time::{Duration, Instant, timeout};
 
-use self::advice::{advice, called, cluster_greeting, ended, greeting, quoted};
+use self::advice::{advice, bootstrap, called, cluster_advice, cluster_greeting, ended, greeting, quoted};
 use self::cluster::{ExistingData, LocalCluster, Plan, found};
-use self::security::QuickstartSecurity;
+use self::security::{QuickstartSecurity, SecurityError};
 use crate::arguments::{QUICKSTART_DIR, QUICKSTART_LISTEN, Quickstart};
 use crate::configuration::given;
 use crate::options_file;
@@ -53,8 +53,10 @@ pub(crate) fn run(arguments: &Quickstart) -> Outcome {
     check_listen(&arguments.listen)?;
     aquifer_daemon::file_modes::create_private();
     let dir = directory(&arguments.dir)?;
-    check_found(arguments, found(&dir)?)?;
-    check_secured(arguments, found(&dir)?, security::is_there(&dir))?;
+    let (found, secured) = (found(&dir)?, security::is_there(&dir));
+    // The command that an error suggests must pass both checks.
+    check_found(&Quickstart { secure: secured, ..arguments.clone() }, found)?;
+    check_secured(arguments, found, secured)?;
     if arguments.nodes > 1 { runtime()?.block_on(several(arguments, dir)) } else { one(arguments, &dir) }
 }
 
@@ -91,13 +93,20 @@ fn check_found(arguments: &Quickstart, found: ExistingData) -> Result<(), Quicks
 /// A node stays secured, or open, as it began: its users are made with its cluster.
 fn check_secured(arguments: &Quickstart, found: ExistingData, secured: bool) -> Result<(), QuickstartError> {
     let there = match (found, secured) {
+        (ExistingData::Several(_), true) if !arguments.secure => "a secured cluster",
+        (ExistingData::Several(_), false) if arguments.secure => "a cluster without authentication",
         (_, true) if !arguments.secure => "a secured node",
         (ExistingData::One, false) if arguments.secure => "a node without authentication",
         _ => return Ok(()),
     };
     let fitting = Quickstart { secure: secured, ..arguments.clone() };
-    let (dir, command) = (arguments.dir.display().to_string(), again(&fitting, Some(1)));
+    let (dir, command) = (arguments.dir.display().to_string(), again(&fitting, Some(arguments.nodes)));
     Err(QuickstartError::Other { dir, there: there.to_owned(), command })
+}
+
+fn secured(arguments: &Quickstart, dir: &Path) -> Result<Option<QuickstartSecurity>, SecurityError> {
+    let host = arguments.listen.rsplit_once(':').map_or("", |(host, _)| host);
+    arguments.secure.then(|| QuickstartSecurity::open(dir, host)).transpose()
 }
 
 fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
@@ -106,8 +115,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     let mut given = given(None, &arguments.overrides)?;
     let below = |name: &str| dir.join(name).display().to_string();
     let store = arguments.store.clone().unwrap_or_else(|| format!("file://{}", below("store")));
-    let host = arguments.listen.rsplit_once(':').map_or("", |(host, _)| host);
-    let security = arguments.secure.then(|| QuickstartSecurity::open(dir, host)).transpose()?;
+    let security = secured(arguments, dir)?;
     for (name, value) in security.iter().flat_map(|security| security.options(&arguments.listen)) {
         given.default_to(name, value);
     }
@@ -139,7 +147,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
             demo::run(&kafka).await.map(|()| Stop::Graceful)
         } else {
             show(&match &security {
-                Some(security) => security.tell(&kafka)?,
+                Some(security) => security.tell(&kafka, "the node")?,
                 None => advice(&kafka),
             });
             until_stopped(&node, &mut signals).await
@@ -184,10 +192,15 @@ async fn several(arguments: &Quickstart, dir: PathBuf) -> Outcome {
     let store = arguments.store.clone().unwrap_or_else(|| format!("file://{}", dir.join("store").display()));
     let (listen, nodes) = (arguments.listen.clone(), arguments.nodes);
     let memory_bytes = process_use::memory_limit();
-    let plan = Plan { dir: dir.clone(), listen, nodes, store, given, memory_bytes };
+    let security = secured(arguments, &dir)?;
+    let plan = Plan { dir: dir.clone(), listen, nodes, store, given, security, memory_bytes };
     let mut cluster = LocalCluster::start(&plan).await?;
     let mut stop = StopSignals::listen()?;
-    show(&cluster_greeting(&cluster.entries, &dir));
+    let advice = match &plan.security {
+        Some(security) => security.tell(&bootstrap(&cluster.entries), "all nodes")?,
+        None => cluster_advice(&cluster.entries, &dir),
+    };
+    show(&(cluster_greeting(&cluster.entries, &dir) + &advice));
     loop {
         tokio::select! {
             _ = stop.received() => break,

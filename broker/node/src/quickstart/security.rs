@@ -3,6 +3,7 @@
 //! ```text
 //!   DIR/security/ca.pem  ca.key       a CA of its own
 //!   DIR/security/keystore.pem         the listener's certificate, made anew by each start for the address of that start
+//!   DIR/security/internal/            with several nodes: another CA, and the certificates of their internal ports
 //!   DIR/security/password             of the user admin
 //!   DIR/security/client.properties    settings for Java and Kafka's tools
 //!   DIR/security/librdkafka.conf      the same for librdkafka and kcat
@@ -10,6 +11,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
+use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -20,6 +22,8 @@ use crate::quickstart::advice::{ClientTarget, commands, quoted};
 
 /// Its directory below that of the quickstart.
 const DIR: &str = "security";
+/// The directory of the internal ports' certificates, below [`DIR`].
+const INTERNAL: &str = "internal";
 /// Who may do everything.
 const ADMIN: &str = "admin";
 
@@ -87,8 +91,36 @@ impl QuickstartSecurity {
         ]
     }
 
-    /// Writes the clients' settings for `bootstrap`, and says what they are.
-    pub(crate) fn tell(&self, bootstrap: &str) -> Result<String, SecurityError> {
+    /// Creates the missing certificates for the internal ports of the nodes 1 to `nodes`.
+    pub(crate) fn certify_nodes(&self, nodes: u32) -> Result<(), SecurityError> {
+        let is_missing = |id: &u32| !Path::new(&self.internal_path(*id, "keystore.pem")).exists();
+        let dir = self.dir.join(INTERNAL);
+        fs::create_dir_all(&dir).map_err(failed(&dir))?;
+        Ok(certs::make(&dir, &(1..=nodes).filter(is_missing).collect::<Vec<_>>())?)
+    }
+
+    /// The options of one of several nodes. Without TLS on the internal port, any local user could join the cluster.
+    pub(crate) fn node_options(
+        &self,
+        id: u32,
+        kafka: SocketAddr,
+        internal: SocketAddr,
+    ) -> Vec<(&'static str, String)> {
+        let mut options = self.options(&format!("{kafka},CONTROLLER://{internal}")).to_vec();
+        options.extend([
+            ("listener.security.protocol.map", "SASL_SSL:SASL_SSL,CONTROLLER:SSL".to_owned()),
+            ("listener.name.controller.ssl.keystore.location", self.internal_path(id, "keystore.pem")),
+            ("listener.name.controller.ssl.truststore.location", self.internal_path(id, "truststore.pem")),
+        ]);
+        options
+    }
+
+    fn internal_path(&self, id: u32, name: &str) -> String {
+        self.path(&format!("{INTERNAL}/node-{id}/{name}"))
+    }
+
+    /// Writes the clients' settings for `bootstrap`, and says what they are. `stopped` names what Ctrl-C stops.
+    pub(crate) fn tell(&self, bootstrap: &str, stopped: &str) -> Result<String, SecurityError> {
         let java = format!(
             "bootstrap.servers={bootstrap}\n\
              security.protocol=SASL_SSL\n\
@@ -125,7 +157,7 @@ impl QuickstartSecurity {
              echo hello | kcat -F {conf} -P -t greetings\n    \
              kcat -F {conf} -C -t greetings -e\n    \
              kafka-acls.sh --bootstrap-server {bootstrap} --command-config {properties} --list\n\n  \
-             Ctrl-C stops the node; the records, the certificates and the password are kept.\n",
+             Ctrl-C stops {stopped}; the records, the certificates and the password are kept.\n",
             self.password,
             indented(&java),
             indented(&librdkafka),

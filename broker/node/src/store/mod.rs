@@ -1,4 +1,4 @@
-//! `aquifer store …`: inspects, verifies and changes the cluster's store through the admin socket of a running broker.
+//! `aquifer store …`: inspects, verifies and changes the cluster's store through the admin API of a running broker.
 
 mod text;
 

@@ -15,7 +15,7 @@ use aquifer_share_apis::{SHARE_APIS, ShareSessions};
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::admin::{self, NodeOperations, OpenBroker, OpenLayers, ServingBroker};
+use crate::admin::{self, NodeOperations, OpenBroker, OpenLayers, RemoteAdmin, ServingBroker};
 use crate::console::ConsoleHost;
 use crate::health::{BrokerHealth, NodeHealth, StartedLayers, watch_readiness};
 use crate::host::Machine;
@@ -41,6 +41,7 @@ struct ServerDeps {
     readers: Pool,
     log_levels: LogLevels,
     operations: NodeOperations,
+    remote_admin: RemoteAdmin,
     check: SelfCheck,
 }
 
@@ -106,21 +107,23 @@ impl Node {
             broker: OpenBroker::new(settings.storage.is_some()),
             ..OpenLayers::default()
         };
-        let (dir, copies) = (&settings.metadata_dir, settings.min_copies);
         let check = SelfCheck::new(node, source.clone(), &health, open.store.clone());
-        let operations =
-            admin::start(dir, &check, port.as_ref(), copies, takeover_watch, open.clone(), serving)?;
+        let (operations, remote_admin) =
+            admin::start(settings, &check, port.as_ref(), takeover_watch, open.clone(), serving)?;
         host.start(operations.clone(), port.clone(), serving);
         let readers = Pool::start("aquifer-read")?;
 
         let (mut broker, mut measured, mut kafka) = (None, None, None);
+        let wal_device = &std::sync::OnceLock::new();
         if let Some(storage) = &settings.storage {
-            let machine = Machine { settings, storage, clock: &clock, random: &random, open, takeovers };
+            let (clock, random) = (&clock, &random);
+            let machine = Machine { settings, storage, clock, random, open, takeovers, wal_device };
             let config = machine.config(clients.endpoints());
             kafka = config.endpoints.first().map(|first| format!("{}:{}", first.host, first.port));
             let (clock, random, port, tasks) = (clock.clone(), random.clone(), port.clone(), tasks.clone());
             let deps = BrokerDeps { config, clock, random, incarnation, port, source, tasks };
-            let server = ServerDeps { audit, readers: readers.clone(), log_levels, operations, check };
+            let server =
+                ServerDeps { audit, readers: readers.clone(), log_levels, operations, remote_admin, check };
             let (started, layers) = Box::pin(start_broker(&deps, &machine, clients, server)).await?;
             measured = Some(layers);
             broker = Some(started);
@@ -131,6 +134,7 @@ impl Node {
         health.complete(StartedLayers {
             page: Arc::new(Page {
                 broker: measured,
+                wal_device: wal_device.get().cloned(),
                 quorum: quorum.clone(),
                 balancer,
                 certificates,
@@ -184,6 +188,7 @@ async fn start_broker(
     machine.open.broker.set(ServingBroker {
         recovery: broker.recovery.clone(),
         metadata: broker.metadata.clone(),
+        groups: broker.groups.clone(),
         journal: journal.clone(),
         clock: deps.clock.clone(),
     });
@@ -200,6 +205,7 @@ async fn start_broker(
         audit: server.audit,
         readers: server.readers,
         health: Some(Arc::new(server.check)),
+        admin: Some(Arc::new(server.remote_admin)),
         forwarder: deps.port.as_ref().map(|port| forwarding::forwarder(port, broker.forwarding.clone())),
     };
     let share_sessions = ShareSessions::new(broker.shares.clone());

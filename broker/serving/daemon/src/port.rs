@@ -38,6 +38,8 @@ pub(crate) async fn open(
     let (host, port) = internal.advertised.clone().unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
     let channels: Vec<_> = quorum::channels()
         .chain([admin::ADMIN, admin::BALANCE, admin::LEGACY_CLIENTS, HISTORY, LAGS, lag::ENDS, FORWARDING])
+        .chain([crate::console::MEASUREMENTS])
+        .chain([admin::BUNDLE])
         .collect();
     let peers = Peers::new(node, instance(incarnation), &channels, Arc::new(transport), tasks);
     let listener = Listener::start(&peers);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use aquifer_access::{AclHost, Operation, Requester, Resource};
 use aquifer_image::{Image, Topic};
 use aquifer_partition::Partition;
-use aquifer_sasl::browser_address;
+use aquifer_sasl::{Principal, browser_address};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use tracing::warn;
@@ -36,6 +36,11 @@ impl Call {
     fn at_every_address(&self, allows: impl Fn(Requester<'_>) -> bool) -> bool {
         let from = |host| allows(Requester { principal: self.peer.principal(), host });
         from(self.peer.ip) && self.client_id.as_deref().and_then(browser_address).is_none_or(from)
+    }
+
+    /// Whether the caller has not authenticated.
+    pub fn is_anonymous(&self) -> bool {
+        *self.peer.principal() == Principal::anonymous()
     }
 
     /// Whether the caller may do this.

@@ -100,7 +100,7 @@ impl Call {
     }
 
     /// Tells that the caller may not do this.
-    pub(crate) fn audit_denial(&self, operation: Operation, resource: Resource<'_>) {
+    pub fn audit_denial(&self, operation: Operation, resource: Resource<'_>) {
         self.context.services.audit.record(|| {
             let resource = match resource {
                 Resource::Cluster => "cluster".to_owned(),
@@ -122,12 +122,16 @@ impl Call {
         details: String,
         error: Option<String>,
     ) -> Event {
-        let actor = Actor {
+        Event { kind, actor: self.actor(), action, resource, details, error }
+    }
+
+    /// The caller, as the audit log records it.
+    pub fn actor(&self) -> Actor {
+        Actor {
             user: self.peer.principal().to_string(),
             address: self.peer.ip.to_string(),
             listener: self.peer.listener.to_string(),
             client_id: self.client_id.as_deref().unwrap_or_default().to_owned(),
-        };
-        Event { kind, actor, action, resource, details, error }
+        }
     }
 }

@@ -14,6 +14,7 @@ use aquifer_partition::config::{BrokerOptions, broker_defaults};
 use aquifer_tls::TlsOptions;
 use aquifer_types::NodeId;
 
+use crate::admin::RemoteAccess;
 use crate::quotas::QuotaWindows;
 
 const KIB: i64 = 1 << 10;
@@ -41,6 +42,12 @@ options! {
         /// older than Kafka 2.1 may need them. If false, the broker does not advertise these versions, and closes the connection
         /// of a client that sends one.
         pub legacy_protocol: bool = ours("legacy.protocol.enable", Kind::Bool).default("true"),
+        /// Which node commands, such as `aquifer node` and `aquifer bundle`, this broker accepts on its client listeners. `none`:
+        /// no command. `read`: only queries. `authorized`: also changes and support bundles, if an authorizer is configured and the
+        /// client has authenticated. `all`: every command, also from anonymous clients and without an authorizer, including those
+        /// that discard data. If an authorizer is configured, its ACLs apply with every value.
+        pub remote_access: RemoteAccess =
+            ours("admin.remote.access", Kind::Choice(RemoteAccess::NAMES)).default("authorized"),
         /// Number of partitions of `__consumer_offsets`. Must not change after the topic is created.
         pub offsets_topic_partitions: i32 = kafka("offsets.topic.num.partitions", POSITIVE).default("50"),
         /// Nominal replication factor of `__consumer_offsets`.

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::access::warn_of_unmatchable_acls;
+use crate::admin::AdminApi;
 use crate::api::ApiTable;
 use crate::audit::refused_login;
 use crate::budget::{FetchMemory, LoginMemory, RequestMemory};
@@ -76,6 +77,8 @@ pub struct Services {
     pub readers: Pool,
     /// Checks this node for `aquifer cluster status` and the console.
     pub health: Option<Arc<dyn HealthCheck>>,
+    /// Executes node commands that arrive on client listeners.
+    pub admin: Option<Arc<dyn AdminApi>>,
     /// Carries produced batches to the new leaders of moved partitions. A standalone node has none.
     pub forwarder: Option<Arc<dyn Forwarder>>,
 }
@@ -314,6 +317,11 @@ impl Server {
     /// What the server counted.
     pub fn metrics(&self) -> &Metrics {
         &self.0.context.metrics
+    }
+
+    /// The recently throttled consumers with one of these client ids, and whether the list is certain to be complete.
+    pub fn throttled_clients(&self, client_ids: &[String]) -> (Vec<crate::ThrottledClient>, bool) {
+        self.0.context.quotas.throttled(client_ids)
     }
 
     /// The clients that have recently used API versions which Kafka 4 has removed.

@@ -80,6 +80,7 @@ pub(crate) async fn run(arguments: &BalanceDemo) -> Outcome {
         nodes: NODES,
         store: format!("file://{}", dir.path().join("store").display()),
         given,
+        security: None,
         memory_bytes: process_use::memory_limit(),
     };
     let (mut cluster, mut timeline) = (None, Timeline::default());

@@ -30,7 +30,7 @@ pub(crate) const BALANCE: Channel = Channel {
 };
 
 /// The end of the reason with which every release declines an empty request on a channel that it does not have.
-const UNKNOWN_CHANNEL: &str = "this channel is not known here";
+pub(super) const UNKNOWN_CHANNEL: &str = "this channel is not known here";
 /// The most load values in the history that the admin socket returns: all samples of 100 brokers.
 const MAX_HISTORY_LOADS: usize = 50_000;
 

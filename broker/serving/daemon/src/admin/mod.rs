@@ -1,4 +1,5 @@
 //! The admin API: HTTP on a Unix socket in `metadata.dir`. Only users who can already read that directory's secrets may connect.
+//! Client listeners accept the requests that [`permissions`] lists, from Kafka principals with those permissions.
 //!
 //! ```text
 //!   aquifer node … ──> admin.sock ──> Router ──> Relay ──ADMIN──> NodeAdmin, on the active controller
@@ -7,27 +8,33 @@
 //! ```
 //!
 //! Operations that change the cluster are served here and not on the HTTP port. Any node accepts requests about any other node, and
-//! forwards them to the active controller. A new operation is an [`Action`] and a line in [`routes`].
+//! forwards them to the active controller. A new operation is an [`Action`] and a line in [`routes`]. It is local until
+//! [`permissions`] lists it.
 
 mod access;
 mod access_audit;
 mod balance;
 mod balance_relay;
+mod bundle;
 mod client;
 mod deleted_topics;
 mod jobs;
 mod legacy_clients;
 mod nodes;
 mod open_broker;
+mod permissions;
 mod recovery;
+mod redact;
 mod relay;
+mod remote;
+mod remote_client;
 mod request;
 mod router;
+mod service;
 mod socket;
 mod storage;
 mod store_change;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use aquifer_audit::Audit;
@@ -43,6 +50,7 @@ pub use aquifer_recovery::{
 };
 use aquifer_runtime::{Random, TaskGroup};
 use aquifer_server::Decommissioner;
+use aquifer_settings::Settings;
 use aquifer_types::NodeId;
 use futures::future::BoxFuture;
 use hyper::Method;
@@ -54,7 +62,10 @@ use self::balance::BalanceAdmin;
 pub use self::balance::{PauseReport, UnpinReport};
 pub use self::balance_relay::Queried;
 pub(crate) use self::balance_relay::{BALANCE, BalanceOperations};
-pub use self::client::AdminClient;
+pub(crate) use self::bundle::BUNDLE;
+use self::bundle::Collector;
+pub use self::bundle::{BundleFiles, ClusterBundle};
+pub use self::client::{AdminClient, AdminError};
 pub use self::deleted_topics::{DeletedTopicReport, PurgeRequest, UndeleteRequest};
 pub use self::jobs::JobState;
 use self::jobs::Jobs;
@@ -63,10 +74,13 @@ pub(crate) use self::nodes::NodeAdmin;
 pub(crate) use self::open_broker::{OpenBroker, ServingBroker};
 pub(crate) use self::recovery::TakeoverWatch;
 pub use self::recovery::{Gap, LossReport, Recovery, ResumeOffset};
+pub use self::redact::Secrets;
 pub(crate) use self::relay::{ADMIN, Relay};
+pub(crate) use self::remote::RemoteAdmin;
 pub(crate) use self::request::{Action, Answer, Request};
 pub use self::request::{Backlog, NodeReport, SpoolReport, State, Verdict};
 pub(crate) use self::router::{Call, Reply, Router};
+use self::service::AdminService;
 pub(crate) use self::socket::SocketError;
 pub use self::socket::{MAX_BODY_BYTES, SOCKET};
 pub use self::storage::MARKER;
@@ -148,20 +162,19 @@ impl Decommissioner for NodeOperations {
     }
 }
 
-/// Answers about nodes from now on: other nodes over the internal port, and operators on the socket in `dir`, or by what is returned.
+/// Answers about nodes from now on: other nodes over the internal port, and operators on the admin socket, or by what is returned.
 ///
 /// # Errors
 /// The socket cannot be made.
 pub(crate) fn start(
-    dir: &Path,
+    settings: &Settings,
     check: &SelfCheck,
     port: Option<&Port>,
-    min_copies: usize,
     takeover_watch: TakeoverWatch,
     open: OpenLayers,
     tasks: &TaskGroup,
-) -> Result<NodeOperations, SocketError> {
-    let source = &check.source;
+) -> Result<(NodeOperations, RemoteAdmin), SocketError> {
+    let (source, min_copies) = (&check.source, settings.min_copies);
     let admin = match source {
         Source::Member(quorum) => {
             let handover = port.map(aquifer_lifecycle::quorum::handover_check);
@@ -184,8 +197,12 @@ pub(crate) fn start(
     };
     let audit = open.audit.clone();
     let jobs = Jobs::new(Random::from_os(), tasks.clone());
-    socket::serve(&dir.join(SOCKET), routes(&operations, takeover_watch, open, jobs), audit, tasks)?;
-    Ok(operations)
+    let collector = Collector::start(settings, check.clone(), port.cloned(), &open);
+    let router = collector.routes(routes(&operations, takeover_watch, open, jobs));
+    let service = Arc::new(AdminService { router, audit, tasks: tasks.clone() });
+    let remote = RemoteAdmin::new(&service, settings.server.remote_access);
+    socket::serve(&settings.metadata_dir.join(SOCKET), service)?;
+    Ok((operations, remote))
 }
 
 /// All that the socket answers.

@@ -1,8 +1,9 @@
-//! The broker's layers that the store commands and the commands for deleted topics use.
+//! The broker's layers that the store commands, the commands for deleted topics and support bundles use.
 
 use std::sync::{Arc, OnceLock};
 
 use aquifer_client::MetadataClient;
+use aquifer_groups::Groups;
 use aquifer_recovery::Recovery;
 use aquifer_runtime::Clock;
 
@@ -12,6 +13,7 @@ use crate::journal::JournalMonitor;
 pub(crate) struct ServingBroker {
     pub(crate) recovery: Recovery,
     pub(crate) metadata: MetadataClient,
+    pub(crate) groups: Groups,
     pub(crate) journal: JournalMonitor,
     pub(crate) clock: Clock,
 }

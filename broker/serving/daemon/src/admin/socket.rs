@@ -10,21 +10,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_audit::{Actor, Audit, Event, Kind};
-use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_audit::Actor;
+use aquifer_runtime::OnEnd;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Collected, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::CONTENT_TYPE;
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Request, Response};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
-use tracing::{debug, info, warn};
+use tracing::warn;
 
-use super::router::{Reply, Router};
-use super::store_change::JOBS;
+use super::router::Reply;
+use super::service::{AdminService, Authorized};
 use crate::http::serve_connection;
 
 /// The socket's name in `metadata.dir`.
@@ -53,18 +53,18 @@ impl SocketError {
     }
 }
 
-/// Serves `router` on a socket at `path` until the group stops.
+/// Serves `service` on a socket at `path` until its task group stops.
 ///
 /// # Errors
 /// It cannot be made there.
-pub(super) fn serve(path: &Path, router: Router, audit: Audit, tasks: &TaskGroup) -> Result<(), SocketError> {
+pub(super) fn serve(path: &Path, service: Arc<AdminService>) -> Result<(), SocketError> {
     let failed = |source| SocketError { action: "cannot create", path: path.to_owned(), source };
     let listener = bind(path).map_err(failed)?;
-    let (group, path, router) = (tasks.clone(), path.to_owned(), Arc::new(router));
+    let (tasks, path) = (service.tasks.clone(), path.to_owned());
     tasks.spawn("admin listener", OnEnd::StopGroup, async move {
         tokio::select! {
-            () = accept(&listener, &router, &audit, &group) => {}
-            () = group.stopping().cancelled() => {}
+            () = accept(&listener, &service) => {}
+            () = service.tasks.stopping().cancelled() => {}
         }
         // The next process makes its own.
         let _ = fs::remove_file(path);
@@ -110,7 +110,8 @@ impl SocketAddress {
     }
 }
 
-async fn accept(listener: &UnixListener, router: &Arc<Router>, audit: &Audit, group: &TaskGroup) {
+async fn accept(listener: &UnixListener, admin: &Arc<AdminService>) {
+    let group = &admin.tasks;
     let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
     loop {
         let place = places.clone().acquire_owned().await.expect("the semaphore is never closed");
@@ -126,13 +127,11 @@ async fn accept(listener: &UnixListener, router: &Arc<Router>, audit: &Audit, gr
             continue;
         }
         let user = stream.peer_cred().map_or(String::new(), |peer| format!("uid:{}", peer.uid()));
-        let (router, audit, stopping) = (router.clone(), audit.clone(), group.stopping().clone());
-        let (tasks, actor) = (group.clone(), Actor { user, listener: SOCKET.to_owned(), ..Actor::default() });
+        let (admin, stopping) = (admin.clone(), group.stopping().clone());
+        let actor = Actor { user, listener: SOCKET.to_owned(), ..Actor::default() };
         group.spawn("admin connection", OnEnd::Continue, async move {
             let service = service_fn(move |request| {
-                let (router, audit, actor) = (router.clone(), audit.clone(), actor.clone());
-                let response =
-                    detached(&tasks, async move { respond(&router, &audit, actor, request).await });
+                let response = respond(admin.clone(), actor.clone(), request);
                 async move { Ok::<_, Infallible>(encoded(&response.await)) }
             });
             serve_connection(stream, service, &stopping).await;
@@ -142,46 +141,17 @@ async fn accept(listener: &UnixListener, router: &Arc<Router>, audit: &Audit, gr
     }
 }
 
-/// Runs a request as a task of its own: an operator who interrupts a command ends neither the change nor its audit event.
-fn detached<F: Future<Output = Reply> + Send + 'static>(
-    tasks: &TaskGroup,
-    work: F,
-) -> impl Future<Output = Reply> + use<F> {
-    let ((done, reply), stopping) = (oneshot::channel(), tasks.stopping().clone());
-    tasks.spawn("admin request", OnEnd::Continue, async move {
-        if let Some(reply) = stopping.run_until_cancelled(work).await {
-            let _ = done.send(reply);
-        }
-        Ok::<_, Infallible>(())
-    });
-    let unfinished =
-        |_| Reply::error(StatusCode::SERVICE_UNAVAILABLE, "the request did not complete; see the node's log");
-    async move { reply.await.unwrap_or_else(unfinished) }
-}
-
 /// The user that runs this process, or root.
 fn is_ours(stream: &UnixStream) -> bool {
     let own = rustix::process::geteuid().as_raw();
     stream.peer_cred().is_ok_and(|peer| peer.uid() == own || peer.uid() == 0)
 }
 
-async fn respond(router: &Router, audit: &Audit, actor: Actor, request: Request<Incoming>) -> Reply {
+async fn respond(service: Arc<AdminService>, actor: Actor, request: Request<Incoming>) -> Reply {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await.map(Collected::to_bytes);
     let body = body.map_err(|error| error.to_string());
-    let reply = match &body {
-        Ok(body) => router.answer(&method, &path, body.clone(), actor.clone()).await,
-        Err(error) => Reply::error(StatusCode::BAD_REQUEST, format!("cannot read the request: {error}")),
-    };
-    // A command may poll for days.
-    match path.ends_with("/progress") {
-        true => debug!(%method, path, status = reply.status.as_u16(), "admin request"),
-        false => info!(%method, path, status = reply.status.as_u16(), "admin request"),
-    }
-    if method != Method::GET && !path.ends_with("/preview") && !path.starts_with(JOBS) {
-        audit.record(|| changed(actor, &path, &body.unwrap_or_default(), &reply));
-    }
-    reply
+    service.execute(Authorized { actor, method, path, body }, ()).await
 }
 
 fn encoded(reply: &Reply) -> Response<Full<Bytes>> {
@@ -191,39 +161,23 @@ fn encoded(reply: &Reply) -> Response<Full<Bytes>> {
     response
 }
 
-/// What the audit log is told of an operator's command, whose path is like `/v1/nodes/7/drain`.
-fn changed(actor: Actor, path: &str, request: &[u8], reply: &Reply) -> Event {
-    let (resource, action) = path.trim_start_matches("/v1/").rsplit_once('/').unwrap_or(("cluster", path));
-    let error = reply.body["error"].as_str().filter(|_| !reply.status.is_success());
-    Event {
-        kind: Kind::Change,
-        actor,
-        action: action.to_owned(),
-        resource: resource.replace("nodes/", "node:").replace("topics/", "topic:"),
-        details: match action {
-            // These requests identify the topic, and contain no secret.
-            "undelete" | "purge" => String::from_utf8_lossy(request).into_owned(),
-            _ => {
-                reply.body.get("unpinned").map(|indexes| format!("partitions {indexes}")).unwrap_or_default()
-            }
-        },
-        error: error.map(str::to_owned),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use aquifer_audit::Audit;
+    use aquifer_runtime::TaskGroup;
+    use hyper::{Method, StatusCode};
     use serde_json::json;
 
     use super::*;
-    use crate::admin::client::AdminClient;
+    use crate::admin::{AdminClient, Router};
 
     async fn served_at(path: &Path) -> Result<String, String> {
         let tasks = TaskGroup::new();
         let named = |call: super::super::Call| async move {
             Reply { status: StatusCode::OK, body: json!(call.parameter("name")) }
         };
-        serve(path, Router::default().route(Method::GET, "/hello/{name}", named), Audit::default(), &tasks)
+        let router = Router::default().route(Method::GET, "/hello/{name}", named);
+        serve(path, Arc::new(AdminService { router, audit: Audit::default(), tasks: tasks.clone() }))
             .map_err(|error| error.to_string())?;
         assert_eq!(fs::metadata(path).expect("it is there").permissions().mode() & 0o777, 0o600);
         let client = AdminClient::new(path.to_owned());
@@ -235,15 +189,6 @@ mod tests {
         let gone = client.ask::<String>(Method::GET, "/hello/world").await.expect_err("nobody serves");
         assert!(gone.to_string().contains("cannot reach the admin socket"), "{gone}");
         answer
-    }
-
-    #[test]
-    fn only_requests_without_secrets_appear_in_audit_events() {
-        let reply = Reply::from(Ok::<_, String>(()));
-        let event = |path| changed(Actor::default(), path, b"body", &reply);
-        let Event { action, resource, details, .. } = event("/v1/topics/orders/purge");
-        assert_eq!([action, resource, details], ["purge", "topic:orders", "body"]);
-        assert_eq!(event("/v1/access").details, "");
     }
 
     #[tokio::test]

@@ -13,6 +13,7 @@ use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
+use super::recent;
 use super::repeats::Repeats;
 
 /// The longest message or field.
@@ -49,12 +50,18 @@ impl Visit for EscapingVisitor<'_> {
 pub(super) struct FoldedLines {
     untimed: Format<Full, ()>,
     with_time: bool,
+    keeps_recent: bool,
     repeats: Mutex<Repeats>,
 }
 
 impl FoldedLines {
     pub(super) fn new(with_time: bool) -> Self {
-        Self { untimed: format().without_time(), with_time, repeats: Mutex::default() }
+        Self { untimed: format().without_time(), with_time, keeps_recent: false, repeats: Mutex::default() }
+    }
+
+    /// Also keeps the newest lines in memory, always with their time.
+    pub(super) fn keeping_recent(self) -> Self {
+        Self { keeps_recent: true, ..self }
     }
 }
 
@@ -78,11 +85,14 @@ where
             _ => self.repeats.lock().fold(line, Instant::now()),
         };
         for line in lines {
-            if self.with_time {
-                SystemTime.format_time(&mut writer)?;
-                writer.write_char(' ')?;
+            let mut timed = String::new();
+            SystemTime.format_time(&mut Writer::new(&mut timed))?;
+            let time_bytes = timed.len() + 1;
+            timed.extend([" ", &line, "\n"]);
+            writer.write_str(if self.with_time { &timed } else { &timed[time_bytes..] })?;
+            if self.keeps_recent {
+                recent::keep(timed);
             }
-            writeln!(writer, "{line}")?;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! DescribeCluster.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_guard::{HEALTH_TAG, LEAVING, LEAVING_TAG};
+use aquifer_guard::{ADMIN_TAG, HEALTH_TAG, LEAVING, LEAVING_TAG};
 use aquifer_image::{Broker, Image, Leaving};
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Code;
@@ -30,6 +30,15 @@ pub(super) fn handle(call: Call) -> Answer {
                 );
             }
             _ => return refused(Code::UnsupportedEndpointType, "Unsupported endpoint type"),
+        }
+        if let Some(request) = request.unknown_tagged_fields.get(&ADMIN_TAG)
+            && let Some(admin) = &call.context.services.admin
+        {
+            let response = match request.is_empty() {
+                true => call.context.config.node.to_string().into(),
+                false => admin.run(&call, request.clone()).await,
+            };
+            return DescribeClusterResponse::default().with_unknown_tagged_field(ADMIN_TAG, response);
         }
         let wants_health = request.unknown_tagged_fields.contains_key(&HEALTH_TAG)
             && call.may(Operation::Describe, Resource::Cluster);

@@ -9,11 +9,11 @@ const KEY_LINE: usize = 60;
 
 /// The secrets that this node knows.
 #[derive(Default)]
-pub(super) struct Secrets(Vec<String>);
+pub struct Secrets(Vec<String>);
 
 impl Secrets {
     /// Of values that are secret as a whole: they themselves, their lines, and the passwords that are assigned in them, as in a JAAS string.
-    pub(super) fn of<'a>(values: impl Iterator<Item = &'a str>) -> Self {
+    pub fn of<'a>(values: impl Iterator<Item = &'a str>) -> Self {
         let mut all = Vec::new();
         for value in values {
             all.push(value.trim().to_owned());
@@ -31,7 +31,7 @@ impl Secrets {
     }
 
     /// The text without any of them, without users and passwords in addresses, and without what looks like a key.
-    pub(super) fn hide(&self, text: &str) -> String {
+    pub fn hide(&self, text: &str) -> String {
         let mut text = without_logins(text);
         for secret in &self.0 {
             if text.contains(secret) {

@@ -1,0 +1,100 @@
+//! Executes, logs and audits admin requests, for both the admin socket and the client listeners.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use aquifer_audit::{Actor, Audit, Event, Kind};
+use aquifer_runtime::{OnEnd, TaskGroup};
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
+use tokio::sync::oneshot;
+use tracing::{debug, info};
+
+use super::router::{Reply, Router};
+use super::store_change::JOBS;
+
+/// The admin API, independent of its transport.
+pub(super) struct AdminService {
+    pub(super) router: Router,
+    pub(super) audit: Audit,
+    pub(super) tasks: TaskGroup,
+}
+
+/// A request that its transport has authorized.
+pub(super) struct Authorized {
+    pub(super) actor: Actor,
+    pub(super) method: Method,
+    pub(super) path: String,
+    /// The body, or why it could not be read.
+    pub(super) body: Result<Bytes, String>,
+}
+
+impl AdminService {
+    /// Runs a request as a task of its own: an operator who interrupts a command ends neither the change nor its audit event.
+    /// The task holds `permit` until it ends.
+    pub(super) async fn execute(self: Arc<Self>, request: Authorized, permit: impl Send + 'static) -> Reply {
+        let ((done, reply), tasks) = (oneshot::channel(), self.tasks.clone());
+        tasks.spawn("admin request", OnEnd::Continue, async move {
+            if let Some(reply) = self.tasks.stopping().run_until_cancelled(self.respond(request)).await {
+                let _ = done.send(reply);
+            }
+            drop(permit);
+            Ok::<_, Infallible>(())
+        });
+        reply.await.unwrap_or_else(|_| {
+            Reply::error(StatusCode::SERVICE_UNAVAILABLE, "the request did not complete; see the node's log")
+        })
+    }
+
+    async fn respond(&self, Authorized { actor, method, path, body }: Authorized) -> Reply {
+        let reply = match &body {
+            Ok(body) => self.router.answer(&method, &path, body.clone(), actor.clone()).await,
+            Err(error) => Reply::error(StatusCode::BAD_REQUEST, format!("cannot read the request: {error}")),
+        };
+        let (status, user) = (reply.status.as_u16(), &actor.user);
+        // A command may poll for days.
+        match path.ends_with("/progress") {
+            true => debug!(%method, path, status, user, "admin request"),
+            false => info!(%method, path, status, user, "admin request"),
+        }
+        let is_change = method != Method::GET && !path.ends_with("/preview") && !path.starts_with(JOBS);
+        if is_change || path.ends_with("/bundle") {
+            self.audit.record(|| changed(actor, &path, &body.unwrap_or_default(), &reply));
+        }
+        reply
+    }
+}
+
+/// What the audit log is told of an operator's command, whose path is like `/v1/nodes/7/drain`.
+fn changed(actor: Actor, path: &str, request: &[u8], reply: &Reply) -> Event {
+    let (resource, action) = path.trim_start_matches("/v1/").rsplit_once('/').unwrap_or(("cluster", path));
+    let error = reply.body["error"].as_str().filter(|_| !reply.status.is_success());
+    Event {
+        kind: Kind::Change,
+        actor,
+        action: action.to_owned(),
+        resource: resource.replace("nodes/", "node:").replace("topics/", "topic:"),
+        details: match action {
+            // These requests identify the topic, and contain no secret.
+            "undelete" | "purge" => String::from_utf8_lossy(request).into_owned(),
+            _ => {
+                reply.body.get("unpinned").map(|indexes| format!("partitions {indexes}")).unwrap_or_default()
+            }
+        },
+        error: error.map(str::to_owned),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_requests_without_secrets_appear_in_audit_events() {
+        let reply = Reply::from(Ok::<_, String>(()));
+        let event = |path| changed(Actor::default(), path, b"body", &reply);
+        let Event { action, resource, details, .. } = event("/v1/topics/orders/purge");
+        assert_eq!([action, resource, details], ["purge", "topic:orders", "body"]);
+        assert_eq!(event("/v1/access").details, "");
+    }
+}
