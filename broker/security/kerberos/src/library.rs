@@ -1,12 +1,13 @@
-//! The acceptor's part of MIT's GSSAPI library (RFC 2744), loaded at run time.
+//! The parts of MIT's GSSAPI library (RFC 2744) that brokers and clients use, loaded at run time.
 //!
 //! Each function of the library is called in one place. What it allocates belongs to a type that gives it back on drop.
 #![expect(unsafe_code, reason = "functions of a C library, found by name when it is loaded")]
 
-use std::ffi::{CString, c_char, c_int, c_void};
+use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::path::Path;
 use std::ptr::{null, null_mut};
 use std::sync::Arc;
+use std::time::Duration;
 
 use libloading::Library;
 
@@ -15,10 +16,15 @@ const FILE: &str = "libgssapi_krb5.so.2";
 
 /// The type of a name that is written as Kerberos does: 1.2.840.113554.1.2.2.1.
 const KERBEROS_NAME: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02, 0x01];
+/// The type of a name that is written as `service@host`: 1.2.840.113554.1.2.1.4.
+const SERVICE_NAME: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x01, 0x04];
 /// Kerberos itself: 1.2.840.113554.1.2.2.
 const KERBEROS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02];
 
+const INITIATE: c_int = 1;
 const ACCEPT: c_int = 2;
+/// The context flags that RFC 4752 requires of a client: mutual authentication, sequencing and integrity.
+const CLIENT_FLAGS: u32 = 2 | 8 | 32;
 const INDEFINITE: u32 = u32::MAX;
 const CONTINUE_NEEDED: u32 = 1;
 /// The bits of a status that mean an error: those of the call and those of the routine.
@@ -38,6 +44,12 @@ struct Buffer {
 struct Oid {
     length: u32,
     elements: *const c_void,
+}
+
+#[repr(C)]
+struct OidSet {
+    count: usize,
+    elements: *const Oid,
 }
 
 #[repr(C)]
@@ -82,9 +94,17 @@ functions! {
     gss_canonicalize_name(*mut u32, Handle, *const Oid, *mut Handle);
     gss_release_name(*mut u32, *mut Handle);
     gss_acquire_cred_from(
-        *mut u32, Handle, u32, *const c_void, c_int, *const Store, *mut Handle, *mut Handle, *mut u32
+        *mut u32, Handle, u32, *const OidSet, c_int, *const Store, *mut Handle, *mut Handle, *mut u32
     );
+    gss_acquire_cred_with_password(
+        *mut u32, Handle, *const Buffer, u32, *const OidSet, c_int, *mut Handle, *mut Handle, *mut u32
+    );
+    gss_inquire_cred(*mut u32, Handle, *mut Handle, *mut u32, *mut c_int, *mut Handle);
     gss_release_cred(*mut u32, *mut Handle);
+    gss_init_sec_context(
+        *mut u32, Handle, *mut Handle, Handle, *const Oid, u32, u32, *const c_void, *const Buffer, *mut *const Oid,
+        *mut Buffer, *mut u32, *mut u32
+    );
     gss_accept_sec_context(
         *mut u32, *mut Handle, Handle, *const Buffer, *const c_void, *mut Handle, *mut *const Oid, *mut Buffer,
         *mut u32, *mut u32, *mut Handle
@@ -144,21 +164,96 @@ impl Gss {
         Ok(credential)
     }
 
+    /// Opens a client's tickets. `store` names the ticket cache or the client keytab; the library's defaults apply if it is empty.
+    /// With a keytab, the call requests a new ticket from the KDC when half of the old ticket's lifetime has passed.
+    pub(crate) fn client_credential(
+        &self,
+        principal: Option<&str>,
+        store: &[(&CStr, CString)],
+    ) -> Result<Credential, GssError> {
+        let entries: Vec<_> = store
+            .iter()
+            .map(|(key, value)| StoreEntry { key: key.as_ptr(), value: value.as_ptr() })
+            .collect();
+        let store = Store { count: entries.len() as u32, entries: entries.as_ptr() };
+        let name = principal.map(|principal| self.import_name(principal)).transpose()?;
+        let mechanism = oid(KERBEROS);
+        let mechanisms = OidSet { count: 1, elements: &raw const mechanism };
+        let mut credential = Credential { gss: self.clone(), handle: null_mut() };
+        // SAFETY: the pointers lead to locals and arguments that outlive the call; null selects a default or omits a result.
+        self.check(|minor| unsafe {
+            (self.0.gss_acquire_cred_from)(
+                minor,
+                name.as_ref().map_or(null_mut(), |name| name.handle),
+                INDEFINITE,
+                &raw const mechanisms,
+                INITIATE,
+                if entries.is_empty() { null() } else { &raw const store },
+                &raw mut credential.handle,
+                null_mut(),
+                null_mut(),
+            )
+        })?;
+        Ok(credential)
+    }
+
+    /// Requests a ticket from the KDC with a password. The ticket is stored in a private cache in memory, which is destroyed with
+    /// the credential.
+    pub(crate) fn password_credential(
+        &self,
+        principal: &str,
+        password: &str,
+    ) -> Result<Credential, GssError> {
+        let (name, password, mechanism) =
+            (self.import_name(principal)?, input(password.as_bytes()), oid(KERBEROS));
+        // Each further mechanism would repeat the request, and a wrong password would count several times towards a lockout.
+        let mechanisms = OidSet { count: 1, elements: &raw const mechanism };
+        let mut credential = Credential { gss: self.clone(), handle: null_mut() };
+        // SAFETY: the pointers lead to locals and arguments that outlive the call; null omits a result.
+        self.check(|minor| unsafe {
+            (self.0.gss_acquire_cred_with_password)(
+                minor,
+                name.handle,
+                &raw const password,
+                INDEFINITE,
+                &raw const mechanisms,
+                INITIATE,
+                &raw mut credential.handle,
+                null_mut(),
+                null_mut(),
+            )
+        })?;
+        Ok(credential)
+    }
+
     /// The `default_realm` of krb5.conf, if there is one.
     pub(crate) fn default_realm(&self) -> Option<String> {
-        // The library completes a name that has no realm with the default one.
-        let (short, mechanism) = (self.import_name("anyone").ok()?, oid(KERBEROS));
+        let text = self.full_name("anyone").ok()?;
+        text.rsplit_once('@').map(|(_, realm)| realm.to_owned()).filter(|realm| !realm.is_empty())
+    }
+
+    /// Completes a principal that has no realm with the default realm.
+    pub(crate) fn full_name(&self, principal: &str) -> Result<String, GssError> {
+        let (short, mechanism) = (self.import_name(principal)?, oid(KERBEROS));
         let mut full = Name { gss: self.clone(), handle: null_mut() };
         // SAFETY: the pointers lead to locals that outlive the call, and the name is released on drop.
         let completed = self.check(|minor| unsafe {
             (self.0.gss_canonicalize_name)(minor, short.handle, &raw const mechanism, &raw mut full.handle)
         });
-        let text = completed.and_then(|_| full.text()).ok()?;
-        text.rsplit_once('@').map(|(_, realm)| realm.to_owned()).filter(|realm| !realm.is_empty())
+        completed.and_then(|_| full.text())
     }
 
     fn import_name(&self, principal: &str) -> Result<Name, GssError> {
-        let (text, kind) = (input(principal.as_bytes()), oid(KERBEROS_NAME));
+        self.import(principal, KERBEROS_NAME)
+    }
+
+    /// The name of a service on a host. The library finds its realm, and may resolve the host's name, as krb5.conf specifies.
+    pub(crate) fn service_name(&self, service: &str, host: &str) -> Result<Name, GssError> {
+        self.import(&format!("{service}@{host}"), SERVICE_NAME)
+    }
+
+    fn import(&self, text: &str, kind: &'static [u8]) -> Result<Name, GssError> {
+        let (text, kind) = (input(text.as_bytes()), oid(kind));
         let mut name = Name { gss: self.clone(), handle: null_mut() };
         // SAFETY: the pointers lead to locals that outlive the call, and the name is released on drop.
         self.check(|minor| unsafe {
@@ -242,10 +337,14 @@ impl Drop for Output {
     }
 }
 
-struct Name {
+/// A principal in the library's internal form.
+pub(crate) struct Name {
     gss: Gss,
     handle: Handle,
 }
+
+// SAFETY: the library binds no handle to a thread, and a name has one owner.
+unsafe impl Send for Name {}
 
 impl Name {
     fn text(&self) -> Result<String, GssError> {
@@ -267,14 +366,35 @@ impl Drop for Name {
     }
 }
 
-/// The key of a service.
+/// The key of a service, or the tickets of a client.
 pub(crate) struct Credential {
     gss: Gss,
     handle: Handle,
 }
 
-// SAFETY: the library binds no handle to a thread; only one may use it at a time, which ownership sees to.
+// SAFETY: the library binds no handle to a thread.
 unsafe impl Send for Credential {}
+// SAFETY: the library locks a credential while it uses it. Unlike a context, a credential may be shared between threads.
+unsafe impl Sync for Credential {}
+
+impl Credential {
+    /// The client's principal, and the remaining lifetime of its ticket.
+    pub(crate) fn describe(&self) -> Result<(String, Duration), GssError> {
+        let (mut name, mut seconds) = (Name { gss: self.gss.clone(), handle: null_mut() }, 0_u32);
+        // SAFETY: the pointers lead to locals that outlive the call, and the name is released on drop.
+        self.gss.check(|minor| unsafe {
+            (self.gss.0.gss_inquire_cred)(
+                minor,
+                self.handle,
+                &raw mut name.handle,
+                &raw mut seconds,
+                null_mut(),
+                null_mut(),
+            )
+        })?;
+        Ok((name.text()?, Duration::from_secs(seconds.into())))
+    }
+}
 
 impl Drop for Credential {
     fn drop(&mut self) {
@@ -285,13 +405,13 @@ impl Drop for Credential {
     }
 }
 
-/// What a client and this service have agreed upon so far.
+/// What a client and a service have agreed upon so far.
 pub(crate) struct Context {
-    credential: Credential,
+    credential: Arc<Credential>,
     handle: Handle,
 }
 
-// SAFETY: as for the credential.
+// SAFETY: the library binds no handle to a thread, and a context has one owner.
 unsafe impl Send for Context {}
 
 /// The answer to a client's token.
@@ -303,8 +423,8 @@ pub(crate) struct Accepted {
 }
 
 impl Context {
-    pub(crate) fn new(credential: Credential) -> Self {
-        Self { credential, handle: null_mut() }
+    pub(crate) fn new(credential: impl Into<Arc<Credential>>) -> Self {
+        Self { credential: credential.into(), handle: null_mut() }
     }
 
     fn gss(&self) -> &Gss {
@@ -340,7 +460,34 @@ impl Context {
         Ok(Accepted { reply: reply.to_vec(), client: Some(client.text()?) })
     }
 
-    /// Signs a message for the client.
+    /// Processes the service's next token, which is empty in the first call. Returns the token for the service, and whether the
+    /// service has proved its identity. The first call may request a ticket from the KDC.
+    pub(crate) fn initiate(&mut self, service: &Name, token: &[u8]) -> Result<(Vec<u8>, bool), GssError> {
+        let gss = self.gss().clone();
+        let (token, mechanism, mut reply) = (input(token), oid(KERBEROS), gss.output());
+        // SAFETY: the pointers lead to locals that outlive the call or to this context's handle; null selects a default or omits a
+        // result. The reply and the context are released on drop.
+        let status = gss.check(|minor| unsafe {
+            (gss.0.gss_init_sec_context)(
+                minor,
+                self.credential.handle,
+                &raw mut self.handle,
+                service.handle,
+                &raw const mechanism,
+                CLIENT_FLAGS,
+                0,
+                null(),
+                &raw const token,
+                null_mut(),
+                &raw mut reply.buffer,
+                null_mut(),
+                null_mut(),
+            )
+        })?;
+        Ok((reply.to_vec(), status & CONTINUE_NEEDED == 0))
+    }
+
+    /// Signs a message for the peer.
     pub(crate) fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, GssError> {
         let (message, mut wrapped) = (input(message), self.gss().output());
         // SAFETY: the pointers lead to locals that outlive the call, and the result is released on drop.
@@ -358,7 +505,7 @@ impl Context {
         Ok(wrapped.to_vec())
     }
 
-    /// Checks a message of the client's, and takes its signature off.
+    /// Verifies a message from the peer, and removes its signature.
     pub(crate) fn unwrap(&self, message: &[u8]) -> Result<Vec<u8>, GssError> {
         let (message, mut plain) = (input(message), self.gss().output());
         // SAFETY: as in `wrap`.

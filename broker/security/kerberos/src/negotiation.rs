@@ -11,7 +11,7 @@ const CLIENT_MESSAGE: &str =
 /// Kerberos error codes of a ticket that is not valid yet, and of a replayed one. A retry may succeed after both.
 const RETRIABLE: [u32; 2] = [0x96c7_3a00 + 33, 0x96c7_3a00 + 34];
 /// No protection beyond the login (RFC 4752): TLS is there for that. Behind it stands the largest message, which is then zero.
-const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
+pub(crate) const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
 /// One login by GSSAPI (RFC 4752).
 ///

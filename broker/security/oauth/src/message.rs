@@ -1,7 +1,7 @@
 //! What a client says first (RFC 7628): `n,a=USER,^Aauth=Bearer TOKEN^Aname=value^A^A`, where `^A` is the byte 1.
 
 /// Between the pairs of a message.
-const SEPARATOR: char = '\x01';
+pub(crate) const SEPARATOR: char = '\x01';
 
 /// A client's first message.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,11 +34,14 @@ impl<'a> FirstMessage<'a> {
         }
         let (scheme, token) = token?.split_once(' ')?;
         let token = token.trim_start_matches(' ');
-        let is_letter = |letter: u8| letter.is_ascii_alphanumeric() || b"-_~+/.=".contains(&letter);
-        let is_right =
-            scheme.eq_ignore_ascii_case("bearer") && !token.is_empty() && token.bytes().all(is_letter);
-        is_right.then_some(Self { identity, token })
+        (scheme.eq_ignore_ascii_case("bearer") && is_token(token)).then_some(Self { identity, token })
     }
+}
+
+/// Whether `text` has the syntax of a bearer token (RFC 6750).
+pub(crate) fn is_token(text: &str) -> bool {
+    !text.is_empty()
+        && text.bytes().all(|letter| letter.is_ascii_alphanumeric() || b"-_~+/.=".contains(&letter))
 }
 
 /// A name in which `=2C` is a comma and `=3D` an equals sign.

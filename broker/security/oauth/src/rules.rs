@@ -112,7 +112,7 @@ fn names(value: &Value) -> impl Iterator<Item = String> {
 }
 
 /// Seconds since 1970, which may have a fraction, in milliseconds.
-fn moment_ms(value: &Value) -> Option<i64> {
+pub(crate) fn moment_ms(value: &Value) -> Option<i64> {
     let seconds = value.as_i64().or_else(|| value.as_f64().map(|seconds| seconds as i64))?;
     (seconds >= 0).then(|| seconds.saturating_mul(1000))
 }

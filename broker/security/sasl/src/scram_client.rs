@@ -49,8 +49,22 @@ pub struct ScramProof(Vec<u8>);
 impl ScramClient {
     /// Begins a login; gives the first message. The nonce must be fresh, and printable without a comma.
     pub fn begin(mechanism: ScramMechanism, user: &str, nonce: &str) -> (Self, String) {
+        Self::with_extensions(mechanism, user, nonce, "")
+    }
+
+    /// Begins a login with a delegation token. The token's HMAC, in base64, takes the place of the password.
+    pub fn begin_with_token(mechanism: ScramMechanism, token_id: &str, nonce: &str) -> (Self, String) {
+        Self::with_extensions(mechanism, token_id, nonce, ",tokenauth=true")
+    }
+
+    fn with_extensions(
+        mechanism: ScramMechanism,
+        user: &str,
+        nonce: &str,
+        extensions: &str,
+    ) -> (Self, String) {
         let name = user.replace('=', "=3D").replace(',', "=2C");
-        let bare = format!("n={name},r={nonce}");
+        let bare = format!("n={name},r={nonce}{extensions}");
         let message = format!("{HEADER}{bare}");
         (Self { mechanism, nonce: nonce.to_owned(), bare }, message)
     }

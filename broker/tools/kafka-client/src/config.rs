@@ -1,9 +1,14 @@
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_kerberos::ClientCredentials;
+use aquifer_oauth::AccessToken;
 use aquifer_options::{Invalid, Kind, MILLIS, Options, Secret, kafka, options};
-use aquifer_sasl::{JaasError, LoginModule, ScramMechanism, parse_jaas};
+use aquifer_sasl::JaasError;
 use aquifer_tls::{ClientTls, TlsError, TlsOptions};
+
+use crate::login::{LoginOptions, SaslCredentials};
 
 const PROTOCOLS: Kind = Kind::Choice(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]);
 
@@ -19,7 +24,7 @@ options! {
         pub security_protocol: String = kafka("security.protocol", PROTOCOLS).default("PLAINTEXT"),
         /// The SASL mechanism.
         pub mechanism: String = kafka("sasl.mechanism", Kind::Text).default("GSSAPI"),
-        /// A JAAS login module with the user name and password.
+        /// A JAAS login module with the credentials.
         pub jaas: Option<Secret> = kafka("sasl.jaas.config", Kind::Secret),
         /// An empty value disables verification of the broker's host name.
         pub verify_name: Option<String> =
@@ -47,6 +52,24 @@ pub struct ClientConfig {
     pub tls: TlsOptions,
     /// User and password, where somebody types them. They go before those of `sasl.jaas.config`.
     pub typed: Option<(String, Secret)>,
+    /// The options of GSSAPI and OAUTHBEARER.
+    pub login: LoginOptions,
+    /// Credentials that take precedence over all configured ones.
+    pub obtained: Option<Obtained>,
+}
+
+/// Credentials that the caller has obtained itself.
+#[derive(Clone, Debug)]
+pub enum Obtained {
+    /// A Kerberos ticket.
+    Ticket {
+        /// The service name of the brokers.
+        service: String,
+        /// The ticket.
+        credentials: Arc<ClientCredentials>,
+    },
+    /// An OAuth token.
+    Token(AccessToken),
 }
 
 /// Why a configuration cannot be used.
@@ -60,6 +83,9 @@ pub enum ConfigError {
         /// Why not, and where.
         reason: String,
     },
+    /// The options, variables and profiles do not select exactly one cluster.
+    #[error("{0}")]
+    Selection(String),
     /// A value does not fit.
     #[error(transparent)]
     Invalid(#[from] Invalid),
@@ -73,34 +99,16 @@ pub enum ConfigError {
     )]
     NoLogin,
     /// A way to log in that this client has not.
-    #[error("sasl.mechanism is {0}, but this client supports only PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512")]
+    #[error(
+        "sasl.mechanism is {0}, but this client supports only PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, GSSAPI and OAUTHBEARER"
+    )]
     Mechanism(String),
+    /// The Kerberos or OAuth credentials are incomplete or unusable.
+    #[error("{0}")]
+    Credentials(String),
     /// Certificates.
     #[error(transparent)]
     Tls(#[from] TlsError),
-}
-
-/// The SASL mechanism and credentials of a user.
-#[derive(Clone, Debug)]
-pub(crate) struct SaslCredentials {
-    pub(crate) mechanism: Mechanism,
-    pub(crate) user: String,
-    pub(crate) password: Secret,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mechanism {
-    Plain,
-    Scram(ScramMechanism),
-}
-
-impl Mechanism {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Plain => "PLAIN",
-            Self::Scram(mechanism) => mechanism.name(),
-        }
-    }
 }
 
 impl ClientConfig {
@@ -109,7 +117,24 @@ impl ClientConfig {
     /// # Errors
     /// A value does not fit.
     pub fn from_texts(texts: &BTreeMap<String, String>) -> Result<Self, Invalid> {
-        Ok(Self { options: ClientOptions::read(texts)?, tls: TlsOptions::read(texts)?, typed: None })
+        let login = LoginOptions::read(texts)?;
+        Ok(Self { login, ..Self::new(ClientOptions::read(texts)?, TlsOptions::read(texts)?) })
+    }
+
+    /// A configuration without credentials other than those in `options`.
+    pub fn new(options: ClientOptions, tls: TlsOptions) -> Self {
+        Self { options, tls, ..Self::default() }
+    }
+
+    /// The same configuration for a user who has a Kerberos ticket. `service` is the service name of the brokers.
+    pub fn with_ticket(&self, service: &str, credentials: ClientCredentials) -> Self {
+        let ticket = Obtained::Ticket { service: service.to_owned(), credentials: Arc::new(credentials) };
+        Self { obtained: Some(ticket), ..self.clone() }
+    }
+
+    /// The same configuration for a user who has an OAuth token.
+    pub fn with_token(&self, token: AccessToken) -> Self {
+        Self { obtained: Some(Obtained::Token(token)), ..self.clone() }
     }
 
     /// TLS, if the brokers expect it.
@@ -125,21 +150,7 @@ impl ClientConfig {
         if !self.options.security_protocol.starts_with("SASL") {
             return Ok(None);
         }
-        let name = &self.options.mechanism;
-        let scram = || ScramMechanism::named(name).map(Mechanism::Scram);
-        let mechanism = (name == "PLAIN").then_some(Mechanism::Plain).or_else(scram);
-        let mechanism = mechanism.ok_or_else(|| ConfigError::Mechanism(name.clone()))?;
-        if let Some((user, password)) = self.typed.clone() {
-            return Ok(Some(SaslCredentials { mechanism, user, password }));
-        }
-        let text = self.options.jaas.as_ref().ok_or(ConfigError::NoLogin)?;
-        let take = |module: &mut LoginModule, name: &str| module.options.remove(name);
-        let mut modules = parse_jaas(text.reveal())?;
-        let found = modules
-            .iter_mut()
-            .find_map(|module| Some((take(module, "username")?, Secret::new(take(module, "password")?))));
-        let (user, password) = found.ok_or(ConfigError::NoLogin)?;
-        Ok(Some(SaslCredentials { mechanism, user, password }))
+        SaslCredentials::of(self).map(Some)
     }
 }
 
@@ -158,7 +169,9 @@ mod tests {
         let secured = ("security.protocol", "SASL_SSL");
         let plain = ("sasl.mechanism", "PLAIN");
         let error = |lines: &[_]| config(lines).login().expect_err("unusable").to_string();
-        assert!(error(&[secured]).contains("GSSAPI"));
+        let scram = ("sasl.jaas.config", "ScramLoginModule required username=a password=b;");
+        assert!(error(&[secured, scram]).contains("sasl.mechanism is GSSAPI"));
+        assert!(error(&[secured, ("sasl.mechanism", "NTLM")]).contains("supports only"));
         assert!(error(&[secured, plain]).contains("sasl.jaas.config is missing"));
         assert!(error(&[secured, plain, ("sasl.jaas.config", "A required;")]).contains("username"));
         assert!(error(&[secured, plain, ("sasl.jaas.config", "A")]).contains("login module 1"));

@@ -9,12 +9,12 @@ use kafka_protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::apis::Api;
-use crate::config::{ClientConfig, ConfigError, SaslCredentials};
+use crate::config::{ClientConfig, ConfigError};
 use crate::error::{ClientError, accepted};
-use crate::login::log_in;
+use crate::login::{SaslCredentials, log_in};
 
 /// The largest answer that is read.
 const MOST_ANSWER_BYTES: usize = 256 << 20;
@@ -44,6 +44,8 @@ pub(crate) struct Connection {
     correlation: i32,
     /// What the broker serves: the lowest and the highest version by API key.
     served: BTreeMap<i16, (i16, i16)>,
+    /// When the connection must be replaced, because its SASL session is about to expire.
+    replace_at: Option<Instant>,
 }
 
 impl Connector {
@@ -69,10 +71,11 @@ impl Connector {
             stream,
             correlation: 0,
             served: BTreeMap::new(),
+            replace_at: None,
         };
         connection.learn_versions().await?;
         if let Some(login) = &self.login {
-            log_in(&mut connection, login).await?;
+            connection.replace_at = Box::pin(log_in(&mut connection, login)).await?;
         }
         Ok(connection)
     }
@@ -81,9 +84,7 @@ impl Connector {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        Ok(Box::new(tls.connect(host, stream).await?))
+        Ok(Box::new(tls.connect(host(address), stream).await?))
     }
 
     /// An address that nothing was heard from, with where it comes from.
@@ -104,6 +105,20 @@ impl Connector {
 impl Connection {
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    pub(crate) fn host(&self) -> &str {
+        host(&self.address)
+    }
+
+    /// The value of `request.timeout.ms`.
+    pub(crate) fn request_limit(&self) -> Duration {
+        self.limit
+    }
+
+    /// Whether the broker may soon close the connection because its SASL session expires (KIP-368).
+    pub(crate) fn is_expiring(&self) -> bool {
+        self.replace_at.is_some_and(|at| Instant::now() >= at)
     }
 
     /// Sends `request` in the newest version that both sides know, and waits for the response.
@@ -175,6 +190,11 @@ impl Connection {
         check_response(R::RESPONSE, version, answer).map_err(|error| malformed(error.to_string()))?;
         R::Response::decode(answer, version).map_err(|error| malformed(error.to_string()))
     }
+}
+
+fn host(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_start_matches('[').trim_end_matches(']')
 }
 
 async fn exchange(stream: &mut Box<dyn Stream>, frame: &[u8]) -> io::Result<Bytes> {

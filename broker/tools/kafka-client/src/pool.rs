@@ -16,7 +16,8 @@ const LONGEST_IDLE: Duration = Duration::from_secs(60);
 /// Connections that wait for their next request.
 ///
 /// A request takes one out and puts it back once it is answered. One that fails or is given up takes its connection along, so that
-/// nobody reads the answer to another's request.
+/// nobody reads the answer to another's request. A connection whose SASL session is about to expire is replaced by a new one, which
+/// logs in with the current credentials.
 pub(crate) struct Pool {
     connector: Connector,
     /// With the moment since when they are.
@@ -42,7 +43,9 @@ impl Pool {
     async fn take(&self, address: &str) -> Result<Connection, ClientError> {
         let newest = self.idle.lock().get_mut(address).and_then(Vec::pop);
         match newest {
-            Some((since, connection)) if since.elapsed() < LONGEST_IDLE => Ok(connection),
+            Some((since, connection)) if since.elapsed() < LONGEST_IDLE && !connection.is_expiring() => {
+                Ok(connection)
+            }
             _ => self.connector.connect(address).await,
         }
     }
@@ -50,7 +53,7 @@ impl Pool {
     fn put_back(&self, connection: Connection) {
         let mut idle = self.idle.lock();
         let kept = idle.entry(connection.address().to_owned()).or_default();
-        kept.retain(|(since, _)| since.elapsed() < LONGEST_IDLE);
+        kept.retain(|(since, kept)| since.elapsed() < LONGEST_IDLE && !kept.is_expiring());
         if kept.len() < MOST_IDLE {
             kept.push((Instant::now(), connection));
         }

@@ -27,6 +27,16 @@ const FILES: [(&str, &str); 3] = [
     ("ssl.key.location", "ssl.keystore.key"),
 ];
 
+/// Prefixes of options that only librdkafka has, and that need no translation.
+const NATIVE: [&str; 6] = [
+    "https.ca.",
+    "sasl.kerberos.keytab",
+    "sasl.kerberos.principal",
+    "sasl.oauthbearer.client.id",
+    "sasl.oauthbearer.client.secret",
+    "sasl.oauthbearer.method",
+];
+
 /// Prefixes of options that only Java has.
 const JAVA: [&str; 4] = ["sasl.jaas.config", "ssl.truststore.", "ssl.keystore.type", "config.providers"];
 
@@ -43,8 +53,19 @@ pub(super) fn read(bytes: &[u8]) -> Option<Texts> {
     };
     let texts: Texts =
         lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(pair).collect::<Option<_>>()?;
-    let is_java = |name: &String| JAVA.iter().any(|prefix| name.starts_with(prefix));
-    (texts.keys().any(|name| is_translated(name)) && !texts.keys().any(is_java)).then_some(texts)
+    is_format_of(&texts).then_some(texts)
+}
+
+/// Whether a file with these options is in librdkafka's format.
+pub(super) fn is_format_of(texts: &Texts) -> bool {
+    let has =
+        |prefixes: &[&str]| texts.keys().any(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+    (has(&NATIVE) || texts.keys().any(|name| is_translated(name))) && !has(&JAVA)
+}
+
+/// Whether `name` is a translated option whose value is not confidential.
+pub(super) fn is_public(name: &str) -> bool {
+    is_translated(name) && name != PASSWORD && !name.ends_with(".pem")
 }
 
 /// Replaces librdkafka's options with Java's, and returns the user and the password. Where a file sets both, Java's option

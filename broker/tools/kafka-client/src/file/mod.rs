@@ -14,14 +14,15 @@ use aquifer_properties::{PROVIDERS, ProviderOption, Providers, unexpanded_variab
 use aquifer_tls::{JAVA_TLS_OPTIONS, TlsOptions};
 
 use crate::config::{ClientConfig, ClientOptions, ConfigError};
+use crate::login::{LoginOptions, is_builtin_class, is_used_by};
 
 type Texts = BTreeMap<String, String>;
 
 /// An unknown option with one of these prefixes is an error.
 const SECURITY: [&str; 5] = ["ssl.", "sasl.", "security.", "enable.ssl.", "config.providers."];
 
-/// Prefixes of security options that restrict nothing in this client: those of brokers, and those of mechanisms that it
-/// does not have.
+/// Prefixes of security options that restrict nothing in this client: those of brokers, and those that tune how
+/// other clients obtain their credentials.
 const UNUSED: [&str; 13] = [
     "sasl.client.callback.handler.class",
     "sasl.enabled.mechanisms",
@@ -65,14 +66,53 @@ impl ClientFile {
         Ok(file)
     }
 
-    fn parse(bytes: &[u8], environment: &Texts) -> Result<Self, String> {
-        let written = match librdkafka::read(bytes) {
-            Some(texts) => texts,
-            None => {
-                let properties = aquifer_properties::read(bytes).map_err(|error| error.to_string())?;
-                properties.into_iter().map(|property| (property.name, property.value)).collect()
-            }
+    /// The options in a file's contents, with unresolved placeholders.
+    ///
+    /// # Errors
+    /// The contents are in neither format.
+    pub fn decode(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
+        if let Some(texts) = librdkafka::read(bytes) {
+            return Ok(texts);
+        }
+        let properties = aquifer_properties::read(bytes).map_err(|error| error.to_string())?;
+        Ok(properties.into_iter().map(|property| (property.name, property.value)).collect())
+    }
+
+    /// The contents of a file with these options, in the format that their names imply.
+    ///
+    /// # Errors
+    /// That format cannot represent one of the options.
+    pub fn encode(options: &BTreeMap<String, String>) -> Result<String, String> {
+        let is_raw = librdkafka::is_format_of(options);
+        let line = |(name, value): (&String, &String)| match is_raw {
+            true => format!("{name}={value}\n"),
+            false => format!("{name}={}\n", aquifer_properties::escape(value)),
         };
+        let text: String = options.iter().map(line).collect();
+        match Self::decode(text.as_bytes()).is_ok_and(|decoded| decoded == *options) {
+            true => Ok(text),
+            false => Err("an option cannot be stored: a name is malformed, or a value in a file with librdkafka's option \
+                          names has line breaks or surrounding spaces"
+                .to_owned()),
+        }
+    }
+
+    /// The value of an option for display. Secrets are hidden, and so are the values of unknown options, which may be secrets.
+    pub fn redacted(name: &str, value: &str) -> String {
+        let is_class = name == PROVIDERS || name.ends_with(".class");
+        match specs().find(|spec| spec.name == name) {
+            Some(spec) => spec.redacted(value),
+            None if is_class || librdkafka::is_public(name) => value.to_owned(),
+            None => "(hidden)".to_owned(),
+        }
+    }
+
+    /// Interprets the contents of a file.
+    ///
+    /// # Errors
+    /// A value is invalid, or a security option cannot be honoured.
+    pub fn parse(bytes: &[u8], environment: &BTreeMap<String, String>) -> Result<Self, String> {
+        let written = Self::decode(bytes)?;
         let (mut texts, mut ignored) = select(&written, environment)?;
         let typed = librdkafka::translate(&mut texts, &mut ignored)?;
         if let Some(protocol) = texts.get_mut("security.protocol") {
@@ -82,6 +122,7 @@ impl ClientFile {
         let config = ClientConfig { typed, ..config };
 
         let protocol = &config.options.security_protocol;
+        ignored.extend(texts.into_keys().filter(|name| !is_used_by(&config.options.mechanism, name)));
         let mut warnings = Vec::new();
         for (prefix, needed) in [("ssl.", "SSL"), ("sasl.", "SASL")] {
             if !protocol.contains(needed) && written.keys().any(|name| name.starts_with(prefix)) {
@@ -99,7 +140,8 @@ impl ClientFile {
 
 /// The options that this client reads.
 fn specs() -> impl Iterator<Item = &'static Spec> {
-    ClientOptions::OPTIONS.iter().chain(TlsOptions::OPTIONS).filter(|spec| !is_unused(spec.name))
+    let tls = TlsOptions::OPTIONS.iter().filter(|spec| !is_unused(spec.name));
+    ClientOptions::OPTIONS.iter().chain(LoginOptions::OPTIONS).chain(tls)
 }
 
 fn is_unused(name: &str) -> bool {
@@ -120,7 +162,7 @@ fn select(written: &Texts, environment: &Texts) -> Result<(Texts, Vec<String>), 
                 ));
             }
             texts.insert(name.clone(), providers.resolve(value).map_err(|error| format!("{name}: {error}"))?);
-        } else if name != PROVIDERS && ProviderOption::of(name).is_none() {
+        } else if name != PROVIDERS && ProviderOption::of(name).is_none() && !is_builtin_class(name, value) {
             check_ignorable(name, value)?;
             // A line of a pasted key is not a name to print.
             let is_name =

@@ -1,4 +1,5 @@
 use super::*;
+use crate::login::SaslCredentials;
 
 fn parse(text: &str) -> Result<ClientFile, String> {
     ClientFile::parse(text.as_bytes(), &[("PW".to_owned(), "from-env".to_owned())].into())
@@ -6,7 +7,9 @@ fn parse(text: &str) -> Result<ClientFile, String> {
 
 fn login(text: &str) -> (&'static str, String, String) {
     let login = parse(text).expect("valid").config.login().expect("complete").expect("it logs in");
-    (login.mechanism.name(), login.user, login.password.reveal().to_owned())
+    let mechanism = login.mechanism();
+    let SaslCredentials::Password(login) = login else { panic!("{mechanism} has no password") };
+    (mechanism, login.user, login.password.reveal().to_owned())
 }
 
 fn java(password: &str) -> String {
@@ -87,6 +90,27 @@ fn a_security_option_that_would_be_dropped_is_refused() {
         let error = parse(line).expect_err(line);
         assert!(error.contains(line.split('=').next().expect("a name")), "{error}");
     }
+}
+
+#[test]
+fn kerberos_and_oauth_options_apply_only_to_their_mechanism() {
+    let oauth = "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.scope=a\n\
+                 sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler\n";
+    assert_eq!(parse(oauth).expect("valid").warnings, [""; 0]);
+    let warnings = parse(&format!("{oauth}sasl.kerberos.service.name=kafka")).expect("valid").warnings;
+    assert_eq!(warnings, ["these options have no effect on this command: sasl.kerberos.service.name"]);
+}
+
+#[test]
+fn options_survive_encoding_in_both_formats_and_secrets_are_hidden() {
+    for name in ["sasl.password", "sasl.jaas.config", "sasl.oauthbearer.client.secret", "some.api.key"] {
+        let options = Texts::from([(name.to_owned(), "gr\\ün=\"€".to_owned())]);
+        let text = ClientFile::encode(&options).expect("representable");
+        assert_eq!(ClientFile::decode(text.as_bytes()), Ok(options));
+        assert_eq!(ClientFile::redacted(name, "secret"), "(hidden)");
+    }
+    assert_eq!(ClientFile::redacted("sasl.username", "ann"), "ann");
+    assert!(ClientFile::encode(&Texts::from([("sasl.password".to_owned(), "a\nb=c".to_owned())])).is_err());
 }
 
 /// Every option of Kafka's clients changes the configuration, is refused, or is named in a warning.
