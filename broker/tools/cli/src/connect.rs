@@ -1,56 +1,69 @@
+use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::path::PathBuf;
+use std::sync::Once;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError, ClientFile, ConfigError};
+use aquifer_types::printable;
 use clap::Args;
 use serde::Serialize;
 
-use crate::show;
-use crate::{DEFAULT_ADDRESS, OutputFormat};
+use crate::output::warn;
+use crate::profile::{ProfileStore, Selection, Sources, select};
+use crate::{OutputFormat, show};
 
 /// The heading of these options, which all commands have.
 const HEADING: &str = "Connection and output options";
-/// Variables for who does not want to name the same cluster each time.
-const SERVERS: &str = "AQUIFER_BOOTSTRAP_SERVER";
-const CONFIG: &str = "AQUIFER_COMMAND_CONFIG";
 
 /// The connection and output flags of all commands that use the Kafka protocol.
 #[derive(Clone, Debug, Args)]
 pub struct ConnectionArgs {
-    /// Brokers for the initial connection. Default: bootstrap.servers in the --command-config file, then
-    /// $AQUIFER_BOOTSTRAP_SERVER, then 127.0.0.1:9092.
+    /// Brokers for the initial connection. Default: bootstrap.servers in the profile or the --command-config file,
+    /// then $AQUIFER_BOOTSTRAP_SERVER, then 127.0.0.1:9092.
     #[arg(long, short = 'b', value_name = "HOST:PORT,…", value_delimiter = ',', global = true, help_heading = HEADING)]
     pub(crate) bootstrap_server: Vec<String>,
     /// Client properties file in Kafka or kcat format, for security.protocol, sasl.* and ssl.*. Default:
     /// $AQUIFER_COMMAND_CONFIG.
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
     pub(crate) command_config: Option<PathBuf>,
+    /// Named connection settings from `aquifer profile`. Default, if no other option or variable selects a cluster:
+    /// $AQUIFER_PROFILE, then the profile selected by `aquifer profile use`.
+    #[arg(long, value_name = "NAME", global = true, help_heading = HEADING)]
+    pub(crate) profile: Option<String>,
     /// Output format.
     #[arg(long, value_enum, default_value = "text", global = true, help_heading = HEADING)]
     pub format: OutputFormat,
 }
 
 impl ConnectionArgs {
-    /// What the --command-config file says.
+    /// The options in the selected profile or client properties file.
     pub(super) fn config(&self) -> Result<ClientConfig, ConfigError> {
-        Ok(self.file()?.config)
-    }
-
-    fn file(&self) -> Result<ClientFile, ConfigError> {
-        let text =
-            |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
-        let usual = || env::var_os(CONFIG).filter(|path| !path.is_empty()).map(PathBuf::from);
-        match self.command_config.clone().or_else(usual) {
-            Some(path) => ClientFile::read(&path, &env::vars_os().filter_map(text).collect()),
-            None => Ok(ClientFile::default()),
-        }
+        Ok(read(&self.selection()?)?.config)
     }
 
     /// Whether a flag, rather than the environment or the current profile, selects the cluster.
     pub fn names_cluster(&self) -> bool {
-        !self.bootstrap_server.is_empty() || self.command_config.is_some()
+        !self.bootstrap_server.is_empty() || self.command_config.is_some() || self.profile.is_some()
+    }
+
+    /// The profile that `$AQUIFER_PROFILE` or `aquifer profile use` selects for this command. A command that works on the local
+    /// node by default must not ignore it silently.
+    ///
+    /// # Errors
+    /// The selection is ambiguous, or the profile does not exist.
+    pub fn implicit_profile(&self) -> Result<Option<String>, ClientError> {
+        Ok(self.selection()?.profile.filter(|_| self.profile.is_none()))
+    }
+
+    fn selection(&self) -> Result<Selection, ConfigError> {
+        let flags = Sources {
+            servers: self.bootstrap_server.clone(),
+            file: self.command_config.clone(),
+            profile: self.profile.clone(),
+        };
+        select(flags, Sources::from_environment(), &ProfileStore::of_user()).map_err(ConfigError::Selection)
     }
 
     /// A client of the selected cluster.
@@ -58,27 +71,20 @@ impl ConnectionArgs {
     /// # Errors
     /// The client configuration cannot be read or used.
     pub fn client(&self) -> Result<Client, ClientError> {
-        let ClientFile { mut config, warnings } = self.file()?;
-        for warning in warnings {
-            // A closed standard error is no reason to fail the command.
-            let _ = writeln!(std::io::stderr(), "aquifer: warning: {warning}");
-        }
-        let usual = env::var(SERVERS).unwrap_or_default();
-        let usual = usual.split(',').map(str::trim).filter(|server| !server.is_empty()).map(str::to_owned);
-        let servers = match self.bootstrap_server.is_empty() {
-            // A file that was named knows its cluster.
-            true if self.command_config.is_some() && !config.options.bootstrap_servers.is_empty() => {
-                Vec::new()
+        let selection = self.selection()?;
+        let ClientFile { mut config, warnings } = read(&selection)?;
+        let servers = selection.servers(&config.options.bootstrap_servers).map_err(ConfigError::Selection)?;
+        // A command may create several clients.
+        static REPORTED: Once = Once::new();
+        REPORTED.call_once(|| {
+            selection.warnings.iter().chain(&warnings).for_each(|warning| warn(warning));
+            if let (Some(name), None) = (&selection.profile, &self.profile) {
+                // A closed standard error is no reason to fail the command.
+                let note = printable(&format!("using profile '{name}' ({})", servers.join(",")));
+                let _ = writeln!(std::io::stderr(), "aquifer: {note}");
             }
-            true => usual.collect(),
-            false => self.bootstrap_server.clone(),
-        };
-        if !servers.is_empty() {
-            config.options.bootstrap_servers = servers;
-        }
-        if config.options.bootstrap_servers.is_empty() {
-            config.options.bootstrap_servers.push(DEFAULT_ADDRESS.to_owned());
-        }
+        });
+        config.options.bootstrap_servers = servers;
         Client::new(&config)
     }
 
@@ -114,6 +120,19 @@ impl ConnectionArgs {
     }
 }
 
+fn read(selection: &Selection) -> Result<ClientFile, ConfigError> {
+    selection
+        .file
+        .as_ref()
+        .map_or_else(|| Ok(ClientFile::default()), |path| ClientFile::read(path, &environment()))
+}
+
+/// The variables that placeholders in a client properties file can refer to.
+pub(crate) fn environment() -> BTreeMap<String, String> {
+    let text = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
+    env::vars_os().filter_map(text).collect()
+}
+
 /// What became of one thing that was to be changed.
 #[derive(Debug, Serialize)]
 pub(crate) struct Change {
@@ -133,7 +152,7 @@ impl Change {
 
 /// Tools such as Ansible look at `changed`.
 #[derive(Debug, Serialize)]
-struct Changes<'a> {
-    changed: bool,
-    changes: &'a [Change],
+pub(crate) struct Changes<'a> {
+    pub(crate) changed: bool,
+    pub(crate) changes: &'a [Change],
 }
