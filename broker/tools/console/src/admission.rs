@@ -1,21 +1,58 @@
 use std::net::IpAddr;
 
 use aquifer_kafka_client::ClientConfig;
+use aquifer_kerberos::PasswordLogin;
+use aquifer_oauth::CodeFlow;
 
 /// How the console authenticates its users and connects to the cluster.
 #[derive(Clone, Debug)]
 pub enum AccessMode {
     /// The cluster has no authentication: the console is read-only and has no sign-in.
     Open(ClientConfig),
-    /// Users sign in with one of these SASL mechanisms, and their ACLs apply.
-    Login {
-        /// The client configuration, without credentials.
-        config: ClientConfig,
-        /// The mechanisms that the brokers offer, in the order in which they are tried.
-        mechanisms: Vec<String>,
-    },
+    /// Users sign in, and their ACLs apply.
+    Login(Box<SignInMethods>),
     /// The console is unavailable; the text explains how to enable it.
     Closed(String),
+}
+
+/// The ways to sign in. Each has a client configuration without credentials, for a listener that offers its mechanism.
+#[derive(Clone, Debug, Default)]
+pub struct SignInMethods {
+    /// SCRAM or PLAIN.
+    pub password: Option<PasswordSignIn>,
+    /// GSSAPI.
+    pub kerberos: Option<KerberosSignIn>,
+    /// OAUTHBEARER.
+    pub oauth: Option<OAuthSignIn>,
+}
+
+/// Signing in with a password that the brokers verify.
+#[derive(Clone, Debug)]
+pub struct PasswordSignIn {
+    /// The client configuration.
+    pub config: ClientConfig,
+    /// The mechanisms that the brokers offer, in the order in which they are tried.
+    pub mechanisms: Vec<String>,
+}
+
+/// Signing in with a password that the KDC verifies.
+#[derive(Clone, Debug)]
+pub struct KerberosSignIn {
+    /// The client configuration.
+    pub config: ClientConfig,
+    /// Obtains the user's ticket.
+    pub login: PasswordLogin,
+}
+
+/// Signing in with an access token.
+#[derive(Clone, Debug)]
+pub struct OAuthSignIn {
+    /// The client configuration.
+    pub config: ClientConfig,
+    /// The claim from which the brokers take the user name.
+    pub subject_claim: String,
+    /// Obtains the token from the identity provider. Without it, users paste a token.
+    pub provider: Option<CodeFlow>,
 }
 
 /// What the connection and the HTTP port know about the sender of a request.

@@ -1,9 +1,11 @@
+mod credentials;
+mod provider;
+mod sign_in;
+
 use std::hash::{DefaultHasher, Hasher as _};
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use aquifer_kafka_client::{Client, ClientConfig, ClientError};
-use aquifer_options::Secret;
+use aquifer_kafka_client::{Client, ClientError};
 use aquifer_runtime::Clock;
 use bytes::Bytes;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -21,8 +23,8 @@ use crate::host::Host;
 use crate::layout::{Notice, Page, User, document};
 use crate::pages::{self, Outcome, PageContext, PageError};
 use crate::reply::{self, Reply};
-use crate::sessions::{Sessions, secret};
-use crate::sign_in_limiter::{Delay, RETRY_AFTER, SignInLimiter};
+use crate::sessions::Sessions;
+use crate::sign_in_limiter::SignInLimiter;
 
 /// Below which all its addresses are.
 pub const PATH: &str = "/console";
@@ -61,6 +63,8 @@ struct Session {
     clients: Arc<Clients>,
     user: User,
     notice: Option<Notice>,
+    /// When the user's ticket or token expires, in milliseconds since 1970.
+    expires_ms: Option<i64>,
 }
 
 impl Console {
@@ -74,9 +78,8 @@ impl Console {
                 Client::new(config)?;
                 Some(Clients::new(config.clone()))
             }
-            AccessMode::Login { config, .. } => {
-                // Report certificate errors at startup instead of at the first sign-in.
-                Client::new(&for_user(config, "SCRAM-SHA-256", "", ""))?;
+            AccessMode::Login(methods) => {
+                credentials::check(methods)?;
                 None
             }
             AccessMode::Closed(_) => None,
@@ -122,8 +125,12 @@ impl Console {
                     Err(denied) => self.refuse(denied),
                 }
             }
-            AccessMode::Login { config, mechanisms } => match peer.may_sign_in() {
-                Ok(()) if page == "sign-in" => self.sign_in(request, (config, mechanisms), peer).await,
+            AccessMode::Login(methods) => match peer.may_sign_in() {
+                Ok(()) if page == "sign-in" => self.sign_in(request, methods, peer).await,
+                Ok(()) if page == "sign-in/provider" => self.visit_provider(request, methods, peer),
+                Ok(()) if page == "sign-in/callback" => {
+                    self.return_from_provider(request, methods, peer).await
+                }
                 Ok(()) => self.work(request, page, peer).await,
                 Err(denied) => self.refuse(denied),
             },
@@ -175,8 +182,8 @@ impl Console {
     /// Serves a signed-in user, or redirects to the sign-in page.
     async fn work(&self, request: &Request<Bytes>, page: &str, peer: HttpPeer) -> Reply {
         let is_refresh = request.headers().contains_key(REFRESH);
-        let token = self.cookie(request.headers()).unwrap_or_default().to_owned();
-        let Some(Session { clients, user, notice }) = self.session(&token, is_refresh) else {
+        let token = cookie(request.headers(), &self.cookie_name()).unwrap_or_default().to_owned();
+        let Some(Session { clients, user, notice, .. }) = self.session(&token, is_refresh) else {
             return self.ask_to_sign_in(request, is_refresh);
         };
         let (method, form) = match is_read(request.method()) {
@@ -251,81 +258,19 @@ impl Console {
         reply::redirect(&link("sign-in", &[("to", to)]))
     }
 
-    async fn sign_in(
-        &self,
-        request: &Request<Bytes>,
-        (config, mechanisms): (&ClientConfig, &[String]),
-        peer: HttpPeer,
-    ) -> Reply {
-        if is_read(request.method()) {
-            let query = Fields::parse(request.uri().query().unwrap_or_default().as_bytes());
-            return self.say(StatusCode::OK, &pages::sign_in(query.text("to"), "", None));
-        }
-        let form = Fields::parse(request.body());
-        let (to, name) = (form.text("to"), form.text("user").trim());
-        let refused = |status, why: &str| self.say(status, &pages::sign_in(to, name, Some(why)));
-        if !is_own_form(request.headers()) {
-            return refused(
-                StatusCode::FORBIDDEN,
-                "This form was submitted from another site. Sign in on this page instead.",
-            );
-        }
-        if !self.attempts.begin(peer.address, name, Instant::now()) {
-            let text = "Too many sign-in attempts for this user from this address. Try again in a second.";
-            return refused(StatusCode::TOO_MANY_REQUESTS, text);
-        }
-        let place = self.signing_in.acquire().await;
-        let logged_in = log_in(config, mechanisms, name, form.text("password"), peer.address).await;
-        drop(place);
-        if let Err(error @ ClientError::Login { .. }) = &logged_in {
-            self.host.refused(name, &peer.address.to_canonical().to_string(), &error.to_string());
-            let mut reply = refused(StatusCode::UNAUTHORIZED, "Invalid user name or password.");
-            reply.extensions_mut().insert(Delay(RETRY_AFTER));
-            return reply;
-        }
-        self.attempts.forget(peer.address, name);
-        match logged_in {
-            Ok(clients) => self.begin(clients, name, to, peer),
-            Err(error) => refused(StatusCode::BAD_GATEWAY, &error.to_string()),
-        }
-    }
-
-    fn begin(&self, clients: Clients, name: &str, to: &str, peer: HttpPeer) -> Reply {
-        let (Ok(token), Ok(form_token)) = (secret(), secret()) else {
-            let text = "Cannot create a session: the system's random number generator failed.";
-            return self.say(StatusCode::INTERNAL_SERVER_ERROR, &pages::refused(text));
-        };
-        let user = User { name: name.to_owned(), form_token };
-        let session = Session { clients: Arc::new(clients), user, notice: None };
-        self.lock().begin(token.clone(), session, Instant::now());
-        let overview = link("", &[]);
-        // Anything else would lead to another site.
-        let mut reply = reply::redirect(if to.starts_with(&overview) { to } else { &overview });
-        let secure = if peer.encrypted { "; Secure" } else { "" };
-        let cookie =
-            format!("{}={token}; Path={PATH}; HttpOnly; SameSite=Strict{secure}", self.cookie_name());
-        let cookie = HeaderValue::from_str(&cookie).expect("names and secrets are of plain letters");
-        reply.headers_mut().insert(header::SET_COOKIE, cookie);
-        reply
-    }
-
     /// Nodes on one machine share their browser's cookies, whatever their ports are.
     fn cookie_name(&self) -> String {
         format!("aquifer-console-{}", self.host.node())
-    }
-
-    fn cookie<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
-        let name = self.cookie_name();
-        let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-        cookies
-            .flat_map(|cookies| cookies.split(';'))
-            .find_map(|cookie| cookie.trim().strip_prefix(&name).and_then(|rest| rest.strip_prefix('=')))
     }
 
     /// The session of a token. What it has to say is said once.
     fn session(&self, token: &str, is_refresh: bool) -> Option<Session> {
         let mut sessions = self.lock();
         let session = sessions.find(token, !is_refresh, Instant::now())?;
+        if session.expires_ms.is_some_and(|expires_ms| self.clock.wall_ms() >= expires_ms) {
+            sessions.end(token);
+            return None;
+        }
         let notice = if is_refresh { None } else { session.notice.take() };
         Some(Session { notice, ..session.clone() })
     }
@@ -335,32 +280,11 @@ impl Console {
     }
 }
 
-fn for_user(config: &ClientConfig, mechanism: &str, user: &str, password: &str) -> ClientConfig {
-    let mut config = config.clone();
-    mechanism.clone_into(&mut config.options.mechanism);
-    config.typed = Some((user.to_owned(), Secret::new(password)));
-    config
-}
-
-/// Logs in with the first mechanism that takes the user: each has passwords of its own.
-async fn log_in(
-    config: &ClientConfig,
-    mechanisms: &[String],
-    user: &str,
-    password: &str,
-    browser: IpAddr,
-) -> Result<Clients, ClientError> {
-    let mut refused = ClientError::Missing("a SASL mechanism for the sign-in".to_owned());
-    for mechanism in mechanisms {
-        let clients = Clients::new(for_user(config, mechanism, user, password));
-        let client = clients.for_browser(browser)?;
-        match client.metadata(Some(&[])).await {
-            Ok(_) => return Ok(clients),
-            Err(error @ ClientError::Login { .. }) => refused = error,
-            Err(error) => return Err(error),
-        }
-    }
-    Err(refused)
+fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
+    cookies
+        .flat_map(|cookies| cookies.split(';'))
+        .find_map(|cookie| cookie.trim().strip_prefix(name).and_then(|rest| rest.strip_prefix('=')))
 }
 
 fn is_read(method: &Method) -> bool {

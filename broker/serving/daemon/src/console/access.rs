@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use aquifer_console::AccessMode;
+use aquifer_console::{AccessMode, KerberosSignIn, OAuthSignIn, PasswordSignIn, SignInMethods};
 use aquifer_image::{Endpoint, SecurityProtocol};
 use aquifer_kafka_client::{ClientConfig, ClientOptions};
-use aquifer_settings::Listener;
+use aquifer_kerberos::PasswordLogin;
+use aquifer_oauth::CodeFlow;
+use aquifer_settings::{Listener, SaslSettings};
 use aquifer_tls::TlsOptions;
+use tracing::warn;
 
 use super::LISTENER;
 
@@ -15,34 +18,59 @@ const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// Mechanisms with a name and a password, in the order in which they are tried.
 const PASSWORDS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 
-/// Chooses the first listener that offers a password mechanism or, if no listener authenticates clients, the first listener.
+/// Offers a way to sign in for each kind of SASL mechanism or, if no listener authenticates clients, uses the first listener.
 pub(super) fn access_mode(listeners: &[Listener], endpoints: &[Endpoint]) -> AccessMode {
     let candidates = || listeners.iter().zip(endpoints);
-    let mechanisms = |listener: &Listener| -> Vec<String> {
-        let offered = listener.sasl.as_ref().map_or(&[][..], |sasl| &sasl.mechanisms);
-        let known = PASSWORDS.iter().filter(|name| offered.iter().any(|offered| offered == *name));
-        known.map(|name| (*name).to_owned()).collect()
-    };
-    if let Some((listener, endpoint)) = candidates().find(|(listener, _)| !mechanisms(listener).is_empty()) {
-        return AccessMode::Login { config: config(listener, endpoint), mechanisms: mechanisms(listener) };
+    let with_sasl: Vec<_> = candidates()
+        .filter_map(|(listener, endpoint)| Some((listener.sasl.as_ref()?, config(listener, endpoint))))
+        .collect();
+    if !with_sasl.is_empty() {
+        return match sign_in_methods(&with_sasl) {
+            Ok(methods) => AccessMode::Login(Box::new(methods)),
+            Err(reason) => {
+                warn!(%reason, "the web console cannot use its identity provider");
+                AccessMode::Closed(reason)
+            }
+        };
     }
     if listeners.is_empty() {
         return AccessMode::Closed(
             "This node is a dedicated controller. Open the console of a broker.".to_owned(),
         );
     }
-    let authenticates = |listener: &Listener| {
-        listener.sasl.is_some() || listener.tls.as_ref().is_some_and(|tls| tls.client_auth != "none")
-    };
+    let authenticates =
+        |listener: &Listener| listener.tls.as_ref().is_some_and(|tls| tls.client_auth != "none");
     // A private listener without logins is no way around those of the others.
     match candidates().next().filter(|_| !listeners.iter().any(authenticates)) {
         Some((listener, endpoint)) => AccessMode::Open(config(listener, endpoint)),
         None => AccessMode::Closed(
-            "Signing in requires a password, but no listener offers a password mechanism. Add SCRAM-SHA-512 to \
-             sasl.enabled.mechanisms, and create users with `aquifer user create`."
+            "Signing in requires SASL, but the listeners authenticate clients only by certificates. Add a SASL_SSL \
+             listener with SCRAM-SHA-512, GSSAPI or OAUTHBEARER."
                 .to_owned(),
         ),
     }
+}
+
+/// Each method uses the first listener that offers it.
+fn sign_in_methods(listeners: &[(&SaslSettings, ClientConfig)]) -> Result<SignInMethods, String> {
+    let mut methods = SignInMethods::default();
+    for (sasl, config) in listeners {
+        let offered = PASSWORDS.map(str::to_owned).into_iter().filter(|name| sasl.mechanisms.contains(name));
+        let mechanisms: Vec<String> = offered.collect();
+        if methods.password.is_none() && !mechanisms.is_empty() {
+            methods.password = Some(PasswordSignIn { config: config.clone(), mechanisms });
+        }
+        if let (None, Some((options, key))) = (&methods.kerberos, &sasl.kerberos) {
+            methods.kerberos =
+                Some(KerberosSignIn { config: config.clone(), login: PasswordLogin::new(options, key) });
+        }
+        if let (None, Some((options, trust))) = (&methods.oauth, &sasl.oauth) {
+            let (subject_claim, provider) =
+                (options.subject_claim.clone(), CodeFlow::new(&sasl.console_oauth, trust)?);
+            methods.oauth = Some(OAuthSignIn { config: config.clone(), subject_claim, provider });
+        }
+    }
+    Ok(methods)
 }
 
 fn config(listener: &Listener, endpoint: &Endpoint) -> ClientConfig {
@@ -73,5 +101,5 @@ fn config(listener: &Listener, endpoint: &Endpoint) -> ClientConfig {
         cipher_suites: trusted.cipher_suites,
         ..TlsOptions::default()
     };
-    ClientConfig { options, tls, typed: None }
+    ClientConfig::new(options, tls)
 }

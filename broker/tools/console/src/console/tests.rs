@@ -1,9 +1,12 @@
 use std::collections::BTreeMap;
 
 use aquifer_controller::BalanceStatus;
+use aquifer_kafka_client::ClientConfig;
 use async_trait::async_trait;
 
+use super::credentials::SignedIn;
 use super::*;
+use crate::admission::{PasswordSignIn, SignInMethods};
 use crate::history::Point;
 use crate::host::{LegacyClients, NodeChange, NodeReport};
 
@@ -74,7 +77,8 @@ fn console(access: AccessMode) -> Console {
 }
 
 fn with_login() -> Console {
-    console(AccessMode::Login { config: config(), mechanisms: vec!["SCRAM-SHA-256".to_owned()] })
+    let password = Some(PasswordSignIn { config: config(), mechanisms: vec!["SCRAM-SHA-256".to_owned()] });
+    console(AccessMode::Login(Box::new(SignInMethods { password, ..SignInMethods::default() })))
 }
 
 const HERE: HttpPeer = HttpPeer {
@@ -97,7 +101,11 @@ fn to(reply: &Reply) -> &str {
 fn signed_in(console: &Console) -> (&'static str, String) {
     let clients = Arc::new(Clients::new(config()));
     let user = User { name: "ann".to_owned(), form_token: "right".to_owned() };
-    console.lock().begin("secret".to_owned(), Session { clients, user, notice: None }, Instant::now());
+    console.lock().begin(
+        "secret".to_owned(),
+        Session { clients, user, notice: None, expires_ms: None },
+        Instant::now(),
+    );
     ("cookie", format!("other=1; {}=secret", console.cookie_name()))
 }
 
@@ -154,8 +162,12 @@ async fn a_session_begins_with_a_cookie_that_scripts_and_other_sites_do_not_get(
         ("//evil.example", "/console/"),
         ("", "/console/"),
     ] {
-        let reply =
-            console.begin(Clients::new(config()), "ann", wanted, HttpPeer { encrypted: true, ..HERE });
+        let user = SignedIn { clients: Clients::new(config()), name: "ann".to_owned(), expires_ms: None };
+        let reply = console.begin(
+            user,
+            reply::redirect(&sign_in::destination(wanted)),
+            HttpPeer { encrypted: true, ..HERE },
+        );
         assert_eq!(to(&reply), gone_to);
         let cookie = text_of(reply.headers(), header::SET_COOKIE);
         assert!(cookie.ends_with("; Path=/console; HttpOnly; SameSite=Strict; Secure"), "{cookie}");
