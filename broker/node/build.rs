@@ -1,6 +1,6 @@
-//! Passes the commit that the binary is built from to the compiler, as `AQUIFER_COMMIT`.
+//! Passes the commit that the binary is built from to the compiler, as `AQUIFER_COMMIT`, and selects the C library to link against.
 //!
-//! Only the binary crate has this script, so a new commit rebuilds no other crate.
+//! Only the binary crate has this script, so a new commit or another C library rebuilds no other crate.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,14 @@ use std::process::Command;
 
 /// Overrides the commit, for example in a source tarball.
 const OVERRIDE: &str = "AQUIFER_BUILD_COMMIT";
+/// Names a directory with an older glibc. The binary is linked against that glibc, and so runs on hosts that have it.
+const SYSROOT: &str = "AQUIFER_BUILD_SYSROOT";
 
 fn main() {
+    println!("cargo::rerun-if-env-changed={SYSROOT}");
+    if let Some(sysroot) = env::var_os(SYSROOT).filter(|path| !path.is_empty()) {
+        link_against(Path::new(&sysroot));
+    }
     println!("cargo::rerun-if-env-changed={OVERRIDE}");
     let explicit = env::var(OVERRIDE).ok().filter(|commit| !commit.is_empty());
     let commit = explicit.or_else(checked_out_commit).unwrap_or_else(|| "unknown".to_owned());
@@ -18,6 +24,27 @@ fn main() {
         return;
     }
     println!("cargo::rustc-env=AQUIFER_COMMIT={commit}");
+}
+
+fn link_against(sysroot: &Path) {
+    let libraries = sysroot.join("usr/lib64");
+    if !sysroot.is_absolute() || !libraries.join("libc.so").exists() {
+        let path = sysroot.display();
+        println!(
+            "cargo::error={SYSROOT} must be an absolute path that contains usr/lib64/libc.so, but it is {path}"
+        );
+        return;
+    }
+    for argument in [
+        format!("--sysroot={}", sysroot.display()),
+        // Even with a sysroot, the compiler prefers the host's start files and libraries.
+        format!("-B{}", libraries.display()),
+        format!("-L{}", libraries.display()),
+        // The host's libgcc_s needs the host's glibc. The binary does not inherit that requirement.
+        "-Wl,--allow-shlib-undefined".to_owned(),
+    ] {
+        println!("cargo::rustc-link-arg-bins={argument}");
+    }
 }
 
 fn checked_out_commit() -> Option<String> {

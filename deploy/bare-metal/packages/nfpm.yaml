@@ -30,6 +30,10 @@ contents:
     expand: true
     dst: /usr/share/doc/aquifer/sbom.json
     file_info: {mode: 0644}
+  - src: ${AQUIFER_STAGE}/manual
+    expand: true
+    dst: /usr/share/doc/aquifer/manual
+    type: tree
 
   - src: ${AQUIFER_STAGE}/man/*.1.gz
     expand: true
@@ -46,6 +50,12 @@ contents:
   - src: ${AQUIFER_STAGE}/completion/zsh
     expand: true
     dst: /usr/share/zsh/vendor-completions/_aquifer
+    packager: deb
+    file_info: {mode: 0644}
+  - src: ${AQUIFER_STAGE}/completion/zsh
+    expand: true
+    dst: /usr/share/zsh/site-functions/_aquifer
+    packager: rpm
     file_info: {mode: 0644}
 
 scripts:
@@ -55,6 +65,6 @@ scripts:
 
 overrides:
   deb:
-    depends: ["libc6 (>= 2.34)", libgcc-s1, systemd, passwd]
+    depends: ["libc6 (>= ${AQUIFER_GLIBC})", "libgcc-s1 | libgcc1", systemd, passwd]
   rpm:
-    depends: ["glibc >= 2.34", libgcc, systemd, shadow-utils]
+    depends: ["glibc >= ${AQUIFER_GLIBC}", libgcc, systemd, shadow-utils]

@@ -42,6 +42,8 @@ pub struct Host {
     number: usize,
     dir: PathBuf,
     key: PathBuf,
+    /// The root file system below its overlay.
+    system: PathBuf,
     process: Option<Process>,
 }
 
@@ -51,6 +53,14 @@ impl Hosts {
     /// # Panics
     /// If one does not come up; the text has its console.
     pub async fn boot(dir: &Path, count: usize) -> Self {
+        Self::boot_from(&Artifact::Hosts.find().expect("found before"), dir, count).await
+    }
+
+    /// Like [`Self::boot`], with `system` as the root file system of the hosts.
+    ///
+    /// # Panics
+    /// If a host does not come up.
+    pub async fn boot_from(system: &Path, dir: &Path, count: usize) -> Self {
         let key = dir.join("key");
         run(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key));
         fs::create_dir(dir.join("store")).expect("a new directory");
@@ -67,8 +77,13 @@ impl Hosts {
         }
         let mut hosts = Vec::new();
         for number in 1..=count {
-            let mut host =
-                Host { number, dir: dir.join(format!("h{number}")), key: key.clone(), process: None };
+            let mut host = Host {
+                number,
+                dir: dir.join(format!("h{number}")),
+                key: key.clone(),
+                system: system.to_owned(),
+                process: None,
+            };
             host.start();
             hosts.push(host);
         }
@@ -203,13 +218,16 @@ impl Host {
 
     /// An overlay over the Debian root, with what tells this host from the others.
     fn lay_disk(&self) -> PathBuf {
-        let debian = Artifact::Hosts.find().expect("found before");
         let [root, upper, work] = ["root", "upper", "work"].map(|name| self.dir.join(name));
         for dir in [&root, &upper, &work] {
             fs::create_dir_all(dir).expect("a directory of the overlay");
         }
-        let options =
-            format!("lowerdir={},upperdir={},workdir={}", debian.display(), upper.display(), work.display());
+        let options = format!(
+            "lowerdir={},upperdir={},workdir={}",
+            self.system.display(),
+            upper.display(),
+            work.display()
+        );
         run(Command::new("mount").args(["-t", "overlay", "overlay", "-o", &options]).arg(&root));
         let write = |path: &str, text: &str| {
             let path = root.join(path);

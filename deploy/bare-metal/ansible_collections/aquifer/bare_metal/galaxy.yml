@@ -5,7 +5,7 @@ version: 0.3.0
 readme: README.md
 authors:
   - The Aquifer authors
-description: Aquifer, Kafka for private datacenters, on Debian hosts with systemd
+description: Aquifer, Kafka for private datacenters, on Debian, Ubuntu and Red Hat hosts with systemd
 license:
   - Apache-2.0
 tags:

@@ -79,6 +79,29 @@
         argv: [dpkg, --purge, aquifer]
         removes: /var/lib/dpkg/info/aquifer.list
 
+    - name: Check whether the RPM package is installed
+      ansible.builtin.command:
+        argv: [sh, -c, rpm --query aquifer]
+      register: uninstall_rpm
+      changed_when: false
+      check_mode: false
+      # Debian hosts have no rpm.
+      failed_when: false
+
+    - name: Remove the RPM package
+      ansible.builtin.command:
+        argv: [dnf, --assumeyes, "--disablerepo=*", --noautoremove, remove, aquifer]
+      changed_when: true
+      when: uninstall_rpm.rc == 0
+
+    - name: Close the ports in firewalld
+      ansible.builtin.shell:
+        cmd: >-
+          firewall-cmd --permanent --zone={{ aquifer_firewalld_zone | quote }} --remove-service=aquifer
+          && firewall-cmd --permanent --delete-service=aquifer && rm -f {{ aquifer_firewalld_file }}.old && firewall-cmd --reload
+        removes: "{{ aquifer_firewalld_file }}"
+      when: aquifer_firewalld_zone | length > 0
+
     - name: Remove the binary, unit, configuration and keys
       ansible.builtin.file:
         path: "{{ item }}"

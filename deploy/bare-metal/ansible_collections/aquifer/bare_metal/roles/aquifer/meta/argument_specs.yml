@@ -99,7 +99,8 @@ argument_specs:
         default: {}
       aquifer_package:
         description: >-
-          The path of a C(.deb) on the control host. The hosts install it instead of the binary, and need no package repository.
+          The path of a C(.deb) or an C(.rpm) on the control host. The hosts install it instead of the binary, and need no package
+          repository.
           Certificates are created on the control host, so install the package there too or set C(aquifer_binary).
         type: path
       aquifer_binary:
@@ -117,6 +118,11 @@ argument_specs:
           The mount point of the disk that holds C(wal.dir), such as C(/srv/nvme0). If it is set, the node does not start unless
           that disk is mounted. By default the mount point is not checked.
         type: path
+      aquifer_firewalld_zone:
+        description: >-
+          The firewalld zone, such as C(internal), in which the node's ports are opened. Ports on a loopback address are not
+          opened. By default the firewall is not changed.
+        type: str
       aquifer_user_id:
         description: >-
           The user id and group id with which the user C(aquifer) is created; 0 selects a free id. Set it if C(store.url) is

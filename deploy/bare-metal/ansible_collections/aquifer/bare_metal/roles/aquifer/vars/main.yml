@@ -3,8 +3,19 @@
 aquifer_config_file: /etc/aquifer/aquifer.properties
 aquifer_secrets_file: /etc/aquifer/secrets.env
 aquifer_unit_file: "{{ '/usr/lib' if aquifer_package else '/etc' }}/systemd/system/aquifer.service"
-aquifer_package_file: /var/cache/aquifer/aquifer.deb
+aquifer_package_format: "{{ 'rpm' if aquifer_package is search('[.]rpm$') else 'deb' }}"
+aquifer_package_file: /var/cache/aquifer/aquifer.{{ aquifer_package_format }}
+aquifer_firewalld_file: /etc/firewalld/services/aquifer.xml
 aquifer_dropin_file: /etc/systemd/system/aquifer.service.d/10-inventory.conf
+# Equivalent to `systemd-run --wait --pipe`, which fails where SELinux forbids passing the pipes of an SSH session to systemd.
+aquifer_systemd_run:
+  - sh
+  - -c
+  - >-
+    output=$(mktemp -d /run/aquifer-run.XXXXXX) && touch "$output/1" "$output/2" || exit;
+    systemd-run --quiet --wait --collect "--property=StandardOutput=file:$output/1" "--property=StandardError=file:$output/2" "$@";
+    status=$?; cat "$output/1"; cat "$output/2" >&2; rm -r "$output"; exit $status
+  - sh
 
 aquifer_is_broker: "{{ 'broker' in aquifer_process_roles }}"
 # hostvars does not contain role defaults, so they are repeated here.
@@ -52,6 +63,9 @@ aquifer_sasl_options: >-
 aquifer_http_scheme: >-
   {{ 'https' if (aquifer_options | combine(aquifer_host_options))['http.security.protocol'] | default('PLAINTEXT') == 'SSL' else 'http' }}
 aquifer_effective_options: "{{ aquifer_derived_options | combine(aquifer_options, aquifer_host_options) }}"
+aquifer_public_ports: >-
+  {{ (aquifer_effective_options['listeners'].split(',') + [aquifer_effective_options['http.listen']])
+     | map('trim') | reject('search', '(^|//)(127[.]|localhost:|.::1.:)') | map('regex_search', '[0-9]+$') | unique | list }}
 aquifer_local_stores: >-
   {{ [aquifer_effective_options['store.url'] | default('', true), aquifer_effective_options['store.secondary.url'] | default('', true)]
      | select('match', 'file://.') | map('regex_replace', '^file://', '') | list }}
@@ -77,8 +91,8 @@ aquifer_inventory_faults:
     say: >-
       aquifer_binary must be the path of the binary on the control host; it is '{{ aquifer_binary }}'{{ '. With aquifer_package, install the package
       on the control host too, because the certificates are created there' if aquifer_package else '' }}
-  - when: "{{ aquifer_package | length > 0 and (aquifer_package is not ansible.builtin.file or aquifer_package is not search('[.]deb$')) }}"
-    say: "aquifer_package must be the path of a .deb on the control host; it is '{{ aquifer_package }}'"
+  - when: "{{ aquifer_package | length > 0 and (aquifer_package is not ansible.builtin.file or aquifer_package is not search('[.](deb|rpm)$')) }}"
+    say: "aquifer_package must be the path of a .deb or an .rpm on the control host; it is '{{ aquifer_package }}'"
   - when: "{{ aquifer_is_broker and not aquifer_effective_options['store.url'] | default('') }}"
     say: "set store.url in aquifer_options: s3://bucket/prefix, hdfs://nameservice/path or file:///path"
   - when: "{{ not aquifer_effective_options['http.listen'] }}"

@@ -6,9 +6,11 @@
     owner: root
     group: root
     mode: "0755"
+    # With SELinux, systemd starts only programs of this type as ordinary services.
+    setype: bin_t
   when: not aquifer_package
 
-# dpkg contacts no repository, so the host needs no internet access.
+# The package manager contacts no repository, so the host needs no internet access.
 - name: Install from a package
   when: aquifer_package | length > 0
   block:
@@ -29,31 +31,8 @@
         mode: "0644"
       register: install_package
 
-    - name: Read the package's version
-      ansible.builtin.command:
-        argv: [dpkg-deb, --show, "--showformat=${Version}", "{{ aquifer_package_file }}"]
-      register: install_version
-      changed_when: false
-      check_mode: false
-      # In check mode the file was not copied. An invalid package fails at the installation below.
-      failed_when: false
-
-    - name: Read the installed version
-      ansible.builtin.command:
-        argv: [dpkg-query, --show, --showformat, "${db:Status-Abbrev}${Version}", aquifer]
-      register: install_status
-      changed_when: false
-      check_mode: false
-      # There may be none.
-      failed_when: false
-
-    - name: Install the package
-      ansible.builtin.command:
-        # Keep the configuration that was generated from the inventory.
-        argv: [dpkg, --install, --force-confdef, --force-confold, "{{ aquifer_package_file }}"]
-      changed_when: true
-      # An earlier run may have copied the file and failed then.
-      when: install_package is changed or install_status.stdout != 'ii ' ~ install_version.stdout
+    - name: Install the package with the host's package manager
+      ansible.builtin.include_tasks: "{{ aquifer_package_format }}.yml"
 
     # A unit of an earlier installation would hide the package's.
     - name: Remove a unit that would override the package's

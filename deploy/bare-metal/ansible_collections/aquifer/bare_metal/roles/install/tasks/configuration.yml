@@ -48,5 +48,5 @@
     # Finds a wrong option, key or password before any node is restarted. systemd passes the secrets as it does for the
     # node.
     validate: >-
-      systemd-run --quiet --wait --pipe --collect --property=EnvironmentFile={{ aquifer_secrets_file }}
+      {{ aquifer_systemd_run | map('quote') | join(' ') }} --property=EnvironmentFile={{ aquifer_secrets_file }}
       /usr/bin/aquifer check --config %s

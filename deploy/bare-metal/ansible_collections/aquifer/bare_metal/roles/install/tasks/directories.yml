@@ -22,6 +22,8 @@
     owner: aquifer
     group: aquifer
     mode: "0750"
+    # A new file system has no SELinux labels. A store may be on a shared file system, whose labels are not ours to change.
+    setype: "{{ 'var_lib_t' if item in aquifer_directories else omit }}"
   loop: "{{ aquifer_directories + aquifer_local_stores }}"
 
 - name: Create the configuration directory

@@ -9,5 +9,9 @@
 - name: Install the configuration
   ansible.builtin.import_tasks: configuration.yml
 
+- name: Open the ports in firewalld
+  ansible.builtin.include_tasks: firewall.yml
+  when: aquifer_firewalld_zone | length > 0
+
 - name: Install the systemd unit
   ansible.builtin.import_tasks: unit.yml

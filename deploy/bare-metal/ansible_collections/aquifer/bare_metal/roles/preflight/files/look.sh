@@ -13,7 +13,20 @@ echo "kernel $(uname -r)"
 echo "io_uring_disabled $(cat /proc/sys/kernel/io_uring_disabled 2>/dev/null || echo 0)"
 echo "init $(cat /proc/1/comm)"
 echo "distribution $(. /etc/os-release && echo "$ID")"
-echo "version $(. /etc/os-release && echo "${VERSION_ID:-0}")"
+echo "family $(. /etc/os-release && echo "$ID ${ID_LIKE:-}")"
+echo "systemd $(systemctl --version | awk 'NR == 1 { print $2 + 0 }')"
+echo "glibc $(getconf GNU_LIBC_VERSION 2>/dev/null | awk '{ version = $2 } END { print version ? version : 0 }')"
+echo "python3 $(command -v python3 || echo none)"
+# Ansible's modules need a newer Python than RHEL 8 installs by default.
+python=no
+for program in python3 /usr/bin/python3.*; do
+  if "$program" -c 'import sys; sys.exit(sys.version_info < (3, 8))' >/dev/null 2>&1; then
+    python=yes
+    break
+  fi
+done
+echo "ansible_python $python"
+echo "firewalld $(systemctl show --property=ActiveState --value firewalld.service)"
 echo "wal_exists $([ -e "$1/disk.id" ] && echo yes || echo no)"
 echo "metadata_exists $([ -e "$2/log" ] && echo yes || echo no)"
 echo "wal_fstype $(echo "$file_system" | awk '{ print $1 }')"
@@ -27,6 +40,9 @@ echo "clock_ahead $(($(date +%s) - $3))"
 synchronised=$(timedatectl show --property=NTPSynchronized --value 2>/dev/null) || true
 echo "clock_synchronised ${synchronised:-unknown}"
 # What a unit asks for and what it gets differ in containers, and `systemctl show` prints the former.
-systemd-run --quiet --wait --pipe --collect --property=LimitNOFILE=1048576 --property=LimitMEMLOCK=infinity \
-  cat /proc/self/limits |
-  awk '/^Max open files/ { print "open_files", $4 } /^Max locked memory/ { print "locked_memory", $4 }'
+# SELinux may forbid `systemd-run --pipe` in an SSH session, so the unit writes to a file.
+limits=$(mktemp /run/aquifer-limits.XXXXXX)
+trap 'rm -f "$limits"' EXIT
+systemd-run --quiet --wait --collect --property=LimitNOFILE=1048576 --property=LimitMEMLOCK=infinity \
+  cp /proc/self/limits "$limits" || true
+awk '/^Max open files/ { print "open_files", $4 } /^Max locked memory/ { print "locked_memory", $4 }' "$limits"

@@ -2,7 +2,11 @@
 # Checks of the facts that files/look.sh reports. A failure ends the run before any change; a warning is only printed.
 preflight_seen: "{{ dict(preflight_look.stdout_lines | map('split', ' ', 1)) }}"
 preflight_options: "{{ aquifer_effective_options }}"
-preflight_uring: "{{ aquifer_is_broker and preflight_options['wal.io.engine'] | default('io_uring') == 'io_uring' }}"
+preflight_engine: "{{ preflight_options['wal.io.engine'] | default('auto') if aquifer_is_broker else 'none' }}"
+preflight_uring: "{{ preflight_engine == 'io_uring' }}"
+preflight_format: >-
+  {{ 'deb' if preflight_seen.family.split() | intersect(['debian', 'ubuntu']) | length > 0
+     else 'rpm' if preflight_seen.family.split() | intersect(['rhel', 'fedora', 'centos']) | length > 0 else 'unknown' }}
 # In a cluster, a broker also stores copies of other brokers' WAL segments.
 preflight_wal_sizes: >-
   {{ [preflight_options['wal.size']]
@@ -20,8 +24,16 @@ preflight_controllers: "{{ aquifer_controllers.split(',') | length }}"
 preflight_failures:
   - when: "{{ preflight_seen.init != 'systemd' }}"
     say: "the init system is {{ preflight_seen.init }}: this collection needs systemd"
-  - when: "{{ preflight_seen.distribution == 'debian' and preflight_seen.version is version('12', '<') }}"
-    say: "Debian {{ preflight_seen.version }}: this collection needs 12 or later"
+  - when: "{{ preflight_seen.systemd | int < 239 }}"
+    say: "systemd {{ preflight_seen.systemd }}: this collection needs 239 or later"
+  - when: "{{ preflight_seen.glibc is version('2.28', '<') }}"
+    say: "glibc {{ preflight_seen.glibc }}: Aquifer needs 2.28 or later"
+  - when: "{{ preflight_seen.python3 == 'none' or (preflight_seen.ansible_python == 'no' and ansible_python_interpreter is not defined) }}"
+    say: "the host needs the command python3, and Python 3.8 or later for Ansible: on RHEL 8, run `dnf install python3.12`"
+  - when: "{{ aquifer_package | length > 0 and preflight_format not in [aquifer_package_format, 'unknown'] }}"
+    say: "the distribution is {{ preflight_seen.distribution }}: set aquifer_package to the .{{ preflight_format }} file for this host"
+  - when: "{{ aquifer_firewalld_zone | length > 0 and preflight_seen.firewalld != 'active' }}"
+    say: "aquifer_firewalld_zone is set, but firewalld is not running: start firewalld, or remove the variable for this host"
   - when: "{{ preflight_uring and preflight_seen.kernel is version('5.6', '<') }}"
     say: >-
       Linux {{ preflight_seen.kernel }} lacks the io_uring features that the WAL needs: use 5.6 or later, or set
@@ -49,8 +61,17 @@ preflight_failures:
 preflight_warnings:
   - when: "{{ preflight_controllers % 2 == 0 }}"
     say: "{{ preflight_controllers }} controllers tolerate no more failures than {{ preflight_controllers - 1 }}: use an odd number"
-  - when: "{{ preflight_seen.distribution not in ['debian', 'ubuntu'] }}"
-    say: "the distribution is {{ preflight_seen.distribution }}; only Debian is tested"
+  - when: "{{ preflight_format == 'unknown' }}"
+    say: "the distribution is {{ preflight_seen.distribution }}; this collection is made for the Debian and Red Hat families"
+  - when: "{{ preflight_engine == 'auto' and (preflight_seen.kernel is version('5.6', '<') or preflight_seen.io_uring_disabled != '0') }}"
+    say: >-
+      io_uring is missing or disabled (Linux {{ preflight_seen.kernel }}, kernel.io_uring_disabled is
+      {{ preflight_seen.io_uring_disabled }}), so the node falls back to the slower threads engine: enable io_uring, or set
+      wal.io.engine=threads in aquifer_options
+  - when: "{{ preflight_seen.firewalld == 'active' and not aquifer_firewalld_zone }}"
+    say: >-
+      firewalld is running and may block port {{ aquifer_public_ports | join(' and ') }}: set aquifer_firewalld_zone, or open the
+      ports yourself
   - when: "{{ aquifer_is_broker and preflight_seen.wal_fstype not in ['ext4', 'xfs'] }}"
     say: "{{ preflight_wal_place }}; ext4 or XFS is recommended"
   - when: "{{ aquifer_is_broker and preflight_seen.wal_mount == '/' }}"

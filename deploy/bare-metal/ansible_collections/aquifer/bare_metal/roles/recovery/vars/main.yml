@@ -1,15 +1,8 @@
 ---
 # Runs `aquifer` as the node's user, with the secrets that systemd passes to the node.
-recovery_aquifer:
-  - systemd-run
-  - --quiet
-  - --wait
-  - --pipe
-  - --collect
-  - --uid=aquifer
-  - --gid=aquifer
-  - "--property=EnvironmentFile={{ aquifer_secrets_file }}"
-  - /usr/bin/aquifer
+recovery_aquifer: >-
+  {{ aquifer_systemd_run
+     + ['--uid=aquifer', '--gid=aquifer', '--property=EnvironmentFile=' ~ aquifer_secrets_file, '/usr/bin/aquifer'] }}
 
 # hostvars does not contain role defaults, so the default roles are repeated here.
 recovery_controllers: >-

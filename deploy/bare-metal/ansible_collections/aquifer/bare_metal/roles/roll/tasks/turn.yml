@@ -13,10 +13,9 @@
   when: roll_install == 'binary'
 
 - name: Find files that are newer than the running process
-  ansible.builtin.shell:
-    cmd: >-
-      find /usr/bin/aquifer /etc/aquifer {{ aquifer_unit_file }} {{ aquifer_dropin_file }} -type f -not -name 'listener-*' -newerct
-      "$(systemctl show --timestamp=us+utc --property=ExecMainStartTimestamp --value aquifer.service)"
+  ansible.builtin.script:
+    cmd: newer.sh /usr/bin/aquifer /etc/aquifer {{ aquifer_unit_file }} {{ aquifer_dropin_file }}
+    executable: sh
   register: roll_newer
   changed_when: false
   when: roll_restart == 'due'
@@ -24,7 +23,7 @@
 - name: Restart the node
   ansible.builtin.include_role:
     name: aquifer.bare_metal.restart
-  when: roll_restart == 'always' or roll_newer.stdout | length > 0
+  when: roll_restart == 'always' or roll_newer.stdout | default('') | trim | length > 0
 
 - name: Mark this host as updated
   ansible.builtin.set_fact:

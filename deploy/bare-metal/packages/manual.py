@@ -1,0 +1,53 @@
+"""manual.py REPOSITORY DESTINATION: copies the manual, and every file that it links to, for the packages.
+
+The files keep their relative paths, so that the links work without a network. A dangling link is an error.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+# The operations guide tells the reader to install the files in the monitoring directory.
+ENTRY_POINTS = ("README.md", "CHANGELOG.md", "docs", "deploy/bare-metal/monitoring")
+CODE = re.compile(r"```.*?```|`[^`\n]*`", re.DOTALL)
+LINK = re.compile(r"""\]\(([^)\s#]+)|\b(?:src|href)="([^"#]+)""")
+
+
+def links(page: Path) -> Iterator[str]:
+    """The relative targets of a page's links and images."""
+    for markdown, html in LINK.findall(CODE.sub("", page.read_text(encoding="utf-8"))):
+        if ":" not in markdown + html:
+            yield markdown + html
+
+
+def reachable(repository: Path) -> set[Path]:
+    """The files of the entry points, and all files that can be reached from them by links."""
+    files: set[Path] = set()
+    pending = [repository / name for name in ENTRY_POINTS]
+    while pending:
+        path = pending.pop()
+        if path.is_dir():
+            pending.extend(child for child in path.iterdir() if not child.name.startswith("."))
+        elif path not in files:
+            files.add(path)
+            for link in links(path) if path.suffix == ".md" else ():
+                target = (path.parent / link).resolve()
+                if not target.exists() or repository not in target.parents:
+                    sys.exit(f"manual.py: {path} links to {link}, which is not in the repository")
+                pending.append(target)
+    return files
+
+
+def main() -> None:
+    repository, destination = Path(sys.argv[1]).resolve(), Path(sys.argv[2])
+    for file in reachable(repository):
+        copy = destination / file.relative_to(repository)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(file, copy)
+
+
+main()
