@@ -1,45 +1,8 @@
 // Walks through the console in a real browser: each kind of page, light, dark, and on a phone. What is wrong fails the script.
 // usage: node console.js MODULES URL PICTURES [USER PASSWORD]
 "use strict";
-const [modules, url, pictures, user, password] = process.argv.slice(2);
-const { chromium } = require(`${modules}/playwright-core`);
-const axe = require(`${modules}/axe-core`).source;
 const assert = require("node:assert/strict");
-const { existsSync } = require("node:fs");
-
-const executablePath = process.env.PATH.split(":").map((place) => `${place}/chromium`).find(existsSync);
-const LIMIT_MS = 60_000;
-const VIEWS = [
-  { name: "light", colorScheme: "light", viewport: { width: 1280, height: 900 } },
-  { name: "dark", colorScheme: "dark", viewport: { width: 1280, height: 900 } },
-  { name: "phone", colorScheme: "light", viewport: { width: 375, height: 740 } },
-];
-
-// A page of each kind: addresses that differ in values only are one kind.
-function kind(address) {
-  const { pathname, searchParams } = new URL(address);
-  return [pathname, ...[...searchParams].filter(([, value]) => value !== "").map(([name]) => name)].join(" ");
-}
-
-async function look(page, address, told) {
-  const answer = await page.goto(address);
-  assert.equal(answer.status(), 200, address);
-  const name = kind(address).replace(/^\/console\/?/, "").replace(/[^a-z]+/g, "-") || "overview";
-  for (const view of VIEWS) {
-    await page.setViewportSize(view.viewport);
-    await page.emulateMedia({ colorScheme: view.colorScheme });
-    await page.screenshot({ path: `${pictures}/${name}-${view.name}.png`, fullPage: true });
-    const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
-    assert.ok(wide <= 0, `${address} is ${wide} pixels too wide: ${view.name}`);
-    await page.evaluate(axe);
-    const { violations } = await page.evaluate(() => axe.run());
-    const found = violations.map(({ id, nodes }) => `${id}: ${nodes.map((node) => node.html).join("\n    ")}`);
-    assert.deepEqual(found, [], `${address}: ${view.name}`);
-  }
-  // Names and records of the test try to run this.
-  assert.equal(await page.evaluate(() => window.attacked), undefined, `${address} runs what it shows`);
-  assert.deepEqual(told, [], address);
-}
+const { url, user, password, kind, look, run } = require("./console_browser.js");
 
 async function walk(page, told) {
   const [open, seen] = [[`${url}/console/`], new Set()];
@@ -79,7 +42,11 @@ async function change(page) {
   assert.equal(await page.inputValue("#value"), "3600000");
   await page.fill("#value", "soon");
   await page.keyboard.press("Enter");
-  assert.match(await notice(), /retention\.ms/, "the broker says what is wrong");
+  assert.match(await notice(), /retention\.ms/, "the console names the option");
+  await page.goto(`${url}/console/topic/options?name=made-here&option=cleanup.policy`);
+  await page.fill("#value", "tidy");
+  await page.keyboard.press("Enter");
+  assert.match(await notice(), /cleanup\.policy.*INVALID_CONFIG/, "the broker says what is wrong");
   await page.goto(`${url}/console/topic?name=made-here`);
   await page.click("summary:has-text('Delete')");
   await page.fill("#again", "made-here");
@@ -98,13 +65,7 @@ async function change(page) {
   await page.waitForSelector("[role=status]:has-text('Deleted the offsets for topic orders')");
 }
 
-(async () => {
-  const browser = await chromium.launch({ executablePath, args: ["--no-sandbox"] });
-  const page = await (await browser.newContext({ ignoreHTTPSErrors: true })).newPage();
-  page.setDefaultTimeout(LIMIT_MS);
-  const told = [];
-  page.on("console", (message) => message.type() === "error" && told.push(message.text()));
-  page.on("pageerror", (error) => told.push(String(error)));
+run(async (page, told) => {
   if (user) {
     await look(page, `${url}/console/sign-in?to=%2Fconsole%2Ftopics`, told);
     await page.fill("#user", user);
@@ -126,10 +87,5 @@ async function change(page) {
     const answer = await page.goto(`${url}/console/topics`);
     assert.match(answer.url(), /sign-in/, "the session is over");
   }
-  await browser.close();
   [...seen].forEach((kind) => console.log(`seen ${kind}`));
-  console.log("done");
-})().catch((error) => {
-  console.error(error);
-  process.exit(1);
 });

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use aquifer_compat::{LIMIT, Node, Target, aquifer, http_get, script};
+use aquifer_compat::{LIMIT, Node, Script, Target, aquifer, http_get, script};
 use aquifer_services::{Artifact, free_port, or_skip};
 
 /// What a careless page would run.
@@ -34,11 +34,16 @@ async fn fill(connect: &[&str]) {
 
 /// Walks through all pages; `None` if there is no browser.
 async fn walk(dir: &Path, url: &str, login: &[&str]) -> Option<Vec<String>> {
+    browse("console.js", dir, url, login).await
+}
+
+/// Runs a browser script, and returns the kinds of page that it reports; `None` if there is no browser.
+async fn browse(name: &str, dir: &Path, url: &str, login: &[&str]) -> Option<Vec<String>> {
     let modules = or_skip(Artifact::Browser.find())?;
     let pictures = dir.join("pictures");
     std::fs::create_dir_all(&pictures).expect("a directory");
     let mut node = tokio::process::Command::new("node");
-    node.arg(script("console.js")).arg(modules).arg(url).arg(&pictures).args(login);
+    node.arg(script(name)).arg(modules).arg(url).arg(&pictures).args(login);
     let output = node.kill_on_drop(true).output();
     let output = tokio::time::timeout(LIMIT * 2, output).await.expect("it ends").expect("it starts");
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -71,10 +76,18 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
         "/console/group/members id",
         "/console/group/options id",
         "/console/performance",
+        "/console/topic/groups name",
+        "/console/users",
+        "/console/acls",
+        "/console/quotas",
+        "/console/transactions",
+        "/console/transactions/hanging",
     ] {
         assert!(seen.iter().any(|seen| seen == page), "{page} is not linked: {seen:?}");
     }
     assert!(!seen.iter().any(|page| page.contains("new")), "nothing can be changed: {seen:?}");
+    let acls = http_get(node.http_port(), "/console/acls").await.expect("a page");
+    assert!(acls.contains("This cluster has no authorizer"), "{acls}");
     // The node itself keeps how far groups are behind, whoever looks.
     let deadline = tokio::time::Instant::now() + LIMIT;
     let group: String = ATTACK.bytes().map(|byte| format!("%{byte:02X}")).collect();
@@ -138,4 +151,39 @@ async fn users_sign_in_with_their_kafka_password_and_change_what_they_may() {
         assert!(audit.contains(expected), "{expected} is not in\n{audit}");
     }
     assert!(!audit.contains("secret") && !node.log().contains("admin-secret"));
+}
+
+#[tokio::test]
+async fn lists_are_sorted_and_administrators_manage_users_acls_quotas_and_transactions() {
+    if Target::chosen().skip_if_kafka() || or_skip(Artifact::Browser.find()).is_none() {
+        return;
+    }
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut node = Node::prepare(dir.path(), &[]);
+    let listeners =
+        format!("PLAINTEXT://127.0.0.1:{},SASL_PLAINTEXT://127.0.0.1:{}", node.port(), free_port());
+    node.configure(&[
+        ("listeners", &listeners),
+        ("advertised.listeners", &listeners),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512"),
+        ("cluster.first.users", "SCRAM-SHA-256=[name=admin,password=admin-secret]"),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        // The scripts that create the data use the open listener.
+        ("super.users", "User:admin;User:ANONYMOUS"),
+        // Otherwise no transaction can hang.
+        ("transaction.partition.verification.enable", "false"),
+    ]);
+    node.start_again().await;
+    let bootstrap = node.bootstrap();
+    let Some(mut data) = Script::start("console_data.py", &[&bootstrap, ATTACK]).await else { return };
+    data.expect("filled", LIMIT).await;
+    let Some(mut blocked) = Script::start("hanging.py", &[&bootstrap, "ledger"]).await else { return };
+    blocked.expect("hanging", LIMIT).await;
+    let url = format!("http://127.0.0.1:{}", node.http_port());
+    browse("console_admin.js", dir.path(), &url, &["admin", "admin-secret", ATTACK]).await;
+    // The consumer has read past the hanging transaction that the browser aborted.
+    blocked.expect("read", LIMIT).await;
+    data.tell("commit").await;
+    data.expect("fenced", LIMIT).await;
+    node.stop().await;
 }

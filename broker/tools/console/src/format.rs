@@ -34,6 +34,11 @@ impl Unit {
             Self::Seconds => format!("{} s", short(value)),
         }
     }
+
+    /// Like [`Self::text`], with a dash for an unknown value.
+    pub(crate) fn optional(self, value: Option<f64>) -> String {
+        value.map_or_else(|| "–".to_owned(), |value| self.text(value))
+    }
 }
 
 /// Bytes in the largest unit of which there is at least one.

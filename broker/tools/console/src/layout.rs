@@ -13,17 +13,25 @@ pub(crate) enum Section {
     Balance,
     Topics,
     Groups,
+    Transactions,
     Performance,
+    Users,
+    Acls,
+    Quotas,
     Nowhere,
 }
 
-const SECTIONS: [(Section, &str, &str); 6] = [
+const SECTIONS: [(Section, &str, &str); 10] = [
     (Section::Overview, "", "Overview"),
     (Section::Nodes, "nodes", "Nodes"),
     (Section::Balance, "balance", "Balance"),
     (Section::Topics, "topics", "Topics"),
     (Section::Groups, "groups", "Groups"),
+    (Section::Transactions, "transactions", "Transactions"),
     (Section::Performance, "performance", "Performance"),
+    (Section::Users, "users", "Users"),
+    (Section::Acls, "acls", "ACLs"),
+    (Section::Quotas, "quotas", "Quotas"),
 ];
 
 /// A page's own part.
@@ -146,6 +154,12 @@ impl Pagination {
     pub(crate) fn of<'a, T>(&self, rows: &'a [T]) -> &'a [T] {
         let start = ((self.number - 1) * self.size).min(rows.len());
         &rows[start..(start + self.size).min(rows.len())]
+    }
+
+    pub(crate) fn of_mut<'a, T>(&self, rows: &'a mut [T]) -> &'a mut [T] {
+        let start = ((self.number - 1) * self.size).min(rows.len());
+        let end = (start + self.size).min(rows.len());
+        &mut rows[start..end]
     }
 
     /// Links to the pages around this one. `fields` are kept.

@@ -2,6 +2,9 @@
 "use strict";
 
 const EVERY_MS = 5000;
+// A page that is expensive to render waits this many times its response time, so that open tabs cannot keep a node busy.
+const PAUSE_FACTOR = 5;
+const LONGEST_PAUSE_MS = 30_000;
 const toggle = document.getElementById("updates");
 let paused = sessionStorage.getItem("paused") === "yes";
 
@@ -17,6 +20,13 @@ function inUse(part) {
     || (!selection.isCollapsed && part.contains(selection.anchorNode));
 }
 
+// A table that was scrolled sideways keeps its position.
+function replacePart(part, next) {
+  const positions = [...part.querySelectorAll(".scroll")].map((region) => region.scrollLeft);
+  part.replaceWith(document.adoptNode(next));
+  next.querySelectorAll(".scroll").forEach((region, at) => { region.scrollLeft = positions[at] ?? 0; });
+}
+
 async function update() {
   if (paused || document.hidden || !document.querySelector("[data-live]")) return;
   const answer = await fetch(location.href, { headers: { "X-Refresh": "1" } });
@@ -29,18 +39,20 @@ async function update() {
   const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = fresh.getElementById(part.id);
-    if (next && !inUse(part) && !part.isEqualNode(next)) part.replaceWith(document.adoptNode(next));
+    if (next && !inUse(part) && !part.isEqualNode(next)) replacePart(part, next);
   }
 }
 
 async function keepUpToDate() {
+  const begun = performance.now();
   try {
     await update();
     document.body.classList.remove("offline");
   } catch {
     document.body.classList.add("offline");
   }
-  setTimeout(keepUpToDate, EVERY_MS);
+  const pause = Math.min(PAUSE_FACTOR * (performance.now() - begun), LONGEST_PAUSE_MS);
+  setTimeout(keepUpToDate, Math.max(EVERY_MS, pause));
 }
 
 // Numbers as the server writes them, see format.rs.

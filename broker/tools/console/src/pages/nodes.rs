@@ -1,14 +1,41 @@
 //! Nodes: their state, draining and resuming.
 
+use std::time::Duration;
+
 use aquifer_kafka_client::{AclOperation, NodeOverview, Reassigned};
 use futures::future::join_all;
 use maud::{Markup, html};
+use tokio::time::timeout;
 
 use super::{Outcome, PageContext, PageError, changed, hidden};
 use crate::fields::{Fields, link};
-use crate::format::count;
+use crate::format::{Unit, count};
+use crate::history::Point;
 use crate::host::{NodeChange, NodeReport};
 use crate::layout::{Page, Section, table, token};
+use crate::sorting::{Column, Sorting};
+
+/// A broker's rates are shown if it has a sample that is younger than this.
+const RECENT_MS: i64 = 60_000;
+/// The time to wait for a broker's rates.
+const RATES_LIMIT: Duration = Duration::from_secs(2);
+
+struct Row {
+    node: NodeOverview,
+    latest: Option<Point>,
+}
+
+const COLUMNS: [Column<Row>; 9] = [
+    Column::id("id", "Node", |row| Some(row.node.id.into())),
+    Column::id("state", "State", |row| Some(health_rank(&row.node))),
+    Column::number("leads", "Partitions led", |row| Some(row.node.leads as f64)),
+    Column::number("in", "Bytes in", |row| row.latest.as_ref().map(|point| point.produced)),
+    Column::number("out", "Bytes out", |row| row.latest.as_ref().map(|point| point.fetched)),
+    Column::number("requests", "Requests", |row| row.latest.as_ref().map(|point| point.requests)),
+    Column::text("address", "Address", |row| row.node.address.as_deref().unwrap_or_default()),
+    Column::text("rack", "Rack", |row| row.node.rack.as_deref().unwrap_or_default()),
+    Column::text("quorum", "Quorum role", |row| row.node.quorum.unwrap_or_default()),
+];
 
 pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     let overview = context.client.overview(context.now_ms).await?;
@@ -18,21 +45,19 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     let reports = nodes.iter().map(|node| async move {
         if may_see && !stale { context.host.describe(node.id.unsigned_abs()).await.ok() } else { None }
     });
-    let reports = join_all(reports).await;
-    let heads = [
-        ("Node", false),
-        ("Address", false),
-        ("Rack", false),
-        ("State", false),
-        ("Partitions led", true),
-        ("Quorum role", false),
-    ];
-    let rows = html! { @for node in &nodes { (row(node, stale)) } };
+    let rows = nodes.iter().map(|node| async move {
+        let latest = if may_see && !stale { latest(context, node).await } else { None };
+        Row { node: node.clone(), latest }
+    });
+    let (reports, mut rows) = tokio::join!(join_all(reports), join_all(rows));
+    let sorting = Sorting::requested(&context.query, &COLUMNS, "id");
+    sorting.sort(&mut rows);
+    let rows = html! { @for each in &rows { (row(each, stale)) } };
     let leaving: Vec<_> =
         nodes.iter().zip(&reports).filter_map(|(node, report)| Some((node, report.as_ref()?))).collect();
     let body = html! {
         h1 { "Nodes" }
-        div.sheet #nodes data-live { (table("Nodes", &heads, &rows)) }
+        div.sheet #nodes data-live { (sorting.table("Nodes", "nodes", &[], &rows)) }
         div.sheet #moves data-live {
             h2 { "Partition moves in progress" }
             (moving(&leaving, moves.as_deref().unwrap_or_default()))
@@ -44,14 +69,37 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     Ok(Page { title: "Nodes".to_owned(), section: Section::Nodes, body })
 }
 
-fn row(node: &NodeOverview, stale: bool) -> Markup {
+/// The newest sample of a broker's rates.
+async fn latest(context: &PageContext<'_>, node: &NodeOverview) -> Option<Point> {
+    if !node.is_up() || node.address.is_none() {
+        return None;
+    }
+    let history = context.host.history(node.id.unsigned_abs(), context.now_ms - RECENT_MS);
+    timeout(RATES_LIMIT, history).await.ok()?.ok()?.pop()
+}
+
+/// Sorts the nodes that need attention first.
+fn health_rank(node: &NodeOverview) -> i64 {
+    if !node.is_up() || node.is_unready() {
+        0
+    } else if node.lags || node.leaving.is_some() || node.degraded.is_some() {
+        1
+    } else {
+        2
+    }
+}
+
+fn row(Row { node, latest }: &Row, stale: bool) -> Markup {
     html! {
         tr {
             th scope="row" { a href=(link("node", &[("id", &node.id.to_string())])) { "Node " (node.id) } }
-            td { (node.address.as_deref().unwrap_or("–")) }
-            td { (node.rack.as_deref().unwrap_or("–")) }
             td { (state(node, stale)) }
             td.number { (count(node.leads)) }
+            td.number { (Unit::BytesPerSecond.optional(latest.as_ref().map(|point| point.produced))) }
+            td.number { (Unit::BytesPerSecond.optional(latest.as_ref().map(|point| point.fetched))) }
+            td.number { (Unit::PerSecond.optional(latest.as_ref().map(|point| point.requests))) }
+            td { (node.address.as_deref().unwrap_or("–")) }
+            td { (node.rack.as_deref().unwrap_or("–")) }
             td { (node.quorum.unwrap_or("–")) }
         }
     }

@@ -1,11 +1,12 @@
 //! The configuration table and form that topics and groups share.
 
-use aquifer_kafka_client::{ConfigEntry, Resource};
+use aquifer_kafka_client::{ConfigEntry, ConfigSource, Resource};
 use maud::{Markup, html};
 
 use super::{Outcome, PageContext, PageError, changed};
 use crate::fields::{Fields, link};
 use crate::layout::{table, token};
+use crate::quantity::{Quantity, option_value, readable};
 
 /// The configuration page of a resource.
 pub(super) struct OptionsPage {
@@ -18,59 +19,92 @@ pub(super) struct OptionsPage {
 
 impl OptionsPage {
     pub(super) async fn body(&self, context: &PageContext<'_>) -> Result<Markup, PageError> {
-        let (page, field, resource) = (self.page, self.field, &self.resource);
-        let name = resource.name.as_str();
-        let entries = context.client.configs(resource).await?;
-        let chosen = context.query.text("option");
-        let rows = html! {
-            @for entry in &entries {
-                tr.set[resource.sets(entry)] {
-                    th scope="row" { (entry.name) }
-                    td.data { (entry.value.as_deref().unwrap_or("–")) }
-                    td { (source(entry)) }
-                    @if context.user.is_some() {
-                        td {
-                            @if !entry.read_only {
-                                a href={ (link(page, &[(field, name), ("option", &entry.name)])) "#change" }
-                                    aria-label={ "Edit " (entry.name) } { "Edit" }
-                            }
-                        }
-                    }
-                }
-            }
-        };
+        let mut entries = context.client.configs(&self.resource).await?;
+        // The values are useful without their descriptions.
+        let texts = context.client.config_documentation(&self.resource).await.unwrap_or_default();
+        let text = |entry: &ConfigEntry| texts.get(&entry.name).map_or("", String::as_str);
+        entries
+            .sort_by_key(|entry| (!self.resource.sets(entry), entry.source == Some(ConfigSource::Default)));
+        let chosen = entries.iter().find(|entry| entry.name == context.query.text("option"));
+        let rows =
+            html! { @for entry in &entries { (self.row(entry, text(entry), context.user.is_some())) } };
         let heads = [("Name", false), ("Value", false), ("Source", false), ("Action", false)];
         let heads = if context.user.is_some() { &heads[..] } else { &heads[..3] };
         Ok(html! {
-            @if let (Some(_), Some(entry)) = (context.user, entries.iter().find(|entry| entry.name == chosen)) {
-                form.line.sheet #change method="post" action=(link(page, &[])) {
-                    (token(context.user))
-                    input type="hidden" name=(field) value=(name);
-                    input type="hidden" name="option" value=(entry.name);
-                    div.field {
-                        label for="value" { (entry.name) }
-                        input #value name="value" value=(entry.value.as_deref().unwrap_or_default()) spellcheck="false" autocapitalize="none" autofocus;
-                    }
-                    button.first name="change" value="set" { "Save" }
-                    @if resource.sets(entry) { button name="change" value="default" { "Reset to default" } }
+            @if let (Some(_), Some(entry)) = (context.user, chosen) { (self.form(context, entry, text(entry))) }
+            div.sheet #configuration { (table("Configuration", heads, &rows)) }
+        })
+    }
+
+    fn row(&self, entry: &ConfigEntry, description: &str, may_edit: bool) -> Markup {
+        let value = entry.value.as_deref().filter(|value| !value.is_empty()).unwrap_or("–");
+        let edit = link(self.page, &[(self.field, &self.resource.name), ("option", &entry.name)]);
+        html! {
+            tr.set[self.resource.sets(entry)] {
+                th scope="row" { (entry.name) small { (prose(description)) } }
+                td.data {
+                    @if let Some(text) = readable(&entry.name, value) { span.nowrap { (text) } small { (value) } }
+                    @else { (value) }
+                }
+                td.nowrap { (source(entry)) }
+                @if may_edit {
+                    td { @if !entry.read_only { a href={ (edit) "#change" } aria-label={ "Edit " (entry.name) } { "Edit" } } }
                 }
             }
-            div.sheet { (table("Configuration", heads, &rows)) }
-        })
+        }
+    }
+
+    fn form(&self, context: &PageContext<'_>, entry: &ConfigEntry, description: &str) -> Markup {
+        html! {
+            form.stack.sheet #change method="post" action=(link(self.page, &[])) {
+                (token(context.user))
+                input type="hidden" name=(self.field) value=(self.resource.name);
+                input type="hidden" name="option" value=(entry.name);
+                div.field {
+                    label for="value" { (entry.name) }
+                    input #value name="value" value=(entry.value.as_deref().unwrap_or_default()) aria-describedby="value-hint"
+                        spellcheck="false" autocapitalize="none" autofocus;
+                    small #value-hint { (prose(description)) " " (Quantity::of_option(&entry.name).map_or("", Quantity::hint)) }
+                }
+                div.actions {
+                    button.first name="change" value="set" { "Save" }
+                    @if self.resource.sets(entry) { button name="change" value="default" { "Reset to default" } }
+                }
+            }
+        }
     }
 
     pub(super) async fn set(&self, context: &PageContext<'_>, form: &Fields) -> Outcome {
         let option = form.text("option");
-        let value = (form.text("change") != "default").then(|| form.text("value").trim().to_owned());
-        let done = match &value {
-            Some(value) => format!("Set {option} to {value}."),
+        let to = link(self.page, &[(self.field, &self.resource.name)]);
+        let value = (form.text("change") != "default").then(|| option_value(option, form.text("value")));
+        let value = match value.transpose() {
+            Ok(value) => value,
+            Err(text) => return Outcome::Failed { text, to },
+        };
+        let done = match value.as_ref().map(|value| (value, readable(option, value))) {
+            Some((value, Some(text))) => format!("Set {option} to {value} ({text})."),
+            Some((value, None)) => format!("Set {option} to {value}."),
             None => format!("Reset {option} to its default."),
         };
         let result = context.client.alter_configs(&self.resource, &[(option.to_owned(), value)], false).await;
-        changed(result, done, link(self.page, &[(self.field, &self.resource.name)]))
+        changed(result, done, to)
     }
 }
 
-fn source(entry: &ConfigEntry) -> String {
-    entry.source.map_or_else(|| "–".to_owned(), |source| source.to_string())
+/// An option's description, in which backticks enclose code.
+fn prose(text: &str) -> Markup {
+    html! { @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
+fn source(entry: &ConfigEntry) -> &'static str {
+    match entry.source {
+        Some(ConfigSource::Topic) => "set on this topic",
+        Some(ConfigSource::Group) => "set on this group",
+        Some(ConfigSource::AllBrokers) => "cluster setting",
+        Some(ConfigSource::Broker) => "broker setting",
+        Some(ConfigSource::File) => "broker's file",
+        Some(ConfigSource::Default) => "default",
+        Some(ConfigSource::Logger | ConfigSource::ClientMetrics) | None => "–",
+    }
 }

@@ -1,22 +1,47 @@
 //! One topic: its partitions and its options.
 
-use std::collections::BTreeMap;
-
 use aquifer_kafka_client::{At, Partition, Resource, ResourceKind, Topic, TopicPartition};
 use maud::{Markup, html};
+use tokio::time::timeout;
 
 use super::options::OptionsPage;
+use super::topics::{SIZES_LIMIT, incomplete};
 use super::{Outcome, PageContext, PageError, changed};
 use crate::fields::{Fields, link};
-use crate::format::{bytes, count};
-use crate::layout::{Page, Pagination, Section, table, token};
+use crate::format::{Unit, count};
+use crate::layout::{Page, Pagination, Section, token};
+use crate::sorting::{Column, Sorting};
 
 /// Partitions of one page.
 const ROWS: usize = 100;
 
+struct Row {
+    partition: Partition,
+    start: Option<i64>,
+    end: Option<i64>,
+    size: Option<f64>,
+}
+
+const COLUMNS: [Column<Row>; 7] = [
+    Column::id("partition", "Partition", |row| Some(row.partition.index.into())),
+    // Partitions without a leader come first.
+    Column::id("leader", "Leader", |row| Some(row.partition.leader.map_or(-1, i64::from))),
+    Column::unsorted("Replicas"),
+    Column::number("start", "Start offset", |row| row.start.map(|offset| offset as f64)),
+    Column::number("end", "End offset", |row| row.end.map(|offset| offset as f64)),
+    Column::number("retained", "Retained offsets", |row| row.retained().map(|offsets| offsets as f64)),
+    Column::number("size", "Size", |row| row.size),
+];
+
 /// The heading and links to a topic's pages.
 pub(super) fn head(name: &str, page: &str) -> Markup {
-    let tabs = [("topic", "Partitions"), ("topic/records", "Records"), ("topic/options", "Configuration")];
+    let tabs = [
+        ("topic", "Partitions"),
+        ("topic/records", "Records"),
+        ("topic/groups", "Groups"),
+        ("topic/charts", "Charts"),
+        ("topic/options", "Configuration"),
+    ];
     html! {
         h1.data { (name) }
         nav.tabs aria-label="Topic" {
@@ -35,64 +60,88 @@ pub(super) async fn found(context: &PageContext<'_>) -> Result<Topic, PageError>
     context.client.metadata(Some(&[name])).await?.topics.into_iter().next().ok_or(PageError::Unknown)
 }
 
-/// What is known of the partitions that a page shows.
-struct PartitionDetails {
-    begins: BTreeMap<TopicPartition, i64>,
-    ends: BTreeMap<TopicPartition, i64>,
-    sizes: BTreeMap<TopicPartition, i64>,
-}
-
 pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
     let topic = found(context).await?;
-    let pagination = Pagination::requested(&context.query, ROWS, topic.partitions.len());
-    let shown = pagination.of(&topic.partitions);
-    let places: Vec<_> = shown.iter().map(|shown| TopicPartition::new(&topic.name, shown.index)).collect();
-    let topics = std::slice::from_ref(&topic);
-    let known = PartitionDetails {
-        begins: context.client.known_offsets(topics, &places, At::Begin).await,
-        ends: context.client.known_offsets(topics, &places, At::End).await,
-        sizes: context.client.partition_sizes(&places).await.unwrap_or_default(),
-    };
-    let rows =
-        html! { @for (partition, place) in shown.iter().zip(&places) { (row(partition, place, &known)) } };
-    let heads = [
-        ("Partition", false),
-        ("Leader", false),
-        ("Replicas", false),
-        ("Start offset", true),
-        ("End offset", true),
-        ("Size", true),
-    ];
+    let mut rows: Vec<_> = topic.partitions.iter().cloned().map(Row::new).collect();
+    let sorting = Sorting::requested(&context.query, &COLUMNS, "partition");
+    let pagination = Pagination::requested(&context.query, ROWS, rows.len());
+    sorting.sort(&mut rows);
+    let needs_all = sorting.uses(&["start", "end", "retained", "size"]);
+    let measured = if needs_all { &mut rows[..] } else { pagination.of_mut(&mut rows) };
+    let ((), rates) =
+        tokio::join!(Box::pin(add_details(context, &topic, measured)), context.host.topic_rates());
+    sorting.sort(&mut rows);
+    let rate = rates.topics.get(&topic.name).copied().unwrap_or_default();
+    let shown = html! { @for row in pagination.of(&rows) { (row.markup(&topic.name)) } };
+    let kept = [("name", topic.name.as_str())];
     let body = html! {
         (head(&topic.name, "topic"))
+        div.sheet #facts data-live {
+            (incomplete(&rates))
+            dl.facts {
+                div { dt { "Partitions" } dd { (count(rows.len())) } }
+                div { dt { "Bytes in" } dd { (Unit::BytesPerSecond.text(rate.bytes_in)) } }
+                div { dt { "Records in" } dd { (Unit::PerSecond.text(rate.records_in)) } }
+                div { dt { "Bytes out" } dd { (Unit::BytesPerSecond.text(rate.bytes_out)) } }
+                @if let Some(size) = rows.iter().map(|row| row.size).sum::<Option<f64>>() {
+                    div { dt { "Size" } dd { (Unit::Bytes.text(size)) } }
+                }
+            }
+        }
         div.sheet #partitions data-live {
-            (table("Partitions", &heads, &rows))
-            (pagination.links("topic", &[("name", &topic.name)]))
+            (sorting.table("Partitions", "topic", &kept, &shown))
+            (sorting.pages(&pagination, "topic", &kept))
         }
         @if context.user.is_some() && !topic.is_internal { (forms(context, &topic)) }
     };
     Ok(Page { title: topic.name, section: Section::Topics, body })
 }
 
-fn row(partition: &Partition, place: &TopicPartition, known: &PartitionDetails) -> Markup {
-    let number =
-        |offsets: &BTreeMap<_, i64>| offsets.get(place).map_or_else(|| "–".to_owned(), |at| count(*at));
-    let nodes: Vec<_> = partition.replicas.iter().map(ToString::to_string).collect();
-    let missing = partition.replicas.len().saturating_sub(partition.in_sync.len());
-    let index = partition.index.to_string();
-    html! {
-        tr {
-            th scope="row" { a href=(link("topic/records", &[("name", &place.topic), ("partition", &index)])) { (index) } }
-            td {
-                @if let Some(leader) = partition.leader { "node " (leader) } @else { b.bad { "none" } }
+async fn add_details(context: &PageContext<'_>, topic: &Topic, rows: &mut [Row]) {
+    let partitions: Vec<_> =
+        rows.iter().map(|row| TopicPartition::new(&topic.name, row.partition.index)).collect();
+    let topics = std::slice::from_ref(topic);
+    let starts = context.client.known_offsets(topics, &partitions, At::Begin).await;
+    let ends = context.client.known_offsets(topics, &partitions, At::End).await;
+    let sizes = timeout(SIZES_LIMIT, context.client.partition_sizes(&partitions)).await;
+    let sizes = sizes.ok().and_then(Result::ok).unwrap_or_default();
+    for (row, partition) in rows.iter_mut().zip(&partitions) {
+        row.start = starts.get(partition).copied();
+        row.end = ends.get(partition).copied();
+        row.size = sizes.get(partition).map(|size| *size as f64);
+    }
+}
+
+impl Row {
+    fn new(partition: Partition) -> Self {
+        Self { partition, start: None, end: None, size: None }
+    }
+
+    /// This exceeds the number of records after compaction, and if the partition has transaction markers.
+    fn retained(&self) -> Option<i64> {
+        Some(self.end? - self.start?)
+    }
+
+    fn markup(&self, topic: &str) -> Markup {
+        let partition = &self.partition;
+        let nodes: Vec<_> = partition.replicas.iter().map(ToString::to_string).collect();
+        let missing = partition.replicas.len().saturating_sub(partition.in_sync.len());
+        let index = partition.index.to_string();
+        html! {
+            tr {
+                th scope="row" { a href=(link("topic/records", &[("name", topic), ("partition", &index)])) { (index) } }
+                td {
+                    @if let Some(leader) = partition.leader { "node " (leader) } @else { b.bad { "none" } }
+                }
+                td {
+                    (if nodes.len() == 1 { "node " } else { "nodes " }) (nodes.join(", "))
+                    @if missing > 0 { " " b.warn { (missing) " out of sync" } }
+                }
+                @for offset in [self.start, self.end, self.retained()] {
+                    td.number { (offset.map_or_else(|| "–".to_owned(), count)) }
+                }
+                td.number { (Unit::Bytes.optional(self.size)) }
             }
-            td {
-                (if nodes.len() == 1 { "node " } else { "nodes " }) (nodes.join(", "))
-                @if missing > 0 { " " b.warn { (missing) " out of sync" } }
-            }
-            td.number { (number(&known.begins)) }
-            td.number { (number(&known.ends)) }
-            td.number { (known.sizes.get(place).map_or_else(|| "–".to_owned(), |size| bytes(*size as f64))) }
         }
     }
 }
@@ -176,11 +225,9 @@ mod tests {
 
     #[test]
     fn replicas_are_shown_as_nodes_and_cannot_be_read_as_a_count() {
-        let known =
-            PartitionDetails { begins: BTreeMap::new(), ends: BTreeMap::new(), sizes: BTreeMap::new() };
         let shown = |replicas: Vec<i32>| {
             let partition = Partition { index: 0, leader: None, in_sync: replicas.clone(), replicas };
-            row(&partition, &TopicPartition::new("t", 0), &known).into_string()
+            Row::new(partition).markup("t").into_string()
         };
         assert!(shown(vec![3]).contains("<td>node 3</td>"));
         assert!(shown(vec![3, 1]).contains("<td>nodes 3, 1</td>"));

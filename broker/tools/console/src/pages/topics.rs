@@ -1,73 +1,132 @@
 //! All topics, and making one.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use aquifer_kafka_client::{NewTopic, Topic, TopicPartition};
 use maud::{Markup, html};
+use tokio::time::timeout;
 
 use super::{Outcome, PageContext, PageError};
 use crate::fields::{Fields, link};
-use crate::format::{bytes, count};
-use crate::layout::{Page, Pagination, Section, table, token};
+use crate::format::{Unit, count};
+use crate::host::{TopicRate, TopicRates};
+use crate::layout::{Page, Pagination, Section, token};
+use crate::quantity::option_value;
+use crate::sorting::{Column, Sorting};
 
 /// Topics of one page.
 const ROWS: usize = 50;
+/// Sizes come from all brokers. A page is shown without sizes if a broker takes longer than this.
+pub(super) const SIZES_LIMIT: Duration = Duration::from_secs(4);
+
+struct Row {
+    topic: Topic,
+    replicas: usize,
+    offline: usize,
+    rate: TopicRate,
+    size: Option<f64>,
+}
+
+const COLUMNS: [Column<Row>; 8] = [
+    Column::text("name", "Topic", |row| &row.topic.name),
+    Column::number("in", "Bytes in", |row| Some(row.rate.bytes_in)),
+    Column::number("records", "Records in", |row| Some(row.rate.records_in)),
+    Column::number("out", "Bytes out", |row| Some(row.rate.bytes_out)),
+    Column::number("size", "Size", |row| row.size),
+    Column::number("partitions", "Partitions", |row| Some(row.topic.partitions.len() as f64)),
+    Column::number("offline", "Offline", |row| Some(row.offline as f64)),
+    Column::number("replicas", "Replication factor", |row| Some(row.replicas as f64)),
+];
 
 pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     let part = context.query.text("name").trim().to_owned();
     let internal = context.query.text("internal") == "yes";
-    let mut topics = context.client.metadata(None).await?.topics;
+    let (metadata, rates) = tokio::join!(context.client.metadata(None), context.host.topic_rates());
+    // The rows come from the metadata, which names only the topics that the user may describe.
+    let mut topics = metadata?.topics;
     topics.retain(|topic| (internal || !topic.is_internal) && topic.name.contains(&part));
-    let pagination = Pagination::requested(&context.query, ROWS, topics.len());
-    let shown = pagination.of(&topics);
-    let places = shown.iter().flat_map(places).collect::<Vec<_>>();
-    let sizes = context.client.partition_sizes(&places).await.ok();
-    let size = |topic: &Topic| {
-        let sizes = sizes.as_ref()?;
-        Some(places_of(topic).filter_map(|place| sizes.get(&place)).sum::<i64>())
-    };
-    let rows = html! { @for topic in shown { (row(topic, size(topic))) } };
-    let heads = [
-        ("Topic", false),
-        ("Partitions", true),
-        ("Replication factor", true),
-        ("Offline partitions", true),
-        ("Size", true),
-    ];
+    let mut rows: Vec<_> = topics.into_iter().map(|topic| Row::new(topic, &rates)).collect();
+    let sorting = Sorting::requested(&context.query, &COLUMNS, "name");
+    let pagination = Pagination::requested(&context.query, ROWS, rows.len());
+    sorting.sort(&mut rows);
+    let measured = if sorting.uses(&["size"]) { &mut rows[..] } else { pagination.of_mut(&mut rows) };
+    let sizes = add_sizes(context, measured).await;
+    sorting.sort(&mut rows);
+    let shown = html! { @for row in pagination.of(&rows) { (row.markup()) } };
     let kept = [("name", part.as_str()), ("internal", if internal { "yes" } else { "" })];
     let body = html! {
         h1 { "Topics" }
         form.line method="get" action=(link("topics", &[])) role="search" {
             div.field { label for="name" { "Name contains" } input #name name="name" type="search" value=(part); }
             label { input type="checkbox" name="internal" value="yes" checked[internal]; " Show internal topics" }
+            (sorting.field())
             button { "Search" }
             @if context.user.is_some() { a.button.first href=(link("topics/new", &[])) { "Create topic" } }
         }
         div.sheet #topics data-live {
-            @if topics.is_empty() { p { "No topics found. Only topics that you have permission to describe are listed." } }
-            @else { (table("Topics", &heads, &rows)) }
-            (pagination.links("topics", &kept))
+            (incomplete(&rates))
+            @if rows.is_empty() { p { "No topics found. Only topics that you have permission to describe are listed." } }
+            @else { (sorting.table("Topics", "topics", &kept, &shown)) }
+            (sorting.pages(&pagination, "topics", &kept))
+            @if let (Err(reason), false) = (&sizes, rows.is_empty()) { p.faint.remark { "Sizes are unavailable: " (reason) "." } }
         }
     };
     Ok(Page { title: "Topics".to_owned(), section: Section::Topics, body })
 }
 
-fn places(topic: &Topic) -> Vec<TopicPartition> {
-    places_of(topic).collect()
-}
-
-fn places_of(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
-    topic.partitions.iter().map(|partition| TopicPartition::new(&topic.name, partition.index))
-}
-
-fn row(topic: &Topic, size: Option<i64>) -> Markup {
-    let copies = topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0);
-    let without_leader = topic.partitions.iter().filter(|partition| partition.leader.is_none()).count();
+/// Names the brokers whose traffic the rates do not include.
+pub(super) fn incomplete(rates: &TopicRates) -> Markup {
+    let nodes: Vec<_> = rates.missing.keys().map(|node| format!("node {node}")).collect();
     html! {
-        tr {
-            th scope="row" { a href=(link("topic", &[("name", &topic.name)])) { (topic.name) } }
-            td.number { (count(topic.partitions.len())) }
-            td.number { (copies) }
-            td.number { @if without_leader > 0 { b.bad { (count(without_leader)) } } @else { "0" } }
-            td.number { (size.map_or_else(|| "–".to_owned(), |size| bytes(size as f64))) }
+        @if !nodes.is_empty() { p { b.warn { "The rates are incomplete." } " No rates were received from " (nodes.join(", ")) "." } }
+    }
+}
+
+async fn add_sizes(context: &PageContext<'_>, rows: &mut [Row]) -> Result<(), String> {
+    let mut partitions = Vec::new();
+    for Row { topic, .. } in &*rows {
+        partitions.extend(
+            topic.partitions.iter().map(|partition| TopicPartition::new(&topic.name, partition.index)),
+        );
+    }
+    let sizes = timeout(SIZES_LIMIT, context.client.partition_sizes(&partitions)).await;
+    let sizes = sizes.map_err(|_| "a broker did not respond in time")?.map_err(|error| error.to_string())?;
+    let mut totals = BTreeMap::<String, i64>::new();
+    for (partition, size) in sizes {
+        *totals.entry(partition.topic).or_default() += size;
+    }
+    for row in rows {
+        row.size = Some(totals.get(&row.topic.name).copied().unwrap_or(0) as f64);
+    }
+    Ok(())
+}
+
+impl Row {
+    fn new(topic: Topic, rates: &TopicRates) -> Self {
+        Self {
+            replicas: topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0),
+            offline: topic.partitions.iter().filter(|partition| partition.leader.is_none()).count(),
+            rate: rates.topics.get(&topic.name).copied().unwrap_or_default(),
+            size: None,
+            topic,
+        }
+    }
+
+    fn markup(&self) -> Markup {
+        let name = &self.topic.name;
+        let rate = |unit: Unit, value: f64| html! { td.number.faint[value <= 0.0] { (unit.text(value)) } };
+        html! {
+            tr {
+                th scope="row" { a href=(link("topic", &[("name", name)])) { (name) } }
+                (rate(Unit::BytesPerSecond, self.rate.bytes_in))
+                (rate(Unit::PerSecond, self.rate.records_in))
+                (rate(Unit::BytesPerSecond, self.rate.bytes_out))
+                td.number { (Unit::Bytes.optional(self.size)) }
+                td.number { (count(self.topic.partitions.len())) }
+                td.number { @if self.offline > 0 { b.bad { (count(self.offline)) } } @else { "0" } }
+                td.number { (self.replicas) }
+            }
         }
     }
 }
@@ -92,8 +151,8 @@ pub(super) fn form(context: &PageContext<'_>, filled: &Fields, refused: Option<&
             }
             div.field {
                 label for="options" { "Configuration" }
-                textarea #options name="options" spellcheck="false" placeholder="retention.ms=604800000" { (filled.text("options")) }
-                small { "One NAME=VALUE per line." }
+                textarea #options name="options" spellcheck="false" placeholder="retention.ms=7d" { (filled.text("options")) }
+                small { "One NAME=VALUE per line. Durations and sizes can have units, such as 7d and 10GiB." }
             }
             div { button.first { "Create" } }
         }
@@ -126,7 +185,7 @@ fn wanted(form: &Fields) -> Result<NewTopic, String> {
     let lines = form.text("options").lines().map(str::trim).filter(|line| !line.is_empty());
     let options = lines.map(|line| {
         let (name, value) = line.split_once('=').ok_or_else(|| format!("'{line}': expected NAME=VALUE"))?;
-        Ok((name.trim().to_owned(), value.trim().to_owned()))
+        Ok((name.trim().to_owned(), option_value(name.trim(), value)?))
     });
     Ok(NewTopic {
         name: form.text("name").trim().to_owned(),

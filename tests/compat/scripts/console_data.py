@@ -1,0 +1,62 @@
+"""Creates more topics and groups than fit on a page of the console, traffic, and an open transaction.
+
+console_data.py BOOTSTRAP TRANSACTIONAL_ID
+
+After the input line `commit`, it checks that the transaction was aborted in the meantime.
+"""
+
+import select
+import sys
+
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+
+from talk import check, say
+from topics import create_topics
+
+BOOTSTRAP, TRANSACTIONAL_ID = sys.argv[1:]
+CONFIG = {"bootstrap.servers": BOOTSTRAP}
+
+
+def commit_offsets(admin: AdminClient, group: str, topic: str, offset: int) -> None:
+    partitions = [TopicPartition(topic, index, offset) for index in range(3)]
+    request = ConsumerGroupTopicPartitions(group, partitions)
+    for future in admin.alter_consumer_group_offsets([request]).values():
+        future.result(60)
+
+
+def fill(producer: Producer) -> None:
+    create_topics(BOOTSTRAP, 1, *(f"inventory.warehouse-{number:02}.changes" for number in range(52)))
+    create_topics(BOOTSTRAP, 3, "orders", "payments", "web.clicks")
+    for index in range(3):
+        for number in range(100 * (index + 1)):
+            producer.produce("orders", f'{{"order": {number}}}', partition=index)
+    check(producer.flush(60) == 0)
+    admin = AdminClient(CONFIG)
+    for number in range(27):
+        commit_offsets(admin, f"billing-{number:02}", "orders", 100 - number)
+    commit_offsets(admin, "warehouse-export", "orders", 0)
+    commit_offsets(admin, "fraud-detection", "payments", 0)
+
+
+def main() -> None:
+    producer = Producer(CONFIG)
+    fill(producer)
+    options = {"transactional.id": TRANSACTIONAL_ID, "transaction.timeout.ms": 900_000}
+    transactional = Producer(CONFIG | options)
+    transactional.init_transactions(60)
+    transactional.begin_transaction()
+    transactional.produce("payments", "pending", partition=1)
+    check(transactional.flush(60) == 0)
+    say("filled")
+    while not select.select([sys.stdin], [], [], 0.2)[0]:
+        producer.produce("web.clicks", "x" * 5000)
+        producer.poll(0)
+    try:
+        transactional.commit_transaction(60)
+    except KafkaException as error:
+        check(error.args[0].fatal(), error)
+        say("fenced")
+
+
+main()
