@@ -7,12 +7,6 @@ pub(crate) struct Assignment {
     pub(crate) value: String,
 }
 
-impl Assignment {
-    pub(crate) fn into_pair(self) -> (String, String) {
-        (self.name, self.value)
-    }
-}
-
 impl FromStr for Assignment {
     type Err = String;
 

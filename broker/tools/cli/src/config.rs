@@ -2,15 +2,17 @@
 
 use std::error::Error;
 
-use aquifer_kafka_client::{Client, ClientError, ConfigEntry, Resource, ResourceKind};
+use aquifer_kafka_client::{Client, ConfigEntry, Resource, ResourceKind};
 use clap::{Args, Subcommand};
+use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
 use crate::assignment::Assignment;
 use crate::connect::{Change, ConnectionArgs};
-use crate::dead_letters;
 use crate::output::warn;
+use crate::suggestion::{hint, with_hints};
 use crate::table::{Table, cell};
+use crate::{dead_letters, units};
 
 /// The arguments of `aquifer config`.
 #[derive(Debug, Args)]
@@ -35,7 +37,7 @@ enum ConfigCommand {
     Alter {
         #[command(flatten)]
         target: Target,
-        /// Set an option. May be repeated.
+        /// Set an option. Times and sizes can have a unit, as in retention.ms=7d or retention.bytes=10GiB. May be repeated.
         #[arg(long = "set", value_name = "NAME=VALUE", required_unless_present = "deletions")]
         values: Vec<Assignment>,
         /// Delete an override, so that the option returns to its default. May be repeated.
@@ -49,7 +51,7 @@ enum ConfigCommand {
 
 #[derive(Debug, Args)]
 struct Target {
-    /// Resource type: `topic`, `broker`, `group` or `client-metrics`.
+    /// Resource type: `topic`, `broker`, `broker-logger` (a broker's log levels), `group` or `client-metrics`.
     kind: ResourceKind,
     /// Resource name, or broker id.
     #[arg(required_unless_present_any = ["all_brokers"])]
@@ -69,8 +71,12 @@ struct Entry {
 
 /// Runs a subcommand of `aquifer config`.
 pub async fn run(arguments: &ConfigArguments) -> Result<(), Box<dyn Error>> {
+    let client = arguments.connect.client()?;
+    with_hints(&client, Box::pin(execute(&client, arguments))).await
+}
+
+async fn execute(client: &Client, arguments: &ConfigArguments) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
-    let client = connect.client()?;
     match &arguments.command {
         ConfigCommand::Describe { target, all } => {
             let resource = target.resource()?;
@@ -80,14 +86,15 @@ pub async fn run(arguments: &ConfigArguments) -> Result<(), Box<dyn Error>> {
             connect.say(&entries, described(&entries));
         }
         ConfigCommand::Alter { target, values, deletions, dry_run } => {
-            let values = values.iter().map(|set| (set.name.clone(), Some(set.value.clone())));
+            let values: Vec<_> = values.iter().map(units::converted).collect::<Result<_, _>>()?;
+            let values = values.into_iter().map(|(name, value)| (name, Some(value)));
             let deletions = deletions.iter().map(|name| (name.clone(), None));
             let wanted: Vec<_> = values.chain(deletions).collect();
-            let changes = alter(&client, &target.resource()?, &wanted, *dry_run).await?;
+            let changes = alter(client, &target.resource()?, &wanted, *dry_run).await?;
             connect.say_changes(changes.into_iter().map(Ok))?;
             if let Some((_, Some(topic))) = wanted.iter().find(|(name, _)| name == dead_letters::TOPIC_NAME)
                 && !topic.trim().is_empty()
-                && let Some(warning) = dead_letters::warning(&client, topic.trim()).await
+                && let Some(warning) = dead_letters::warning(client, topic.trim()).await
             {
                 warn(&warning);
             }
@@ -101,9 +108,26 @@ async fn alter(
     resource: &Resource,
     wanted: &[(String, Option<String>)],
     dry_run: bool,
-) -> Result<Vec<Change>, ClientError> {
+) -> Result<Vec<Change>, Box<dyn Error>> {
     let present = client.configs(resource).await?;
-    client.alter_configs(resource, wanted, dry_run).await?;
+    let known = option_names(client, resource, &present).await;
+    match client.alter_configs(resource, wanted, dry_run).await {
+        Err(error)
+            if matches!(error.code(), Some(ResponseError::InvalidConfig | ResponseError::InvalidRequest)) =>
+        {
+            let options =
+                wanted.iter().map(|(name, value)| (name.as_str(), value.as_deref().unwrap_or_default()));
+            return Err(format!("{error}{}", option_hints(options, &known)).into());
+        }
+        outcome => outcome?,
+    }
+    // Brokers accept the deletion of an unknown option, and Apache Kafka also stores unknown broker options.
+    for (name, _) in wanted {
+        let similar = hint(name, &known);
+        if !similar.is_empty() {
+            warn(&format!("the broker does not list the option {name}{similar}"));
+        }
+    }
     let changes = wanted.iter().map(|(name, value)| {
         let own = present.iter().find(|entry| entry.name == *name && resource.sets(entry));
         let same = match (own, value) {
@@ -124,8 +148,39 @@ async fn alter(
     Ok(changes.collect())
 }
 
+/// The options that the resource has. The default for all brokers lists only those that are set, so any broker stands in for it.
+async fn option_names(client: &Client, resource: &Resource, present: &[ConfigEntry]) -> Vec<String> {
+    let mut names: Vec<_> = present.iter().map(|entry| entry.name.clone()).collect();
+    if resource.kind == ResourceKind::Broker
+        && resource.name.is_empty()
+        && let Ok(metadata) = client.metadata(Some(&[])).await
+        && let Some(node) = metadata.nodes.first()
+    {
+        let broker = Resource { kind: ResourceKind::Broker, name: node.id.to_string() };
+        names.extend(client.configs(&broker).await.into_iter().flatten().map(|entry| entry.name));
+    }
+    names
+}
+
+/// Additions to a broker's rejection of these options: names that are probably misspelt, and units that an option does not have.
+pub(crate) fn option_hints<'a>(
+    options: impl Iterator<Item = (&'a str, &'a str)>,
+    known: &[String],
+) -> String {
+    let hints = options.map(|(name, value)| match hint(name, known) {
+        similar if similar.is_empty() => units::misplaced_unit(name, value).unwrap_or_default(),
+        similar => similar,
+    });
+    hints.collect()
+}
+
 impl Target {
     fn resource(&self) -> Result<Resource, String> {
+        if self.kind == ResourceKind::BrokerLogger
+            && self.name.as_ref().is_none_or(|id| id.parse::<i32>().is_err())
+        {
+            return Err("log levels belong to one broker; specify its id".to_owned());
+        }
         if self.all_brokers && self.kind != ResourceKind::Broker {
             return Err("--all-brokers requires the resource type `broker`".to_owned());
         }
@@ -143,7 +198,8 @@ impl From<ConfigEntry> for Entry {
 fn described(entries: &[Entry]) -> String {
     let mut table = Table::new(["OPTION", "VALUE", "SET FOR"]);
     for entry in entries {
-        table.row([entry.name.clone(), cell(entry.value.as_ref()), cell(entry.source.as_ref())]);
+        let value = entry.value.as_ref().map(|value| units::annotated(&entry.name, value));
+        table.row([entry.name.clone(), cell(value), cell(entry.source.as_ref())]);
     }
     if table.is_empty() {
         "no overrides are set; use --all to show all effective values".to_owned()

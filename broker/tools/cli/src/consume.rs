@@ -5,7 +5,7 @@ use std::error::Error;
 use std::io::{IsTerminal as _, Write as _};
 
 use aquifer_kafka_client::{At, Client, ClientError, ConsumedRecord, Consumer, TopicPartition};
-use aquifer_kafka_client::{When, time_text};
+use aquifer_kafka_client::{ShareConsumer, When, time_text};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
@@ -14,6 +14,8 @@ use crate::connect::ConnectionArgs;
 use crate::progress::Progress;
 use crate::reading::OffsetTracker;
 use crate::record::JsonRecord;
+use crate::share_reading::{self, Verdict};
+use crate::suggestion::with_hints;
 use crate::table::NONE;
 
 /// The arguments of `aquifer consume`.
@@ -28,6 +30,13 @@ pub struct Consume {
     /// members. For partitions without a committed offset, --from-beginning, --offset or --from-time sets the start.
     #[arg(long, short = 'g', value_name = "GROUP")]
     group: Option<String>,
+    /// Join this share group, and acknowledge each printed record. The group determines the partitions and the offsets.
+    #[arg(long, value_name = "GROUP")]
+    #[arg(conflicts_with_all = ["partitions", "group", "from_beginning", "offset", "from_time", "until_end", "isolation_level"])]
+    share_group: Option<String>,
+    /// How to acknowledge the records of a share group. Default: accept.
+    #[arg(long, value_enum, value_name = "TYPE", requires = "share_group")]
+    acknowledge: Option<Verdict>,
     #[command(flatten)]
     start: Start,
     /// Exit after this many records.
@@ -89,24 +98,38 @@ enum RecordField {
 /// Runs `aquifer consume`.
 pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
     let client = consume.connect.client()?;
-    let places = consume.places(&client).await?;
+    match &consume.share_group {
+        Some(group) => with_hints(&client, Box::pin(read_shared(&client, consume, group))).await,
+        None => with_hints(&client, Box::pin(read(&client, consume))).await,
+    }
+}
+
+async fn read_shared(client: &Client, consume: &Consume, group: &str) -> Result<(), Box<dyn Error>> {
+    let consumer = ShareConsumer::new(client, group, &consume.topic).await?;
+    let (limit, verdict) =
+        (consume.max_messages.unwrap_or(u64::MAX), consume.acknowledge.unwrap_or(Verdict::Accept));
+    Ok(share_reading::read(consumer, limit, verdict, |records| consume.print(records)).await?)
+}
+
+async fn read(client: &Client, consume: &Consume) -> Result<(), Box<dyn Error>> {
+    let places = consume.places(client).await?;
     let committed_only =
         consume.isolation_level.map_or(client.reads_committed(), |level| level == Isolation::ReadCommitted);
     let end = if committed_only { At::Stable } else { At::End };
     let ends = client.offsets(&places, end).await?;
-    let mut starts = consume.starts(&client, &places, &ends).await?;
+    let mut starts = consume.starts(client, &places, &ends).await?;
     let group = consume.group.as_deref();
     if let Some(group) = group {
         if client.is_share_group(group).await? {
             return Err(
-                format!("'{group}' is a share group; --group requires a group that commits offsets").into()
+                format!("'{group}' is a share group; --group requires a group that commits offsets, so use --share-group").into()
             );
         }
         let mut committed = client.committed(group).await?;
         committed.retain(|place, _| starts.contains_key(place));
         starts.extend(committed.into_iter().map(|(place, at)| (place, at.offset)));
     }
-    let mut tracker = OffsetTracker::begin(&client, group, &starts).await?;
+    let mut tracker = OffsetTracker::begin(client, group, &starts).await?;
     let there = starts.iter().map(|(place, start)| (ends[place] - start).max(0).unsigned_abs()).sum();
     let most = consume.max_messages.unwrap_or(u64::MAX);
     let total = if consume.until_end { most.min(there) } else { most };
@@ -115,7 +138,7 @@ pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
         true => Progress::none(),
         false => Progress::records("reading", Some(total).filter(|total| *total < u64::MAX)),
     };
-    let mut consumer = Consumer::new(&client, starts);
+    let mut consumer = Consumer::new(client, starts);
     if committed_only {
         consumer = consumer.committed_only();
     }
@@ -156,7 +179,7 @@ pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
 }
 
 /// Stops reading partitions whose end, as it was at the beginning, is reached.
-fn leave_finished(consumer: &mut Consumer<'_>, ends: &BTreeMap<TopicPartition, i64>) {
+pub(crate) fn leave_finished(consumer: &mut Consumer<'_>, ends: &BTreeMap<TopicPartition, i64>) {
     let finished = consumer.positions().iter().filter(|(place, next)| **next >= ends[*place]);
     let finished: Vec<_> = finished.map(|(place, _)| place.clone()).collect();
     finished.iter().for_each(|place| consumer.leave(place));

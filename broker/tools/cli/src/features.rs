@@ -33,10 +33,7 @@ impl LowFeatures {
             .filter(|feature| is_aquifer && feature.level < feature.supported)
             .map(|Feature { name, level, supported }| LowFeature { name, level, supported })
             .collect();
-        let arguments: Vec<_> =
-            low_features.iter().map(|it| format!("--feature {}={}", it.name, it.supported)).collect();
-        let command =
-            format!("kafka-features.sh --bootstrap-server {address} upgrade {}", arguments.join(" "));
+        let command = format!("aquifer feature upgrade --all --bootstrap-server {address}");
         Self { raise_features_command: (!low_features.is_empty()).then_some(command), low_features }
     }
 }
@@ -76,7 +73,7 @@ mod tests {
     #[test]
     fn low_features_are_shown_with_the_command_that_raises_them() {
         let low = low(&[(AQUIFER_VERSION, 5, 9), ("share.version", 0, 2), ("transaction.version", 2, 2)]);
-        let command = "kafka-features.sh --bootstrap-server a:9092 upgrade --feature aquifer.version=9 --feature share.version=2";
+        let command = "aquifer feature upgrade --all --bootstrap-server a:9092";
         let (text, json) = (low.to_string(), json!(low));
         assert!(
             text.contains(": aquifer.version 5 of 9, share.version 0 of 2\n") && text.ends_with(command),

@@ -24,6 +24,7 @@ use crate::assignment::Assignment;
 use crate::connect::ConnectionArgs;
 use crate::progress::Progress;
 use crate::record::JsonRecord;
+use crate::suggestion::hint_for;
 use crate::text_input::without_bom;
 
 /// Records of one request.
@@ -128,12 +129,17 @@ impl ProduceError {
 pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     let client = produce.connect.client()?;
     let producer = Producer::new(&client, &produce.topic, produce.compression.into()).await;
-    let mut producer = producer.map_err(|error| match error.code() {
-        Some(ResponseError::UnknownTopicOrPartition) => {
-            format!("{error}; create the topic with `aquifer topic create {}`", produce.topic)
+    let mut producer = match producer {
+        Err(error) if error.code() == Some(ResponseError::UnknownTopicOrPartition) => {
+            let similar = hint_for(&client, &error).await;
+            return Err(format!(
+                "{error}; create the topic with `aquifer topic create {}`{similar}",
+                produce.topic
+            )
+            .into());
         }
-        _ => error.to_string(),
-    })?;
+        producer => producer?,
+    };
     let input = produce.input()?;
     let size = input.metadata().ok().filter(Metadata::is_file).map(|file| file.len());
     let input = BufReader::new(File::from_std(input));

@@ -21,6 +21,16 @@ impl Progress {
         Self::with(what, total, &format!("  {{msg}}  {{bar:40}}  {counted}  {{eta}} left"), counted)
     }
 
+    /// Counts a known number of partitions.
+    pub(crate) fn partitions(what: &'static str, total: u64) -> Self {
+        Self::with(
+            what,
+            Some(total),
+            "  {msg}  {bar:40}  {human_pos} of {human_len} partitions  {elapsed}",
+            "",
+        )
+    }
+
     fn with(what: &'static str, total: Option<u64>, known: &str, unknown: &str) -> Self {
         let (bar, template) = match total {
             Some(total) => (ProgressBar::new(total), known.to_owned()),

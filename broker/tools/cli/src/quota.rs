@@ -9,7 +9,19 @@ use serde::Serialize;
 
 use crate::assignment::Assignment;
 use crate::connect::{Change, ConnectionArgs};
+use crate::output::warn;
+use crate::suggestion::hint;
 use crate::table::Table;
+use crate::units;
+
+/// The quotas of Kafka 4.4. They serve only for suggestions; the broker decides which names are valid.
+const QUOTAS: [&str; 5] = [
+    "producer_byte_rate",
+    "consumer_byte_rate",
+    "request_percentage",
+    "controller_mutation_rate",
+    "connection_creation_rate",
+];
 
 /// The arguments of `aquifer quota`.
 #[derive(Debug, Args)]
@@ -29,7 +41,7 @@ enum QuotaCommand {
     Alter {
         #[command(flatten)]
         who: EntityArgs,
-        /// Set a quota, such as producer_byte_rate, consumer_byte_rate or request_percentage. May be repeated.
+        /// Set a quota, such as producer_byte_rate=10MiB, consumer_byte_rate or request_percentage. May be repeated.
         #[arg(long = "set", value_name = "NAME=NUMBER", required_unless_present = "deletions")]
         values: Vec<Assignment>,
         /// Delete a quota. May be repeated.
@@ -72,16 +84,29 @@ pub async fn run(arguments: &QuotaArguments) -> Result<(), Box<dyn Error>> {
         }
         QuotaCommand::Alter { who, values, deletions } => {
             let mut changes = BTreeMap::new();
-            for Assignment { name, value } in values {
-                let number: f64 = value.parse().map_err(|_| format!("{name}: '{value}' is not a number"))?;
-                changes.insert(name.clone(), Some(number));
+            for assignment in values {
+                changes.insert(assignment.name.clone(), Some(number(assignment)?));
             }
             changes.extend(deletions.iter().map(|name| (name.clone(), None)));
-            let changes = alter(&client, &who.entity(), &changes).await?;
+            let hints: String = changes.keys().map(|name| hint(name, QUOTAS)).collect();
+            let changes =
+                alter(&client, &who.entity(), &changes).await.map_err(|error| format!("{error}{hints}"))?;
             connect.say_changes(changes.into_iter().map(Ok))?;
+            if !hints.is_empty() {
+                warn(&format!("the name of a quota is unknown{hints}"));
+            }
         }
     }
     Ok(())
+}
+
+fn number(assignment: &Assignment) -> Result<f64, String> {
+    let (name, value) = units::converted(assignment)?;
+    value.parse().map_err(|_| {
+        let reason = Some(hint(&name, QUOTAS)).filter(|similar| !similar.is_empty());
+        let reason = reason.or_else(|| units::misplaced_unit(&name, &value)).unwrap_or_default();
+        format!("{name}: '{value}' is not a number{reason}")
+    })
 }
 
 async fn alter(
@@ -122,7 +147,7 @@ fn listed(quotas: &[Quota]) -> String {
     let mut table = Table::new(["WHO", "QUOTA", "VALUE"]);
     for quota in quotas {
         for (name, value) in &quota.values {
-            table.row([shown(&quota.entity), name.clone(), value.to_string()]);
+            table.row([shown(&quota.entity), name.clone(), units::annotated(name, &value.to_string())]);
         }
     }
     if table.is_empty() { "no quotas found".to_owned() } else { table.to_string() }

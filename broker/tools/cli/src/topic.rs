@@ -1,5 +1,8 @@
 //! `aquifer topic …`
 
+mod offsets;
+mod sizes;
+
 use std::error::Error;
 use std::time::Duration;
 
@@ -13,7 +16,9 @@ use tokio::time::sleep;
 use crate::assignment::Assignment;
 use crate::connect::{Change, ConnectionArgs};
 use crate::output::warn;
+use crate::suggestion::with_hints;
 use crate::table::{Table, cell};
+use crate::{config, units};
 
 /// How often, and after which pause, brokers are asked again for what all of them will know soon.
 const LOOKS: usize = 10;
@@ -54,7 +59,7 @@ enum TopicCommand {
         /// Replication factor. Default: the cluster's `default.replication.factor`.
         #[arg(long, short, value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
-        /// Topic configuration override. May be repeated.
+        /// Topic configuration override. Times and sizes can have a unit, as in retention.ms=7d. May be repeated.
         #[arg(long = "config", short, value_name = "NAME=VALUE")]
         configs: Vec<Assignment>,
         /// Do not fail if a topic already exists; leave it unchanged.
@@ -85,6 +90,12 @@ enum TopicCommand {
         #[arg(long)]
         if_exists: bool,
     },
+    /// Show the earliest and the latest offset of each partition, and optionally the offset at a time.
+    Offsets(offsets::Offsets),
+    /// Show the bytes that topics, partitions or brokers hold.
+    Sizes(sizes::Sizes),
+    /// Permanently delete the oldest records of partitions. Without --execute, only previews the new earliest offsets.
+    DeleteRecords(offsets::DeleteRecords),
 }
 
 #[derive(Debug, Serialize)]
@@ -106,8 +117,12 @@ struct DescribedPartition {
 
 /// Runs a subcommand of `aquifer topic`.
 pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
+    let client = arguments.connect.client()?;
+    with_hints(&client, Box::pin(execute(&client, arguments))).await
+}
+
+async fn execute(client: &Client, arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
-    let client = connect.client()?;
     match &arguments.command {
         TopicCommand::List { internal } => {
             let mut topics = client.metadata(None).await?.topics;
@@ -122,21 +137,19 @@ pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
             connect.say(&topics, described(&topics));
         }
         TopicCommand::Create { names, partitions, replication_factor, configs, if_not_exists, dry_run } => {
-            let mut changes = Vec::new();
-            for name in names {
-                let topic = NewTopic {
-                    name: name.clone(),
-                    partitions: *partitions,
-                    replication_factor: *replication_factor,
-                    configs: configs.iter().cloned().map(Assignment::into_pair).collect(),
-                };
-                let created = client.create_topic(&topic, *dry_run).await;
-                changes.push(create_change(name, created, *if_not_exists, *dry_run));
-            }
-            connect.say_changes(changes)?;
+            let topic = NewTopic {
+                name: String::new(),
+                partitions: *partitions,
+                replication_factor: *replication_factor,
+                configs: configs.iter().map(units::converted).collect::<Result<_, _>>()?,
+            };
+            create(client, connect, names, topic, *if_not_exists, *dry_run).await?;
         }
+        TopicCommand::Offsets(arguments) => offsets::show(client, arguments, connect).await?,
+        TopicCommand::Sizes(arguments) => sizes::show(client, arguments, connect).await?,
+        TopicCommand::DeleteRecords(arguments) => offsets::delete_records(client, arguments, connect).await?,
         TopicCommand::Alter { name, partitions } => {
-            connect.say_changes([grow(&client, name, *partitions).await])?;
+            connect.say_changes([grow(client, name, *partitions).await])?;
         }
         TopicCommand::Delete { names, if_exists } => {
             let mut changes = Vec::new();
@@ -159,13 +172,37 @@ pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// Creates a topic like `topic` for each name.
+async fn create(
+    client: &Client,
+    connect: &ConnectionArgs,
+    names: &[String],
+    mut topic: NewTopic,
+    if_not_exists: bool,
+    dry_run: bool,
+) -> Result<(), Box<dyn Error>> {
+    let mut changes = Vec::new();
+    for name in names {
+        topic.name.clone_from(name);
+        changes.push(create_change(name, client.create_topic(&topic, dry_run).await, if_not_exists, dry_run));
+    }
+    match connect.say_changes(changes) {
+        Err(error) if is(&error, ResponseError::InvalidConfig) => {
+            let known = client.new_topic_options(&topic.name).await.unwrap_or_default();
+            let options = topic.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            Err(format!("{error}{}", config::option_hints(options, &known)).into())
+        }
+        outcome => Ok(outcome?),
+    }
+}
+
 /// What the cluster has lost with an internal topic. `None` for other topics.
 fn consequence_of_deleting(name: &str) -> Option<&'static str> {
     match name {
         "__consumer_offsets" => Some("all groups have lost their members and committed offsets"),
         "__transaction_state" => Some(
             "all transactional ids have lost their state; find transactions that remain open with \
-             `kafka-transactions.sh find-hanging`",
+             `aquifer transaction find-hanging`",
         ),
         "__share_group_state" => Some(
             "existing share groups receive no records until you stop their members and set new start offsets \

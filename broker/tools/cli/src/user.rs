@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::connect::{Change, ConnectionArgs};
+use crate::suggestion::with_hints;
 use crate::table::Table;
 use crate::text_input::without_bom;
 
@@ -67,8 +68,12 @@ struct Listed {
 
 /// Runs a subcommand of `aquifer user`.
 pub async fn run(arguments: &UserArguments) -> Result<(), Box<dyn Error>> {
+    let client = arguments.connect.client()?;
+    with_hints(&client, Box::pin(execute(&client, arguments))).await
+}
+
+async fn execute(client: &Client, arguments: &UserArguments) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
-    let client = connect.client()?;
     match &arguments.command {
         UserCommand::List => {
             let users = client.users().await?.into_iter().map(|user| Listed {
@@ -100,7 +105,7 @@ pub async fn run(arguments: &UserArguments) -> Result<(), Box<dyn Error>> {
         UserCommand::Delete { names, if_exists } => {
             let mut changes = Vec::new();
             for name in names {
-                changes.push(delete(&client, name, *if_exists).await);
+                changes.push(delete(client, name, *if_exists).await);
             }
             connect.say_changes(changes)?;
         }

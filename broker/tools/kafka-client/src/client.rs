@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::apis::Api;
-use crate::config::{ClientConfig, ClientOptions};
+use crate::config::ClientConfig;
 use crate::connection::Connector;
 use crate::error::{ClientError, accepted};
 use crate::metadata::{Metadata, Node, TopicPartition, address};
@@ -33,7 +33,7 @@ type Leaders = BTreeMap<TopicPartition, Option<i32>>;
 
 /// A cluster, seen from outside. Calls may run side by side, and may be dropped.
 pub struct Client {
-    options: ClientOptions,
+    config: ClientConfig,
     pool: Pool,
     /// The brokers of the newest answer about them.
     nodes: Mutex<Vec<Node>>,
@@ -56,16 +56,29 @@ impl Client {
         }
         Ok(Self {
             pool: Pool::new(Connector::new(&config)?),
-            options: config.options,
+            config,
             nodes: Mutex::default(),
             leaders: Mutex::default(),
             answered: Mutex::default(),
         })
     }
 
+    /// Another client of the same cluster, with connections of its own.
+    ///
+    /// # Errors
+    /// A file of the configuration can no longer be read.
+    pub fn with_own_connections(&self) -> Result<Self, ClientError> {
+        Self::new(&self.config)
+    }
+
+    /// The `sasl.mechanism` of its configuration.
+    pub fn sasl_mechanism(&self) -> &str {
+        &self.config.options.mechanism
+    }
+
     /// Whether its configuration has `isolation.level=read_committed`.
     pub fn reads_committed(&self) -> bool {
-        self.options.isolation_level == "read_committed"
+        self.config.options.isolation_level == "read_committed"
     }
 
     /// The brokers, and the topics with these names; all topics for `None`.
@@ -99,14 +112,16 @@ impl Client {
         F: Future<Output = Result<T, ClientError>>,
     {
         let begun = Instant::now();
-        let mut backoff = Backoff::new(self.options.retry_backoff, self.options.retry_backoff_max);
+        let mut backoff =
+            Backoff::new(self.config.options.retry_backoff, self.config.options.retry_backoff_max);
         loop {
             let error = match attempt().await {
                 Err(error) if error.is_retriable() && self.answered().is_some() => error,
                 done => return done,
             };
             *self.leaders.lock() = Arc::default();
-            let limit = if error.is_unknown_topic() { NEW_TOPIC_LIMIT } else { self.options.api_timeout };
+            let limit =
+                if error.is_unknown_topic() { NEW_TOPIC_LIMIT } else { self.config.options.api_timeout };
             let pause = backoff.next_delay();
             if begun.elapsed() + pause > limit {
                 return Err(error);
@@ -164,7 +179,8 @@ impl Client {
     /// The addresses where a broker may answer, the likeliest first.
     fn candidates(&self) -> Vec<String> {
         let known = self.nodes().into_iter().map(|node| node.address);
-        let all = self.answered().into_iter().chain(known).chain(self.options.bootstrap_servers.clone());
+        let all =
+            self.answered().into_iter().chain(known).chain(self.config.options.bootstrap_servers.clone());
         let mut seen = BTreeSet::new();
         all.filter(|address| seen.insert(address.clone())).collect()
     }

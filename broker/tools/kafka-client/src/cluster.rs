@@ -6,6 +6,7 @@ use aquifer_guard::{LEAVING, LEAVING_TAG};
 use bytes::Bytes;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::messages::describe_quorum_response as quorum_response;
 use kafka_protocol::messages::{
     BrokerId, DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
     ListPartitionReassignmentsRequest,
@@ -49,6 +50,8 @@ pub struct Quorum {
 pub struct Reassigned {
     /// Which.
     pub partition: TopicPartition,
+    /// The replicas that it has when the move is complete.
+    pub target: Vec<i32>,
     /// Brokers that it goes to.
     pub adding: Vec<i32>,
     /// Brokers that it leaves.
@@ -139,6 +142,10 @@ impl Client {
             let moves = answer.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|partition| Reassigned {
                     partition: TopicPartition::new(topic.name.as_str(), partition.partition_index),
+                    target: (partition.replicas.iter())
+                        .filter(|node| !partition.removing_replicas.contains(node))
+                        .map(|node| node.0)
+                        .collect(),
                     adding: ids(&partition.adding_replicas),
                     removing: ids(&partition.removing_replicas),
                 })
@@ -153,6 +160,21 @@ impl Client {
     /// # Errors
     /// It may not be seen, or has no leader for too long.
     pub async fn quorum(&self) -> Result<Quorum, ClientError> {
+        let (found, _) = self.describe_quorum().await?;
+        let end = found.current_voters.iter().map(|voter| voter.log_end_offset).max().unwrap_or(0);
+        let voters = found.current_voters.iter().map(|voter| QuorumMember {
+            id: voter.replica_id.0,
+            behind: end - voter.log_end_offset.max(0),
+            caught_up_ms: Some(voter.last_caught_up_timestamp).filter(|ms| *ms >= 0),
+            heard_ms: Some(voter.last_fetch_timestamp).filter(|ms| *ms >= 0),
+        });
+        Ok(Quorum { leader: found.leader_id.0, voters: voters.collect() })
+    }
+
+    /// The state of the metadata log, and the listeners of its voters.
+    pub(crate) async fn describe_quorum(
+        &self,
+    ) -> Result<(quorum_response::PartitionData, Vec<quorum_response::Node>), ClientError> {
         let topic = TopicData::default()
             .with_topic_name(topic_name(METADATA_TOPIC))
             .with_partitions(vec![PartitionData::default()]);
@@ -164,14 +186,7 @@ impl Client {
             let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
             let found = found.ok_or_else(|| ClientError::Missing(what.to_owned()))?;
             accepted(what, found.error_code, found.error_message.as_deref())?;
-            let end = found.current_voters.iter().map(|voter| voter.log_end_offset).max().unwrap_or(0);
-            let voters = found.current_voters.iter().map(|voter| QuorumMember {
-                id: voter.replica_id.0,
-                behind: end - voter.log_end_offset.max(0),
-                caught_up_ms: Some(voter.last_caught_up_timestamp).filter(|ms| *ms >= 0),
-                heard_ms: Some(voter.last_fetch_timestamp).filter(|ms| *ms >= 0),
-            });
-            Ok(Quorum { leader: found.leader_id.0, voters: voters.collect() })
+            Ok((found, answer.nodes))
         })
         .await
     }
@@ -203,6 +218,21 @@ impl Client {
         &self,
         partitions: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        let mut sizes = BTreeMap::new();
+        for (partition, bytes) in self.replica_sizes(partitions).await?.into_values().flatten() {
+            *sizes.entry(partition).or_default() += bytes;
+        }
+        Ok(sizes)
+    }
+
+    /// For each live broker, the bytes of its replicas of these partitions, or of all partitions.
+    ///
+    /// # Errors
+    /// A broker does not respond, or the user lacks the Describe permission on the cluster.
+    pub async fn replica_sizes(
+        &self,
+        partitions: Option<&[TopicPartition]>,
+    ) -> Result<BTreeMap<i32, Vec<(TopicPartition, i64)>>, ClientError> {
         let topics = partitions.map(|partitions| {
             let topics = by_topic(partitions).into_iter();
             let topics = topics.map(|(name, indexes)| {
@@ -216,15 +246,17 @@ impl Client {
             for (node, answer) in self.each(&request).await? {
                 let answer = answer?;
                 accepted(format_args!("log directories of node {node}"), answer.error_code, None)?;
+                let mut replicas = Vec::new();
                 for dir in answer.results {
                     accepted(format_args!("{} of node {node}", &*dir.log_dir), dir.error_code, None)?;
                     for topic in dir.topics {
                         for partition in topic.partitions {
                             let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                            *sizes.entry(place).or_default() += partition.partition_size;
+                            replicas.push((place, partition.partition_size));
                         }
                     }
                 }
+                sizes.insert(node, replicas);
             }
             Ok(sizes)
         })

@@ -17,6 +17,8 @@ codes! {
         Topic = 2 "topic",
         /// A broker by its id, or with an empty name the default of all brokers.
         Broker = 4 "broker",
+        /// The log levels of a broker, by its id.
+        BrokerLogger = 8 "broker-logger",
         /// Subscriptions to metrics of clients.
         ClientMetrics = 16 "client-metrics",
         /// A group of any kind.
@@ -75,6 +77,7 @@ impl Resource {
             ResourceKind::Topic => ConfigSource::Topic,
             ResourceKind::Broker if self.name.is_empty() => ConfigSource::AllBrokers,
             ResourceKind::Broker => ConfigSource::Broker,
+            ResourceKind::BrokerLogger => ConfigSource::Logger,
             ResourceKind::ClientMetrics => ConfigSource::ClientMetrics,
             ResourceKind::Group => ConfigSource::Group,
         };
@@ -158,7 +161,7 @@ impl Client {
     /// Only a broker itself knows its options.
     async fn of<R: Api>(&self, resource: &Resource, request: &R) -> Result<R::Response, ClientError> {
         match (resource.kind, resource.name.parse()) {
-            (ResourceKind::Broker, Ok(node)) => self.at(node, request).await,
+            (ResourceKind::Broker | ResourceKind::BrokerLogger, Ok(node)) => self.at(node, request).await,
             _ => self.any(request).await,
         }
     }

@@ -52,6 +52,23 @@ impl Client {
         .await
     }
 
+    /// The names of the options that a new topic with this name would have. The list is empty if the topic could not be created.
+    ///
+    /// # Errors
+    /// No broker responds.
+    pub async fn new_topic_options(&self, name: &str) -> Result<Vec<String>, ClientError> {
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(name))
+            .with_num_partitions(1)
+            .with_replication_factor(1);
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(CHANGE_LIMIT_MS)
+            .with_validate_only(true);
+        let topics = self.any(&request).await?.topics.into_iter();
+        Ok(topics.flat_map(|topic| topic.configs.unwrap_or_default()).map(|it| it.name.to_string()).collect())
+    }
+
     /// Gives a topic more partitions: `count` in all.
     ///
     /// # Errors

@@ -5,12 +5,13 @@ mod offsets;
 
 use std::error::Error;
 
-use aquifer_kafka_client::{GroupKind, ListedGroup};
+use aquifer_kafka_client::{Client, GroupKind, ListedGroup};
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
 use crate::connect::{Change, ConnectionArgs};
+use crate::suggestion::with_hints;
 use crate::table::{NONE, Table, cell};
 
 /// The arguments of `aquifer group`.
@@ -72,8 +73,12 @@ impl From<ListedGroup> for Listed {
 
 /// Runs a subcommand of `aquifer group`.
 pub async fn run(arguments: &GroupArguments) -> Result<(), Box<dyn Error>> {
+    let client = arguments.connect.client()?;
+    with_hints(&client, Box::pin(execute(&client, arguments))).await
+}
+
+async fn execute(client: &Client, arguments: &GroupArguments) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
-    let client = connect.client()?;
     match &arguments.command {
         GroupCommand::List { kinds } => {
             let mut groups = client.groups().await?;
@@ -91,11 +96,11 @@ pub async fn run(arguments: &GroupArguments) -> Result<(), Box<dyn Error>> {
             connect.say(&groups, text.join("\n"));
         }
         GroupCommand::Reset(reset) => {
-            let result = offsets::reset(&client, reset).await?;
+            let result = offsets::reset(client, reset).await?;
             connect.say(&result, offsets::reset_text(&result));
         }
         GroupCommand::DeleteOffsets(delete) => {
-            connect.say_changes(offsets::delete(&client, delete).await?)?;
+            connect.say_changes(offsets::delete(client, delete).await?)?;
         }
         GroupCommand::Delete { names, if_exists } => {
             let mut changes = Vec::new();

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::str::FromStr;
 
 use aquifer_kafka_client::{At, Client, ClientError, GroupKind, TopicPartition, When};
 use clap::Args;
@@ -10,6 +9,9 @@ use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
 use crate::connect::Change;
+use crate::output::warn;
+use crate::selection::Selection;
+use crate::suggestion::{group_hint, hint};
 use crate::table::{Table, cell};
 
 #[derive(Debug, Args)]
@@ -61,33 +63,6 @@ struct Target {
     to_time: Option<When>,
 }
 
-/// A topic, or some of its partitions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Selection {
-    topic: String,
-    partitions: Option<BTreeSet<i32>>,
-}
-
-impl Selection {
-    fn contains(&self, partition: &TopicPartition) -> bool {
-        self.topic == partition.topic
-            && self.partitions.as_ref().is_none_or(|indexes| indexes.contains(&partition.partition))
-    }
-}
-
-impl FromStr for Selection {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let Some((topic, partitions)) = text.split_once(':') else {
-            return Ok(Self { topic: text.to_owned(), partitions: None });
-        };
-        let partitions: Result<_, _> = partitions.split(',').map(|number| number.trim().parse()).collect();
-        let partitions = partitions.map_err(|_| "expected TOPIC or TOPIC:PARTITION,…".to_owned())?;
-        Ok(Self { topic: topic.to_owned(), partitions: Some(partitions) })
-    }
-}
-
 #[derive(Debug, Serialize)]
 pub(super) struct ResetResult {
     changed: bool,
@@ -123,9 +98,12 @@ pub(super) async fn reset(client: &Client, reset: &Reset) -> Result<ResetResult,
                 format!("'{}' is a {} group, not a share group; omit --share", group.id, group.kind).into()
             );
         }
-        return Err(
-            format!("group '{}' has no {offset_name}s; specify topics with --topic", reset.name).into()
-        );
+        let similar = group_hint(client, &reset.name).await;
+        return Err(format!(
+            "group '{}' has no {offset_name}s; specify topics with --topic{similar}",
+            reset.name
+        )
+        .into());
     }
     let begins = client.offsets(&places, At::Begin).await?;
     let ends = client.offsets(&places, At::End).await?;
@@ -168,8 +146,19 @@ pub(super) async fn reset(client: &Client, reset: &Reset) -> Result<ResetResult,
             .group(&reset.name)
             .await
             .is_err_and(|error| error.code() == Some(ResponseError::GroupIdNotFound));
+    if is_new {
+        warn_if_misspelt(client, &reset.name).await;
+    }
     let kind = if is_share { GroupKind::Share } else { GroupKind::Classic };
     Ok(ResetResult { changed, executed: reset.execute, creates: is_new.then_some(kind.name()), offsets })
+}
+
+/// For commands that succeed for a group that does not exist.
+async fn warn_if_misspelt(client: &Client, group: &str) {
+    let similar = group_hint(client, group).await;
+    if !similar.is_empty() {
+        warn(&format!("group '{group}' does not exist{similar}"));
+    }
 }
 
 /// The selected partitions.
@@ -220,13 +209,20 @@ pub(super) async fn delete(
         );
     }
     let mut stored = client.group_offsets(name, is_share).await?.partitions();
+    if stored.is_empty() {
+        warn_if_misspelt(client, name).await;
+    }
+    let topics: BTreeSet<String> = stored.iter().map(|partition| partition.topic.clone()).collect();
     let mut changes = Vec::new();
     for selection in &arguments.topics {
         let topic = &selection.topic;
         let selected: Vec<_>;
         (selected, stored) = stored.into_iter().partition(|partition| selection.contains(partition));
         if selected.is_empty() {
-            let message = format!("group '{name}' has no offsets to delete for topic '{topic}'");
+            let message = format!(
+                "group '{name}' has no offsets to delete for topic '{topic}'{}",
+                hint(topic, &topics)
+            );
             changes.push(Ok(Change::new(topic, false, message)));
             continue;
         }
@@ -249,17 +245,5 @@ mod tests {
         assert!(text(None).ends_with("dry run: add --execute to commit these offsets"));
         assert!(text(Some("share")).ends_with("offsets and create a share group"));
         assert!(text(Some("classic")).contains("offsets and create a classic group"));
-    }
-
-    #[test]
-    fn a_selection_is_a_topic_or_some_of_its_partitions() {
-        let all = Selection { topic: "a".to_owned(), partitions: None };
-        assert_eq!("a".parse(), Ok(all));
-        let some = Selection { topic: "a".to_owned(), partitions: Some(BTreeSet::from([0, 2])) };
-        assert_eq!("a:0,2".parse(), Ok(some));
-        let some: Selection = "a:0,2".parse().expect("a valid selection");
-        let contains = |topic: &str, index| some.contains(&TopicPartition::new(topic, index));
-        assert_eq!([contains("a", 2), contains("a", 1), contains("b", 2)], [true, false, false]);
-        assert!("a:b".parse::<Selection>().is_err());
     }
 }
