@@ -15,8 +15,8 @@ use crate::{
     CommitRequest, CommitResponse, ConsumerDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse,
     DeleteOffsetsRequest, DeleteOffsetsResponse, DescribeResponse, DetailedError, FetchOffsetsRequest,
     FetchOffsetsResponse, FetchedOffset, GroupError, HeartbeatRequest, JoinRequest, JoinResponse,
-    LeaveHeartbeat, LeaveRequest, LeaveResponse, ListedGroup, Progress, SyncRequest, SyncResponse,
-    TopicPartition, consumer::Resolution, schema::OffsetCommitValue,
+    LeaveHeartbeat, LeaveRequest, LeaveResponse, ListedGroup, Progress, RebalanceHistory, SyncRequest,
+    SyncResponse, TopicPartition, consumer::Resolution, schema::OffsetCommitValue,
 };
 
 /// A request to one owner.
@@ -100,6 +100,7 @@ pub(crate) enum Query {
     Offsets(FetchOffsetsRequest),
     /// Of groups with at most so many offsets in all.
     Progress(usize),
+    Rebalances(String),
     DescribeShare(String),
     /// Of one share group, or of all share groups.
     SharePartitions(Option<String>),
@@ -117,6 +118,7 @@ pub(crate) enum View {
     /// The query was rejected.
     Failed(DetailedError),
     Progress(Progress),
+    Rebalances(RebalanceHistory),
     DescribeShare(ShareDescription),
     SharePartitions(Vec<ShareGroupPartitions>),
 }

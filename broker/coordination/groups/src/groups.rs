@@ -18,7 +18,7 @@ use crate::{
     CommitRequest, CommitResponse, DeleteOffsetsRequest, DeleteOffsetsResponse, DescribeResponse,
     DetailedError, FetchOffsetsRequest, FetchOffsetsResponse, GroupConfig, GroupError, HeartbeatRequest,
     JoinRefused, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, ListedGroup, OFFSETS_TOPIC,
-    Progress, SyncRequest, SyncResponse,
+    Progress, RebalanceHistory, SyncRequest, SyncResponse,
     event::{Query, Request, Response, View},
     shard::GroupShard,
     share::ShareAction,
@@ -119,7 +119,7 @@ impl Groups {
     }
 
     /// The leader of the group's partition, according to this node's metadata.
-    pub(crate) fn leader_of(&self, group_id: &str) -> Option<NodeId> {
+    pub fn leader_of(&self, group_id: &str) -> Option<NodeId> {
         self.coordinator.leader_of(group_id)
     }
 
@@ -198,6 +198,18 @@ impl Groups {
             other => unreachable!("the response does not match the request: {other:?}"),
         });
         Ok(Progress::join(parts, most_offsets))
+    }
+
+    /// The recent rebalances of a group.
+    ///
+    /// # Errors
+    /// This node does not coordinate the group, is still loading it, or does not know it.
+    pub async fn rebalances(&self, group_id: &str) -> Result<RebalanceHistory, GroupError> {
+        match self.look(group_id, Query::Rebalances(group_id.to_owned())).await? {
+            View::Rebalances(history) => Ok(history),
+            View::Failed(failure) => Err(failure.error),
+            other => unreachable!("the response does not match the request: {other:?}"),
+        }
     }
 
     /// How many partitions of `__consumer_offsets` this node leads whose groups it has not read yet.

@@ -19,6 +19,7 @@ mod group;
 mod groups;
 mod leaving;
 mod offsets;
+mod rebalances;
 mod request;
 mod retained;
 mod schema;
@@ -35,6 +36,7 @@ pub use consumer::{
 pub use error::{DetailedError, GroupError};
 pub use groups::Groups;
 pub use leaving::CHANNELS;
+pub use rebalances::{Rebalance, RebalanceHistory};
 pub use request::{
     CommitRequest, CommitResponse, CommitResult, CommittedOffset, DeleteOffsetsRequest,
     DeleteOffsetsResponse, DescribeResponse, FetchOffsetsRequest, FetchOffsetsResponse, FetchedOffset,

@@ -19,6 +19,8 @@ pub struct Traffic {
     pub read_records: u64,
     /// Bytes of their batches.
     pub read_bytes: u64,
+    /// The part of `read_bytes` that did not come from the log cache.
+    pub store_bytes: u64,
 }
 
 /// The counters behind [`Traffic`].
@@ -28,6 +30,7 @@ pub(crate) struct Counters {
     written_bytes: AtomicU64,
     read_records: AtomicU64,
     read_bytes: AtomicU64,
+    store_bytes: AtomicU64,
 }
 
 impl Counters {
@@ -41,6 +44,11 @@ impl Counters {
         self.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    /// Counts sent bytes that did not come from the log cache.
+    pub(crate) fn sent_from_store(&self, bytes: usize) {
+        self.store_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
     fn now(&self) -> Traffic {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Traffic {
@@ -48,6 +56,7 @@ impl Counters {
             written_bytes: read(&self.written_bytes),
             read_records: read(&self.read_records),
             read_bytes: read(&self.read_bytes),
+            store_bytes: read(&self.store_bytes),
         }
     }
 }
@@ -58,6 +67,7 @@ impl std::ops::AddAssign for Traffic {
         self.written_bytes += more.written_bytes;
         self.read_records += more.read_records;
         self.read_bytes += more.read_bytes;
+        self.store_bytes += more.store_bytes;
     }
 }
 

@@ -3,6 +3,8 @@
 //! A broker measures what it serves itself, as in Kafka: a client that spreads over three brokers has the quota of each. While nobody has
 //! a quota, a request costs the look at one flag.
 
+mod throttling;
+
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::hash::Hash;
@@ -18,6 +20,9 @@ use aquifer_runtime::CancellationToken;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+pub use self::throttling::ThrottledClient;
+use self::throttling::Throttling;
 
 /// The longest pause for work that was done, as in Kafka: the client is to be heard again soon. Also how long a connection that is one too many
 /// waits for its end.
@@ -64,6 +69,7 @@ pub(crate) struct Quotas {
     limited: [AtomicBool; Quota::ALL.len()],
     clients: Recent<QuotaKey>,
     connections: Recent<ConnectionScope>,
+    throttling: Mutex<Throttling>,
 }
 
 /// Who uses one quota together.
@@ -91,6 +97,7 @@ impl Quotas {
             limited: Default::default(),
             clients: Recent::default(),
             connections: Recent::default(),
+            throttling: Mutex::default(),
         }
     }
 
@@ -136,7 +143,9 @@ impl Quotas {
             pause(bucket.wait_ms(allowance, now_ms))
         });
         let pause = pause.unwrap_or_default();
-        if quota == Quota::ThreadTime { pause.min(SHORT_PAUSE) } else { pause }
+        let pause = if quota == Quota::ThreadTime { pause.min(SHORT_PAUSE) } else { pause };
+        self.note_pause(quota, client, pause);
+        pause
     }
 
     /// The same for what can still be refused.
@@ -153,7 +162,26 @@ impl Quotas {
                 pause => Err(pause),
             }
         });
-        spent.unwrap_or(Ok(Duration::ZERO))
+        let spent = spent.unwrap_or(Ok(Duration::ZERO));
+        let (Ok(pause) | Err(pause)) = spent;
+        self.note_pause(quota, client, pause);
+        spent
+    }
+
+    /// Remembers a pause for the quotas that can slow a consumer down.
+    fn note_pause(&self, quota: Quota, client: Client<'_>, pause: Duration) {
+        if pause.is_zero() || !matches!(quota, Quota::Fetched | Quota::ThreadTime) {
+            return;
+        }
+        if let Some(limit) = self.rules().find(quota, client.user, client.client_id).map(|it| it.per_second) {
+            let pause_ms = i64::from(u32::try_from(pause.as_millis()).unwrap_or(u32::MAX));
+            self.throttling.lock().note(client, quota, limit, pause_ms, self.now_ms());
+        }
+    }
+
+    /// The recently throttled clients with one of these ids, and whether the list is certain to be complete.
+    pub(crate) fn throttled(&self, client_ids: &[String]) -> (Vec<ThrottledClient>, bool) {
+        self.throttling.lock().of(client_ids, self.now_ms())
     }
 
     /// The most that a client can save up.

@@ -1,10 +1,12 @@
 //! Lines over time, drawn here as SVG.
 
+pub(crate) mod axes;
+
 use std::fmt::Write as _;
 
 use maud::{Markup, html};
 
-use crate::format::{Unit, span};
+use crate::format::Unit;
 
 /// The drawing's own units; the page stretches it.
 const WIDTH: f64 = 1000.0;
@@ -34,17 +36,22 @@ pub(crate) struct Chart {
 impl Chart {
     /// Draws the lines, and fills the area below the first line.
     pub(crate) fn draw(&self) -> Markup {
-        self.figure(true)
+        self.figure(true, &[])
     }
 
     /// Draws lines that are equally important.
     pub(crate) fn draw_unfilled(&self) -> Markup {
-        self.figure(false)
+        self.figure(false, &[])
     }
 
-    fn figure(&self, fills_first: bool) -> Markup {
+    /// Like [`draw`](Self::draw), and shades the times for which the lines lack some brokers.
+    pub(crate) fn draw_incomplete(&self, times: &[(i64, i64)]) -> Markup {
+        self.figure(true, times)
+    }
+
+    fn figure(&self, fills_first: bool, shaded: &[(i64, i64)]) -> Markup {
         let values = self.lines.iter().flat_map(|line| &line.values).filter_map(|(.., value)| *value);
-        let most = scale(self.unit, values);
+        let most = scale(self.unit, values).max(axes::smallest_step(self.unit));
         let (from, to) = self.time;
         html! {
             figure.chart {
@@ -58,17 +65,25 @@ impl Chart {
                 }
                 div.plot data-unit=(self.unit.name()) data-most=(most) data-from=(from) data-to=(to) {
                     svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) preserveAspectRatio="none" role="img" aria-label=(self.summary()) {
+                        @for &(begin, end) in shaded {
+                            rect.incomplete x=(format!("{:.1}", self.x(begin))) width=(format!("{:.1}", self.x(end) - self.x(begin))) height=(HEIGHT) {}
+                        }
                         @for (line, number) in self.lines.iter().zip(1..) {
                             @let runs = self.runs(line, most);
                             @if fills_first && number == 1 { path.area d=(area(&runs)) {} }
                             path class={ "line line-" (number) } d=(path(&runs)) data-name=(line.name) {}
                         }
                     }
-                    span.most { (self.unit.text(most)) }
+                    (axes::draw(self.unit, most, self.time))
                 }
-                div.time aria-hidden="true" { span { (span(to - from)) " ago" } span { "now" } }
+                div.axis-title { "Time in " (axes::zone()) }
             }
         }
+    }
+
+    fn x(&self, at: i64) -> f64 {
+        let (from, to) = self.time;
+        (at.clamp(from, to) - from) as f64 / (to - from).max(1) as f64 * WIDTH
     }
 
     fn last(&self, line: &Line) -> String {
@@ -90,9 +105,7 @@ impl Chart {
     /// Where the line goes, in parts with gaps between them. A value holds from the beginning of its time to the end, so that one alone is
     /// a line too.
     fn runs(&self, line: &Line, most: f64) -> Vec<Run> {
-        let (from, to) = self.time;
-        let length = (to - from).max(1) as f64;
-        let x = |at: i64| (at.clamp(from, to) - from) as f64 / length * WIDTH;
+        let x = |at: i64| self.x(at);
         let mut runs: Vec<Run> = Vec::new();
         let mut before = None;
         for &(begin, at, value) in &line.values {

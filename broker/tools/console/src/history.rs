@@ -1,3 +1,6 @@
+pub(crate) mod cluster;
+pub(crate) mod topics;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -10,9 +13,11 @@ pub const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 const MOST_POINTS: usize = 2160;
 /// Points of one chart. It has no room for more.
 const MOST_SHOWN: usize = 240;
-/// Points that another node is told one by one: an hour. Of those before, this many become one.
+/// Another node receives the points of the last hour one by one, and one point for each minute before that.
 const RECENT_POINTS: usize = 360;
-const DOWNSAMPLE_FACTOR: usize = 6;
+const MINUTE_MS: i64 = 60_000;
+/// The lengths of the points of a chart. Each divides the next, and all nodes align them to the clock, so that their points can be added.
+const STEPS_MS: [i64; 4] = [10_000, 20_000, MINUTE_MS, 2 * MINUTE_MS];
 
 /// What a node has counted since its start, and how it stands.
 #[derive(Clone, Debug, Default)]
@@ -93,14 +98,27 @@ impl History {
     pub fn export(&self) -> Vec<Point> {
         let points: Vec<&Point> = self.points.iter().collect();
         let (old, recent) = points.split_at(points.len().saturating_sub(RECENT_POINTS));
-        old.chunks(DOWNSAMPLE_FACTOR).map(merged).chain(recent.iter().copied().cloned()).collect()
+        downsampled(old, MINUTE_MS).chain(recent.iter().copied().cloned()).collect()
     }
 }
 
 /// The points since a moment, as many as a chart shows: where they are more, neighbours become one.
 pub fn shown<'a>(points: impl IntoIterator<Item = &'a Point>, since_ms: i64) -> Vec<Point> {
     let points: Vec<&Point> = points.into_iter().filter(|point| point.at_ms >= since_ms).collect();
-    points.chunks(points.len().div_ceil(MOST_SHOWN).max(1)).map(merged).collect()
+    let span_ms = points.first().zip(points.last()).map_or(0, |(first, last)| last.at_ms - first.at_ms);
+    downsampled(&points, step_ms(span_ms)).collect()
+}
+
+/// The length of the points of a chart that covers `span_ms`.
+fn step_ms(span_ms: i64) -> i64 {
+    let shortest = span_ms / (MOST_SHOWN as i64 - 2) + 1;
+    STEPS_MS.into_iter().find(|step| *step >= shortest).unwrap_or(shortest)
+}
+
+/// One point for each multiple of `step_ms` on the clock.
+fn downsampled<'a>(points: &'a [&'a Point], step_ms: i64) -> impl Iterator<Item = Point> + 'a {
+    let slot = move |point: &Point| point.begin_ms.midpoint(point.at_ms).div_euclid(step_ms);
+    points.chunk_by(move |one, next| slot(one) == slot(next)).map(merged)
 }
 
 fn between(then: &Counters, now: &Counters, (begin_ms, at_ms): (i64, i64)) -> Point {

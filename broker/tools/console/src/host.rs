@@ -1,10 +1,14 @@
+pub(crate) mod consumers;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_controller::BalanceStatus;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+use self::consumers::{GroupActivity, ReadConditions, ReadQuery};
 use crate::history::Point;
+use crate::history::topics::TopicPoint;
 
 /// What the console needs of the node that it runs in.
 #[async_trait]
@@ -42,6 +46,18 @@ pub trait Host: Send + Sync + 'static {
     /// Records that a consumer group had not read, by milliseconds since 1970. Empty if nobody has kept it.
     async fn lags(&self, group: &str) -> Vec<(i64, i64)>;
 
+    /// The current rates of all topics, summed over the brokers. It names topics regardless of any user's permissions.
+    async fn topic_rates(&self) -> TopicRates;
+
+    /// The traffic of a topic on each broker since `since_ms`. The caller checks the user's permissions.
+    async fn topic_history(&self, topic: &str, since_ms: i64) -> Gathered<Vec<TopicPoint>>;
+
+    /// The measurements of a group's coordinator. The caller checks the user's permissions.
+    async fn group_activity(&self, group: &str) -> Result<GroupActivity, String>;
+
+    /// The conditions for a group's consumers on each broker. The caller checks the user's permissions.
+    async fn read_conditions(&self, query: ReadQuery) -> Gathered<ReadConditions>;
+
     /// The clients of all brokers that use protocol versions which Kafka 4 has removed.
     async fn legacy_clients(&self) -> Result<LegacyClients, String>;
 
@@ -52,6 +68,48 @@ pub trait Host: Send + Sync + 'static {
 
     /// Somebody wanted to sign in as `user` and was refused.
     fn refused(&self, user: &str, address: &str, reason: &str);
+}
+
+/// The responses of all brokers to one query.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Gathered<T> {
+    /// The responses by node id.
+    pub responses: BTreeMap<u32, T>,
+    /// The brokers that did not respond, by node id, each with the reason.
+    pub missing: BTreeMap<u32, String>,
+}
+
+impl<T> FromIterator<(u32, Result<T, String>)> for Gathered<T> {
+    fn from_iter<I: IntoIterator<Item = (u32, Result<T, String>)>>(results: I) -> Self {
+        let (mut responses, mut missing) = (BTreeMap::new(), BTreeMap::new());
+        for (node, result) in results {
+            match result {
+                Ok(response) => responses.extend([(node, response)]),
+                Err(reason) => missing.extend([(node, reason)]),
+            }
+        }
+        Self { responses, missing }
+    }
+}
+
+/// The current rates of the topics of a cluster.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopicRates {
+    /// The rates by topic name. A topic without traffic is absent.
+    pub topics: BTreeMap<String, TopicRate>,
+    /// The brokers whose traffic is not included, by node id, each with the reason.
+    pub missing: BTreeMap<u32, String>,
+}
+
+/// The traffic of one topic per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct TopicRate {
+    /// Bytes of the record batches that were appended.
+    pub bytes_in: f64,
+    /// Records that were appended.
+    pub records_in: f64,
+    /// Bytes of the record batches that were sent to clients.
+    pub bytes_out: f64,
 }
 
 /// What can be asked for a node.

@@ -190,6 +190,7 @@ impl<M: Model> EpochGroup<M> {
     /// A write can end after any record. Call this before the change that causes it, or the change may be stored without it.
     pub(crate) fn raise_epoch(&mut self, metadata_hash: i64, step: &mut Step<'_>) {
         (self.epoch, self.metadata_hash) = (self.epoch + 1, metadata_hash);
+        step.raises_epoch = true;
         self.write_group(step);
     }
 
@@ -228,6 +229,9 @@ impl<M: Model> EpochGroup<M> {
     /// Adds a member with epoch 0, or changes the metadata of a member. Writes nothing if the metadata is unchanged.
     pub(crate) fn set_metadata(&mut self, member_id: &str, metadata: M::Metadata, step: &mut Step<'_>) {
         if self.members.get(member_id).is_none_or(|member| member.metadata != metadata) {
+            if !self.members.contains_key(member_id) {
+                step.note_member(member_id, "joined");
+            }
             step.write(M::metadata_record(step.group_id, member_id, Some(&metadata)));
             self.load_metadata(member_id, metadata);
         }
@@ -254,6 +258,9 @@ impl<M: Model> EpochGroup<M> {
 
     /// Removes members, and raises the group epoch once. The metadata hash may need [`set_metadata_hash`](Self::set_metadata_hash).
     pub(crate) fn remove_members(&mut self, member_ids: &[MemberId], step: &mut Step<'_>) {
+        if let Some(member_id) = member_ids.first() {
+            step.note_member(member_id, "left");
+        }
         self.raise_epoch(self.metadata_hash, step);
         member_ids.iter().for_each(|member_id| self.remove(member_id, step));
         if self.members.is_empty() {
@@ -339,10 +346,16 @@ impl<M: Model> EpochGroup<M> {
     }
 
     /// The members that have missed a deadline. The caller removes them.
-    pub(crate) fn take_expired(&mut self, step: &Step<'_>) -> Vec<MemberId> {
+    pub(crate) fn take_expired(&mut self, step: &mut Step<'_>) -> Vec<MemberId> {
         let mut expired = BTreeSet::new();
         while let Some((deadline, member_id)) = self.timers.pop_due(step.now.timer_ms) {
             tracing::info!(group = step.group_id, %member_id, ?deadline, "removing a member that missed a deadline");
+            let change = match deadline {
+                Deadline::Session => "sent no heartbeat within the session timeout",
+                Deadline::Revocation => "did not release its partitions within the rebalance timeout",
+                Deadline::Join | Deadline::Sync => "did not rejoin within the rebalance timeout",
+            };
+            step.note_member(&member_id, change);
             expired.insert(member_id);
         }
         expired.into_iter().collect()

@@ -19,10 +19,25 @@ pub(crate) struct Step<'a> {
     pub(crate) visibility_changed: LogIndex,
     pub(crate) now: Now,
     pub(crate) records: Vec<LogRecord>,
+    /// Whether the change has raised the group epoch.
+    pub(crate) raises_epoch: bool,
+    /// The first change of the members in this step, for the history of rebalances.
+    pub(crate) member_change: Option<String>,
 }
 
 impl Step<'_> {
     pub(crate) fn write(&mut self, record: LogRecord) {
         self.records.push(record);
+    }
+
+    /// Notes that a member joined or is removed.
+    pub(super) fn note_member(&mut self, member_id: &str, change: &str) {
+        self.member_change.get_or_insert_with(|| format!("a member {change} ({member_id})"));
+    }
+
+    /// The reason for the rebalance that this step begins, if it begins one.
+    pub(crate) fn rebalance_reason(&self) -> Option<&str> {
+        let other = "a subscription, the subscribed topics or the group's configuration changed";
+        self.raises_epoch.then(|| self.member_change.as_deref().unwrap_or(other))
     }
 }

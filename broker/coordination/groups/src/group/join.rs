@@ -12,6 +12,11 @@ use crate::{
     event::{After, Effect, Response, StaticMemberReplaced},
 };
 
+/// The client's reason for joining. Java clients send an empty reason with their first request.
+fn stated(reason: Option<&str>) -> Option<&str> {
+    reason.filter(|reason| !reason.is_empty())
+}
+
 impl GroupState {
     /// JoinGroup. `uuid` makes the id of a new member.
     pub(crate) fn join(
@@ -78,7 +83,7 @@ impl GroupState {
         };
         if rebalances {
             self.update_member(&member_id, request_subscription(&request), Some(reply), cx);
-            let reason = request.reason.as_deref().unwrap_or("a member rejoined");
+            let reason = stated(request.reason.as_deref()).unwrap_or("a member rejoined");
             self.rebalance_or_complete(cx, reason);
         } else {
             // Kafka tells the members only to the leader of a completing rebalance, which `joined` does; a stable
@@ -119,7 +124,7 @@ impl GroupState {
         };
         self.members.insert(member);
         self.timers.set(Timer::Session(member_id), cx.now.timer_ms + NEW_MEMBER_JOIN_TIMEOUT_MS);
-        self.rebalance_or_complete(cx, request.reason.as_deref().unwrap_or("a new member joined"));
+        self.rebalance_or_complete(cx, stated(request.reason.as_deref()).unwrap_or("a new member joined"));
     }
 
     /// A static member came back without its member id: a restart. It takes over its assignment, and a stable group

@@ -8,6 +8,11 @@ use crate::{GroupError, LeavingMember, MemberLeft};
 impl GroupState {
     /// LeaveGroup: one result per member; one rebalance for all.
     pub(crate) fn leave(&mut self, leaving: Vec<LeavingMember>, cx: &mut StepContext<'_>) -> Vec<MemberLeft> {
+        let reason =
+            match leaving.iter().filter_map(|member| member.reason.as_deref()).find(|it| !it.is_empty()) {
+                Some(reason) => format!("members left the group: {reason}"),
+                None => "members left the group".to_owned(),
+            };
         let mut left = Vec::with_capacity(leaving.len());
         for member in leaving {
             let result = self.leave_one(&member, cx);
@@ -15,7 +20,7 @@ impl GroupState {
         }
         if left.iter().any(|member| member.result.is_ok()) && !self.is_empty() {
             self.write_left(cx);
-            self.rebalance_or_complete(cx, "members left the group");
+            self.rebalance_or_complete(cx, &reason);
         }
         left
     }

@@ -30,7 +30,7 @@ pub(crate) use timers::{Timer, Timers};
 
 use crate::{
     GroupConfig, GroupDescription, GroupError, GroupKind, GroupPhase, JoinRefused, Joined, JoinedMember,
-    ListedGroup, Protocol,
+    ListedGroup, Protocol, RebalanceHistory,
     event::{Effect, Response},
     schema::{GroupMetadataValue, Key, MemberMetadata},
 };
@@ -45,6 +45,7 @@ pub(crate) struct StepContext<'a> {
     /// Whether every release in the cluster knows the record of a generation that has ended.
     pub(crate) knows_ended: bool,
     pub(crate) effects: &'a mut Vec<Effect>,
+    pub(crate) rebalances: &'a mut RebalanceHistory,
 }
 
 impl StepContext<'_> {

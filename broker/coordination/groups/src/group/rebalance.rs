@@ -50,6 +50,7 @@ impl GroupState {
         let initial = self.phase == GroupPhase::Empty;
         self.transition(GroupPhase::PreparingRebalance, cx.now);
         info!(group = self.group_id, generation = self.generation_id, reason, "preparing to rebalance");
+        cx.rebalances.begin(reason, cx.now.wall_ms);
         if initial {
             let delay_ms = cx.config.initial_rebalance_delay_ms;
             let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
@@ -105,6 +106,7 @@ impl GroupState {
                 member_id, "removed a member that did not rejoin within the rebalance timeout"
             );
             self.remove(member_id, cx);
+            cx.rebalances.begin("a member did not rejoin within the rebalance timeout", cx.now.wall_ms);
         }
         if !self.members.is_empty() && !self.elect_leader() {
             // Only static members are left, and none joined: the group waits for one.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aquifer_coordinator::{LogRecord, Now};
 
 use crate::{
-    GroupKind, GroupPhase, ListedGroup,
+    GroupKind, GroupPhase, ListedGroup, RebalanceHistory,
     consumer::{self, ConsumerGroup},
     epochs::{EpochKind, RecordType, Step, StoredRecords},
     group::{GroupState, group_key},
@@ -96,6 +96,7 @@ pub(crate) struct Group {
     pub(super) wake_ms: Option<i64>,
     /// Whether the last expiry check would have removed the group if it had no offsets of deleted topics.
     pub(super) has_lapsed: bool,
+    pub(super) rebalances: RebalanceHistory,
 }
 
 impl Group {
@@ -109,6 +110,7 @@ impl Group {
             active_at_ms: i64::MIN,
             wake_ms: None,
             has_lapsed: false,
+            rebalances: RebalanceHistory::new(now.wall_ms),
         }
     }
 
@@ -166,6 +168,17 @@ impl Group {
             protocol_type: self.kind().name().to_owned(),
             state: self.membership.epochs().map_or(GroupPhase::Dead, EpochKind::phase),
         })
+    }
+
+    /// Updates the history of rebalances after a successful step.
+    pub(super) fn note_rebalance(&mut self, step: &Step<'_>) {
+        if let Some(reason) = step.rebalance_reason() {
+            self.rebalances.begin(reason, step.now.wall_ms);
+        }
+        // The phase changes only with a record, and computing it takes time in a large group.
+        if let Some(group) = self.membership.epochs().filter(|_| !step.records.is_empty()) {
+            self.rebalances.observe(|| group.phase(), step.now.wall_ms);
+        }
     }
 
     /// Changes the kind of the group, and deletes the records of the previous kind. `build` writes the records of the new kind.

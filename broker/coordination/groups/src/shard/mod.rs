@@ -204,6 +204,10 @@ impl Shard for GroupShard {
                 Err(error) => View::Failed(error.into()),
             },
             Query::Progress(most) => View::Progress(self.progress(most)),
+            Query::Rebalances(group_id) => match self.groups.get(&group_id) {
+                Some(group) => View::Rebalances(group.rebalances.clone()),
+                None => View::Failed(GroupError::GroupIdNotFound.into()),
+            },
             Query::DescribeShare(group_id) => self.describe_share_group(&group_id),
             Query::SharePartitions(group_id) => self.share_partitions(group_id.as_deref()),
         }
@@ -367,9 +371,14 @@ impl GroupShard {
         effects: &mut Vec<Effect>,
         transition: impl FnOnce(&mut GroupState, &mut StepContext<'_>) -> T,
     ) -> Option<T> {
-        let Membership::Classic(state) = &mut self.groups.get_mut(group_id)?.membership else { return None };
+        let Group { membership, rebalances, .. } = self.groups.get_mut(group_id)?;
+        let Membership::Classic(state) = membership else { return None };
         let knows_ended = self.image.level() >= Level::TRANSACTIONS;
-        let result = transition(state, &mut StepContext { config: &self.config, now, knows_ended, effects });
+        let result = transition(
+            state,
+            &mut StepContext { config: &self.config, now, knows_ended, effects, rebalances },
+        );
+        rebalances.observe(|| state.phase(), now.wall_ms);
         self.schedule(group_id);
         Some(result)
     }

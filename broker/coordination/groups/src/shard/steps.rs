@@ -83,6 +83,7 @@ impl GroupShard {
                 // The conversion takes effect with this record; see `Group::convert`.
                 step.write(LogRecord { key: group_key(group_id), value: None });
             }
+            group.note_rebalance(&step);
         }
         let Step { mut records, .. } = step;
         let has_changed = !records.is_empty() || group.replaced.is_some();
@@ -116,6 +117,8 @@ impl GroupShard {
             visibility_changed: self.names_changed.max(self.image.changed().security),
             now,
             records: Vec::new(),
+            raises_epoch: false,
+            member_change: None,
         };
         (self.groups.get_mut(group_id).expect("steps run on existing groups"), step)
     }

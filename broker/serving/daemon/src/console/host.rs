@@ -6,26 +6,30 @@ use std::time::Duration;
 
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_console::{
-    AccessMode, Console, History, Host, Lags, LegacyClients, NodeChange, NodeReport, Point, SAMPLE_EVERY,
-    shown,
+    AccessMode, Console, Gathered, GroupActivity, Host, Lags, LegacyClients, NodeChange, NodeReport, Point,
+    ReadConditions, ReadQuery, SAMPLE_EVERY, TopicPoint, TopicRates, shown,
 };
 use aquifer_controller::BalanceStatus;
 use aquifer_heartbeat::Port;
-use aquifer_image::Endpoint;
+use aquifer_image::{Endpoint, Image};
 use aquifer_peer::{Caller, Channel, Class};
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
+use aquifer_schemas::Registry;
 use aquifer_settings::Listener;
 use aquifer_types::NodeId;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
-use tokio::time::{interval, timeout};
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::LISTENER;
 use super::access::access_mode;
+use super::measurements::{CurrentTraffic, Measurements, Query, STARTING};
+use super::queries::{self, EARLIER_RELEASE, Queries};
 use crate::admin::{Action, Answer, NodeOperations, Queried, Request, State};
 use crate::health::NodeHealth;
 
@@ -43,8 +47,19 @@ pub(crate) const HISTORY: Channel = Channel {
 /// How far a group was behind while the node that is asked coordinated it. The question is the group's name.
 pub(crate) const LAGS: Channel = Channel { id: 26, name: "console-lags", ..HISTORY };
 
+/// The measurements behind the console's charts and diagnoses. The request is a query in JSON, or empty to test for the channel.
+pub(crate) const MEASUREMENTS: Channel = Channel {
+    id: 45,
+    name: "console-measurements",
+    max_bytes: 32 << 20,
+    in_flight_bytes: 64 << 20,
+    ..HISTORY
+};
+
 /// How long the controllers, or another node, may take to answer somebody who looks at a page.
-const QUERY_LIMIT: Duration = Duration::from_secs(3);
+pub(super) const QUERY_LIMIT: Duration = Duration::from_secs(3);
+/// How long after a multiple of the interval a sample is taken.
+const SAMPLE_MARGIN: Duration = Duration::from_millis(20);
 /// The most load values that the chart of the balance page needs, counted over all brokers.
 const MAX_CHART_LOADS: usize = 15_000;
 
@@ -54,15 +69,16 @@ pub(crate) struct ConsoleHost {
     clock: Clock,
     health: Arc<NodeHealth>,
     audit: Audit,
-    history: Arc<Mutex<History>>,
+    measurements: Arc<Measurements>,
     lags: Arc<Mutex<Lags>>,
+    schemas: Option<Registry>,
     links: OnceLock<(NodeOperations, Option<Port>, TaskGroup)>,
 }
 
 impl ConsoleHost {
-    pub(crate) fn new(node: NodeId, clock: Clock, health: Arc<NodeHealth>, audit: Audit) -> Arc<Self> {
-        let (history, lags) = (Arc::default(), Arc::default());
-        Arc::new(Self { node, clock, health, audit, history, lags, links: OnceLock::new() })
+    pub(crate) fn new(node: NodeId, clock: Clock, health: Arc<NodeHealth>, audit: Audit, schemas: Option<Registry>) -> Arc<Self> {
+        let (measurements, lags) = (Arc::new(Measurements::new(&health)), Arc::default());
+        Arc::new(Self { node, clock, health, audit, measurements, lags, schemas, links: OnceLock::new() })
     }
 
     /// A console that reaches the cluster through one of this node's listeners.
@@ -77,9 +93,10 @@ impl ConsoleHost {
     /// The ways to the other nodes are there: from now on it answers them, and counts.
     pub(crate) fn start(self: &Arc<Self>, operations: NodeOperations, port: Option<Port>, tasks: &TaskGroup) {
         if let Some(port) = &port {
-            let history = self.history.clone();
+            queries::serve(port, self.measurements.clone());
+            let measurements = self.measurements.clone();
             port.listener.serve(&HISTORY, move |_: Caller, _: Bytes| {
-                let points = history.lock().export();
+                let points = measurements.history.lock().export();
                 async move { Ok(serde_json::to_vec(&points).expect("numbers always encode").into()) }
             });
             let lags = self.lags.clone();
@@ -91,12 +108,10 @@ impl ConsoleHost {
         assert!(self.links.set((operations, port, tasks.clone())).is_ok(), "a node starts once");
         let (this, stopping) = (self.clone(), tasks.stopping().clone());
         tasks.spawn("console sampling", OnEnd::Continue, async move {
-            let mut ticks = interval(SAMPLE_EVERY);
-            while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+            while stopping.run_until_cancelled(sleep(until_next_sample(this.clock.wall_ms()))).await.is_some()
+            {
                 let now_ms = this.clock.wall_ms();
-                if let Some(counters) = this.health.counters() {
-                    this.history.lock().add(now_ms, counters);
-                }
+                this.measurements.sample(now_ms);
                 let lags = this.health.lags();
                 this.lags.lock().add(now_ms, lags.iter().map(|(group, lag)| (group.as_str(), *lag)));
             }
@@ -106,6 +121,22 @@ impl ConsoleHost {
 
     fn links(&self) -> Result<&(NodeOperations, Option<Port>, TaskGroup), String> {
         self.links.get().ok_or_else(|| "this node is starting".to_owned())
+    }
+
+    fn queries(&self) -> Queries<'_> {
+        let port = self.links.get().and_then(|(_, port, _)| port.as_ref());
+        Queries { node: self.node, local: &self.measurements, port }
+    }
+
+    /// The responses of all brokers to the query that `query` builds from the metadata.
+    async fn gather<T: DeserializeOwned>(
+        &self,
+        query: impl FnOnce(&Image) -> Result<Query, &'static str>,
+    ) -> Gathered<T> {
+        match self.health.image().ok_or(STARTING).and_then(|image| Ok((query(&image)?, image))) {
+            Ok((query, image)) => self.queries().ask_all(&image, &query).await,
+            Err(reason) => Gathered::from_iter([(self.node.get(), Err(reason.to_owned()))]),
+        }
     }
 
     async fn ask(&self, node: u32, action: Action) -> Result<Answer, String> {
@@ -141,6 +172,14 @@ impl ConsoleHost {
     }
 }
 
+/// All nodes sample at the same multiples of the interval on the clock. Otherwise the traffic of a partition that moves would be counted
+/// twice or not at all in the sum over the brokers.
+fn until_next_sample(now_ms: i64) -> Duration {
+    let interval_ms = SAMPLE_EVERY.as_secs() * 1000;
+    // The timer and the wall clock drift apart. The margin keeps a sample from being taken just before its multiple.
+    Duration::from_millis(interval_ms - now_ms.unsigned_abs() % interval_ms) + SAMPLE_MARGIN
+}
+
 /// What another node knows of a group's lag; nothing if it does not answer.
 async fn lags_of(port: &Port, node: NodeId, group: &str) -> Vec<(i64, i64)> {
     let ask =
@@ -156,6 +195,10 @@ async fn lags_of(port: &Port, node: NodeId, group: &str) -> Vec<(i64, i64)> {
 
 #[async_trait]
 impl Host for ConsoleHost {
+    fn schemas(&self) -> Option<&Registry> {
+        self.schemas.as_ref()
+    }
+
     fn node(&self) -> u32 {
         self.node.get()
     }
@@ -224,8 +267,10 @@ impl Host for ConsoleHost {
     }
 
     async fn history(&self, node: u32, since_ms: i64) -> Result<Vec<Point>, String> {
-        if node == self.node.get() {
-            return Ok(self.history.lock().since(since_ms));
+        match self.queries().ask(NodeId(node), Query::History { since_ms }).await {
+            // An earlier release can only send its whole history.
+            Err(reason) if reason == EARLIER_RELEASE => {}
+            response => return response,
         }
         let port = self.links()?.1.as_ref().ok_or_else(|| format!("there is no node {node}"))?;
         let asked = port.peers.call(NodeId(node), &HISTORY, Bytes::new(), QUERY_LIMIT).await;
@@ -246,6 +291,41 @@ impl Host for ConsoleHost {
         }
         known.sort_unstable();
         known
+    }
+
+    async fn topic_rates(&self) -> TopicRates {
+        let Gathered { responses, missing } = self.gather::<CurrentTraffic>(|_| Ok(Query::TopicRates)).await;
+        let mut rates = TopicRates { missing, ..TopicRates::default() };
+        let Some(image) = self.health.image() else { return rates };
+        for (id, [bytes_in, records_in, bytes_out, _]) in responses.into_values().flatten() {
+            let Some(topic) = image.topic(id) else { continue };
+            let rate = rates.topics.entry(topic.name.to_string()).or_default();
+            rate.bytes_in += f64::from(bytes_in);
+            rate.records_in += f64::from(records_in);
+            rate.bytes_out += f64::from(bytes_out);
+        }
+        rates
+    }
+
+    async fn topic_history(&self, topic: &str, since_ms: i64) -> Gathered<Vec<TopicPoint>> {
+        let query = |image: &Image| {
+            let topic = image.topic_by_name(topic).ok_or("the broker does not know the topic yet")?.id;
+            Ok(Query::TopicHistory { topic, since_ms })
+        };
+        self.gather(query).await
+    }
+
+    async fn group_activity(&self, group: &str) -> Result<GroupActivity, String> {
+        let broker = self.health.started().and_then(|layers| layers.broker.as_ref()).ok_or(STARTING)?;
+        let coordinator = broker.groups.leader_of(group).ok_or("the group has no coordinator")?;
+        let activity = self.queries().ask(coordinator, Query::Group(group.to_owned())).await;
+        activity.map_err(|reason| {
+            format!("broker {coordinator}, the group's coordinator, did not report them: {reason}")
+        })
+    }
+
+    async fn read_conditions(&self, query: ReadQuery) -> Gathered<ReadConditions> {
+        self.gather(|_| Ok(Query::Reads(Arc::new(query)))).await
     }
 
     async fn legacy_clients(&self) -> Result<LegacyClients, String> {

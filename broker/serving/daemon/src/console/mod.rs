@@ -2,8 +2,12 @@
 
 mod access;
 mod host;
+mod measurements;
+mod queries;
+mod schemas;
 
-pub(crate) use host::{ConsoleHost, HISTORY, LAGS};
+pub(crate) use host::{ConsoleHost, HISTORY, LAGS, MEASUREMENTS};
+pub(crate) use schemas::schema_registry;
 
 /// The console among the audit log's listeners.
 const LISTENER: &str = "console";

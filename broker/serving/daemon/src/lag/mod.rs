@@ -9,6 +9,7 @@
 //! The lag of a share group comes from the share coordinator, which knows how many records after the start offset are finished.
 
 mod ends;
+mod trends;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -26,9 +27,10 @@ use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{NodeId, TopicId};
 use futures::future::join_all;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 pub(crate) use self::ends::ENDS;
+use self::trends::Trends;
 
 /// How often it is looked: most scrape every 15 s or less often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -45,6 +47,8 @@ pub(crate) struct Lags {
     pub(crate) left_out: usize,
     /// The number of groups by kind and state, including the groups that are left out.
     pub(crate) counts: BTreeMap<(GroupKind, &'static str), usize>,
+    /// The rates of the groups, for the console.
+    pub(crate) trends: Trends,
 }
 
 #[derive(Debug)]
@@ -86,7 +90,7 @@ impl LagMonitor {
         if let Some(port) = &self.port {
             ends::serve(port, &self.partitions);
         }
-        let (sender, lags) = watch::channel(Arc::default());
+        let (sender, lags) = watch::channel(Arc::<Lags>::default());
         let stopping = tasks.stopping().clone();
         tasks.spawn("consumer lag", OnEnd::Continue, async move {
             let updating = async {
@@ -95,7 +99,8 @@ impl LagMonitor {
                 loop {
                     ticks.tick().await;
                     // While groups are being loaded, what was seen before stands.
-                    if let Some(lags) = self.compute().await {
+                    let previous = sender.borrow().clone();
+                    if let Some(lags) = self.compute(&previous.trends).await {
                         sender.send_replace(Arc::new(lags));
                     }
                 }
@@ -106,25 +111,41 @@ impl LagMonitor {
         lags
     }
 
-    async fn compute(&self) -> Option<Lags> {
+    async fn compute(&self, trends: &Trends) -> Option<Lags> {
         let committed = async {
             let progress = self.groups.progress(MOST_OFFSETS).await.ok()?;
-            let ends = self.ends(&self.metadata.image(), &progress).await;
+            let image = self.metadata.image();
+            let read = progress.groups.iter().flat_map(|group| &group.offsets).filter_map(|offset| {
+                let topic = image.topic_by_name(&offset.partition.topic)?;
+                image.partition(topic.id, offset.partition.partition)?.leader
+            });
+            let leaders: BTreeSet<NodeId> = read.collect();
+            let ends = self.ends(leaders).await;
             Some((progress, ends))
         };
-        let (committed, shares, listed) =
-            tokio::join!(committed, Box::pin(self.groups.share_progress(MOST_OFFSETS)), self.groups.list());
-        let (progress, ends) = committed?;
-        Some(Lags::of(progress, shares.ok()?, &listed.ok()?, &self.metadata.image(), &ends))
+        let shared = async {
+            let shares = Box::pin(self.groups.share_progress(MOST_OFFSETS)).await.ok()?;
+            let image = self.metadata.image();
+            let read = shares.groups.iter().flat_map(|group| &group.offsets);
+            let leaders: BTreeSet<NodeId> = read
+                .filter_map(|it| image.partition(it.partition.topic_id, it.partition.index)?.leader)
+                .collect();
+            let ends = self.ends(leaders).await;
+            Some((shares, ends))
+        };
+        let (committed, shared, listed) = tokio::join!(committed, shared, self.groups.list());
+        let ((progress, ends), (shares, share_ends)) = (committed?, shared?);
+        let image = self.metadata.image();
+        let lags = Lags::of(progress, shares, &listed.ok()?, &image, &ends);
+        let end_of = |topic: &str, index| {
+            let key = (image.topic_by_name(topic)?.id, index);
+            ends.get(&key).or(share_ends.get(&key)).copied()
+        };
+        Some(Lags { trends: trends.next(&lags.groups, end_of, Instant::now()), ..lags })
     }
 
-    /// Where the partitions end that the groups have read.
-    async fn ends(&self, image: &Image, progress: &Progress) -> Ends {
-        let read = progress.groups.iter().flat_map(|group| &group.offsets).filter_map(|offset| {
-            let topic = image.topic_by_name(&offset.partition.topic)?;
-            image.partition(topic.id, offset.partition.partition)?.leader
-        });
-        let leaders: BTreeSet<NodeId> = read.collect();
+    /// Where the partitions of these leaders end.
+    async fn ends(&self, leaders: BTreeSet<NodeId>) -> Ends {
         let asked = leaders.into_iter().map(|leader| self.ends_of(leader));
         let offsets = join_all(asked).await.into_iter().flatten();
         let ends =
@@ -165,7 +186,7 @@ impl Lags {
             };
             GroupLag { group: group.group_id, members: group.members, partitions }
         });
-        Self { groups: groups.collect(), left_out, counts: count_by_state(listed) }
+        Self { groups: groups.collect(), left_out, counts: count_by_state(listed), trends: Trends::default() }
     }
 }
 

@@ -21,7 +21,12 @@ const EMPTY: &str = "Empty";
 
 /// The heading and the links to a group's pages.
 pub(super) fn head(id: &str, page: &str) -> Markup {
-    let tabs = [("group", "Partitions"), ("group/members", "Members"), ("group/options", "Configuration")];
+    let tabs = [
+        ("group", "Partitions"),
+        ("group/diagnosis", "Diagnosis"),
+        ("group/members", "Members"),
+        ("group/options", "Configuration"),
+    ];
     html! {
         h1.data { (name(id)) }
         nav.tabs aria-label="Group" {
@@ -64,7 +69,10 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
     ];
     let body = html! {
         (head(id, "group"))
-        div.sheet #facts data-live { (facts(&group, lag.total)) }
+        div.sheet #facts data-live {
+            (facts(&group, lag.total))
+            @if lag.total.records != Some(0) { p.diagnose { a href=(link("group/diagnosis", &[("id", id)])) { "Why is this group behind?" } } }
+        }
         @if !lags.is_empty() { div #lags data-live { (chart(&lags, context.now_ms)) } }
         div.sheet #partitions data-live {
             @if lag.partitions.is_empty() { p { "This group has no offsets and no assigned partitions." } }

@@ -21,9 +21,11 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
     let sizes = if overview.is_responsive() { context.client.sizes().await.ok() } else { None };
     let size: Option<i64> = sizes.as_ref().map(|sizes| sizes.values().sum());
     let moves = context.client.reassignments().await.unwrap_or_default();
-    let points = match context.may(AclOperation::Describe).await? {
+    let charts = match context.may(AclOperation::Describe).await? {
         true => {
-            context.host.history(context.host.node(), performance::summary_since(context.now_ms)).await.ok()
+            let brokers = overview.nodes.iter().filter(|node| node.address.is_some());
+            let states = brokers.map(|node| (node.id, node.is_up())).collect();
+            Some(performance::summary(context, states).await)
         }
         false => None,
     };
@@ -73,10 +75,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
             div.sheet { h2 { "Nodes" } (nodes(&overview)) }
             @if let Some(sizes) = &sizes { div.sheet { h2 { "Largest topics" } (largest(sizes)) } }
         }
-        @if let Some(points) = points {
-            h2 { "Node " (context.host.node()) }
-            div.grid #charts data-live { (performance::summary(&points, context.now_ms)) }
-        }
+        @if let Some(charts) = charts { div #charts data-live { (charts) } }
     };
     Ok(Page { title: "Overview".to_owned(), section: Section::Overview, body })
 }
