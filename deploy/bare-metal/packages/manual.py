@@ -1,6 +1,7 @@
 """manual.py REPOSITORY DESTINATION: copies the manual, and every file that it links to, for the packages.
 
-The files keep their relative paths, so that the links work without a network. A dangling link is an error.
+The files keep their relative paths, so that the links work without a network.
+A dangling link causes only a warning here, because the repository's own tests reject it.
 """
 
 from __future__ import annotations
@@ -36,9 +37,10 @@ def reachable(repository: Path) -> set[Path]:
             files.add(path)
             for link in links(path) if path.suffix == ".md" else ():
                 target = (path.parent / link).resolve()
-                if not target.exists() or repository not in target.parents:
-                    sys.exit(f"manual.py: {path} links to {link}, which is not in the repository")
-                pending.append(target)
+                if target.exists() and repository in target.parents:
+                    pending.append(target)
+                else:
+                    print(f"manual.py: warning: {path} links to the missing file {link}", file=sys.stderr)
     return files
 
 
