@@ -8,7 +8,7 @@ use aquifer_oauth::CodeFlow;
 #[derive(Clone, Debug)]
 pub enum AccessMode {
     /// The cluster has no authentication: the console is read-only and has no sign-in.
-    Open(ClientConfig),
+    Open(Box<ClientConfig>),
     /// Users sign in, and their ACLs apply.
     Login(Box<SignInMethods>),
     /// The console is unavailable; the text explains how to enable it.

@@ -5,7 +5,7 @@ mod sign_in;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
-use aquifer_kafka_client::{Client, ClientError};
+use aquifer_kafka_client::{Client, ClientConfig, ClientError};
 use aquifer_runtime::Clock;
 use bytes::Bytes;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -76,7 +76,7 @@ impl Console {
         let open = match &access {
             AccessMode::Open(config) => {
                 Client::new(config)?;
-                Some(Clients::new(config.clone()))
+                Some(Clients::new(ClientConfig::clone(config)))
             }
             AccessMode::Login(methods) => {
                 credentials::check(methods)?;

@@ -42,7 +42,7 @@ pub(super) fn access_mode(listeners: &[Listener], endpoints: &[Endpoint]) -> Acc
         |listener: &Listener| listener.tls.as_ref().is_some_and(|tls| tls.client_auth != "none");
     // A private listener without logins is no way around those of the others.
     match candidates().next().filter(|_| !listeners.iter().any(authenticates)) {
-        Some((listener, endpoint)) => AccessMode::Open(config(listener, endpoint)),
+        Some((listener, endpoint)) => AccessMode::Open(Box::new(config(listener, endpoint))),
         None => AccessMode::Closed(
             "Signing in requires SASL, but the listeners authenticate clients only by certificates. Add a SASL_SSL \
              listener with SCRAM-SHA-512, GSSAPI or OAUTHBEARER."

@@ -1,7 +1,6 @@
 use std::collections::BTreeMap;
 
 use aquifer_controller::BalanceStatus;
-use aquifer_kafka_client::ClientConfig;
 use async_trait::async_trait;
 
 use super::credentials::SignedIn;
@@ -57,6 +56,22 @@ impl Host for Fake {
 
     async fn lags(&self, _: &str) -> Vec<(i64, i64)> {
         Vec::new()
+    }
+
+    async fn topic_rates(&self) -> crate::TopicRates {
+        crate::TopicRates::default()
+    }
+
+    async fn topic_history(&self, _: &str, _: i64) -> crate::Gathered<Vec<crate::TopicPoint>> {
+        crate::Gathered::default()
+    }
+
+    async fn group_activity(&self, _: &str) -> Result<crate::GroupActivity, String> {
+        Err("no coordinator".to_owned())
+    }
+
+    async fn read_conditions(&self, _: crate::ReadQuery) -> crate::Gathered<crate::ReadConditions> {
+        crate::Gathered::default()
     }
 
     async fn legacy_clients(&self) -> Result<LegacyClients, String> {
@@ -128,7 +143,7 @@ async fn pages_carry_the_headers_that_keep_scripts_and_other_sites_out() {
 
 #[tokio::test]
 async fn an_open_cluster_can_be_looked_at_and_not_changed() {
-    let console = console(AccessMode::Open(config()));
+    let console = console(AccessMode::Open(Box::new(config())));
     let refused = asked(&console, Method::POST, "/console/topics/new", &[], "name=a").await;
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
     let elsewhere = asked(&console, Method::GET, "/console/nothing", &[], "").await;
