@@ -1,3 +1,5 @@
+mod fetched;
+
 use std::collections::BTreeMap;
 
 use aquifer_record::{BatchError, Batches, Header, Records};
@@ -8,6 +10,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 
+pub use self::fetched::Fetched;
 use crate::aborted::Aborted;
 use crate::client::{Client, topic_name};
 use crate::error::{ClientError, accepted};

@@ -1,4 +1,42 @@
 //! Decodes records with the schemas of a Confluent-compatible registry.
+//!
+//! ```text
+//!   key or value ──> Envelope ── schema id ──> Registry (HTTP, cache) ──> Schema
+//!                       └────── payload ────────────────────────────────────┴──> JSON text
+//! ```
+//!
+//! The crate runs inside a broker, and neither records nor schemas are trusted. The size of a schema, and the input, output and
+//! nesting depth of a record are limited. [`Schema::decode`] uses the CPU for a bounded time; call it on a blocking thread.
 
-/// A client of a schema registry.
-pub struct Registry;
+mod avro;
+mod cache;
+mod envelope;
+mod logical;
+mod output;
+mod protobuf;
+mod registry;
+mod schema;
+
+pub use envelope::{Envelope, KEY_HEADER, SchemaId, VALUE_HEADER};
+pub use registry::{Registry, RegistryConfig};
+pub use schema::{Decoded, Schema};
+
+/// Why a record cannot be decoded, or a registry cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct SchemaError(String);
+
+impl SchemaError {
+    /// Messages of parsers can quote a whole schema, and errors are cached.
+    const MAX_BYTES: usize = 500;
+
+    pub(crate) fn new(reason: impl ToString) -> Self {
+        let reason = reason.to_string();
+        Self(reason[..reason.floor_char_boundary(Self::MAX_BYTES)].to_owned())
+    }
+}
+
+pub(crate) type Result<T, E = SchemaError> = std::result::Result<T, E>;
+
+#[cfg(test)]
+mod tests;

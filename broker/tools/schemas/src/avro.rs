@@ -1,0 +1,268 @@
+//! Decodes Avro's binary encoding. The library parses the schema; its decoder is not used because it cannot bound the work for one
+//! record: a few bytes can announce billions of empty values.
+
+use std::collections::HashMap;
+
+use apache_avro::Schema;
+use apache_avro::schema::{InnerDecimalSchema, Name, UuidSchema};
+use serde_json::Value;
+
+use crate::envelope::{SchemaId, natural, take, zigzag};
+use crate::output::{Output, deeper};
+use crate::schema::Source;
+use crate::{Result, SchemaError, logical};
+
+/// A schema as a flat list of types, so that named types are neither copied nor looked up for each value.
+pub(crate) struct Avro {
+    name: Option<String>,
+    types: Vec<Type>,
+    root: usize,
+}
+
+enum Type {
+    /// A type that contains no other type.
+    Leaf(Box<Schema>),
+    Record(Vec<(String, usize)>),
+    Array(usize),
+    Map(usize),
+    Union(Vec<usize>),
+}
+
+impl Avro {
+    pub(crate) fn compile(source: &Source) -> Result<Self> {
+        let references: Vec<_> = source
+            .references
+            .iter()
+            .map(|(_, text)| without_defaults(text))
+            .collect::<Result<_>>()?;
+        let (schema, others) =
+            Schema::parse_str_with_list(&without_defaults(&source.text)?, &references)
+                .map_err(SchemaError::new)?;
+        let mut builder = Builder::default();
+        for other in &others {
+            builder.add(other);
+        }
+        let root = builder.add(&schema);
+        let types: Option<_> = builder.types.into_iter().collect();
+        let types = types
+            .ok_or_else(|| SchemaError::new("the schema uses a type that it does not define"))?;
+        Ok(Self {
+            name: schema.name().map(|name| name.fullname(None)),
+            types,
+            root,
+        })
+    }
+
+    /// The name of the type, and the record as JSON.
+    pub(crate) fn decode(&self, mut input: &[u8]) -> Result<(Option<String>, String)> {
+        let mut output = Output::default();
+        // Confluent's serializers write a value of the schema "bytes" without its length.
+        if matches!(&self.types[self.root], Type::Leaf(leaf) if matches!(**leaf, Schema::Bytes)) {
+            output.bytes(std::mem::take(&mut input))?;
+        } else {
+            self.value(self.root, &mut input, &mut output, 0)?;
+        }
+        match input.len() {
+            0 => Ok((self.name.clone(), output.finish())),
+            left => Err(SchemaError::new(format!(
+                "{left} bytes remain after the end of the Avro value"
+            ))),
+        }
+    }
+
+    fn value(
+        &self,
+        index: usize,
+        input: &mut &[u8],
+        output: &mut Output,
+        depth: usize,
+    ) -> Result<()> {
+        let depth = deeper(depth)?;
+        match &self.types[index] {
+            Type::Leaf(schema) => leaf(schema, input, output),
+            Type::Record(fields) => {
+                output.raw("{")?;
+                for (name, field) in fields {
+                    output.key(name)?;
+                    self.value(*field, input, output, depth)?;
+                }
+                output.raw("}")
+            }
+            Type::Array(items) => {
+                output.raw("[")?;
+                blocks(input, |input| {
+                    output.element()?;
+                    self.value(*items, input, output, depth)
+                })?;
+                output.raw("]")
+            }
+            Type::Map(values) => {
+                output.raw("{")?;
+                blocks(input, |input| {
+                    output.key(string(input)?)?;
+                    self.value(*values, input, output, depth)
+                })?;
+                output.raw("}")
+            }
+            Type::Union(variants) => {
+                let variant = *chosen(variants, input)?;
+                self.value(variant, input, output, depth)
+            }
+        }
+    }
+}
+
+/// Decoding needs no default values, and the parser would evaluate them, including recursive and invalid ones.
+fn without_defaults(text: &str) -> Result<String> {
+    fn strip(value: &mut Value) {
+        match value {
+            Value::Object(object) => {
+                object.remove("default");
+                object.values_mut().for_each(strip);
+            }
+            Value::Array(values) => values.iter_mut().for_each(strip),
+            _ => {}
+        }
+    }
+    let mut value = serde_json::from_str(text).map_err(SchemaError::new)?;
+    strip(&mut value);
+    Ok(value.to_string())
+}
+
+#[derive(Default)]
+struct Builder {
+    /// A named type is `None` from its first mention until its definition.
+    types: Vec<Option<Type>>,
+    names: HashMap<Name, usize>,
+}
+
+impl Builder {
+    fn add(&mut self, schema: &Schema) -> usize {
+        let name = match schema {
+            Schema::Decimal(decimal) => match &decimal.inner {
+                InnerDecimalSchema::Fixed(fixed) => Some(&fixed.name),
+                InnerDecimalSchema::Bytes => None,
+            },
+            Schema::Uuid(UuidSchema::Fixed(fixed)) | Schema::Duration(fixed) => Some(&fixed.name),
+            other => other.name(),
+        };
+        let next = self.types.len();
+        let index = name.map_or(next, |name| *self.names.entry(name.clone()).or_insert(next));
+        if index == next {
+            self.types.push(None);
+        }
+        let defined = match schema {
+            Schema::Ref { .. } => return index,
+            Schema::Record(record) => Type::Record(
+                record
+                    .fields
+                    .iter()
+                    .map(|it| (it.name.clone(), self.add(&it.schema)))
+                    .collect(),
+            ),
+            Schema::Array(array) => Type::Array(self.add(&array.items)),
+            Schema::Map(map) => Type::Map(self.add(&map.types)),
+            Schema::Union(union) => {
+                Type::Union(union.variants().iter().map(|it| self.add(it)).collect())
+            }
+            leaf => Type::Leaf(Box::new(leaf.clone())),
+        };
+        self.types[index] = Some(defined);
+        index
+    }
+}
+
+/// Calls `item` for each element of an array or map.
+fn blocks<'a>(
+    input: &mut &'a [u8],
+    mut item: impl FnMut(&mut &'a [u8]) -> Result<()>,
+) -> Result<()> {
+    loop {
+        let count = zigzag(input)?;
+        if count == 0 {
+            return Ok(());
+        }
+        if count < 0 {
+            // The size of the block, which only serves readers that skip it.
+            zigzag(input)?;
+        }
+        (0..count.unsigned_abs()).try_for_each(|_| item(input))?;
+    }
+}
+
+fn chosen<'a, T>(choices: &'a [T], input: &mut &[u8]) -> Result<&'a T> {
+    choices
+        .get(natural(input)?)
+        .ok_or_else(|| SchemaError::new("a union or enum index is out of range"))
+}
+
+fn bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
+    let length = natural(input)?;
+    take(input, length)
+}
+
+fn string<'a>(input: &mut &'a [u8]) -> Result<&'a str> {
+    str::from_utf8(bytes(input)?).map_err(|_| SchemaError::new("a string is not valid UTF-8"))
+}
+
+fn array<const N: usize>(mut input: &[u8]) -> Result<[u8; N]> {
+    take(&mut input, N)?.try_into().map_err(SchemaError::new)
+}
+
+fn uuid(bytes: &[u8]) -> Result<String> {
+    Ok(SchemaId::Guid(u128::from_be_bytes(array(bytes)?)).to_string())
+}
+
+fn leaf(schema: &Schema, input: &mut &[u8], output: &mut Output) -> Result<()> {
+    match schema {
+        Schema::Null => output.raw("null"),
+        Schema::Boolean => output.plain(take(input, 1)?[0] != 0),
+        Schema::Int | Schema::Long => output.plain(zigzag(input)?),
+        Schema::Float => output.float(f32::from_le_bytes(array(take(input, 4)?)?)),
+        Schema::Double => output.float(f64::from_le_bytes(array(take(input, 8)?)?)),
+        Schema::Bytes => output.bytes(bytes(input)?),
+        Schema::String | Schema::Uuid(UuidSchema::String) => output.string(string(input)?),
+        Schema::Enum(choices) => output.string(chosen(&choices.symbols, input)?),
+        Schema::Fixed(fixed) => output.bytes(take(input, fixed.size)?),
+        Schema::Decimal(decimal) => {
+            let digits = match &decimal.inner {
+                InnerDecimalSchema::Bytes => bytes(input)?,
+                InnerDecimalSchema::Fixed(fixed) => take(input, fixed.size)?,
+            };
+            output.raw(&logical::decimal(
+                digits,
+                i64::try_from(decimal.scale).unwrap_or(i64::MAX),
+            )?)
+        }
+        Schema::BigDecimal => {
+            let mut inner = bytes(input)?;
+            output.raw(&logical::decimal(bytes(&mut inner)?, zigzag(&mut inner)?)?)
+        }
+        Schema::Uuid(UuidSchema::Bytes) => output.string(&uuid(bytes(input)?)?),
+        Schema::Uuid(UuidSchema::Fixed(fixed)) => output.string(&uuid(take(input, fixed.size)?)?),
+        Schema::Duration(_) => {
+            output.raw("{")?;
+            for unit in ["months", "days", "milliseconds"] {
+                output.key(unit)?;
+                output.plain(u32::from_le_bytes(array(take(input, 4)?)?))?;
+            }
+            output.raw("}")
+        }
+        other => output.string(&temporal(other, zigzag(input)?)?),
+    }
+}
+
+fn temporal(schema: &Schema, value: i64) -> Result<String> {
+    Ok(match schema {
+        Schema::Date => logical::date(value),
+        Schema::TimeMillis => logical::time(value, 3),
+        Schema::TimeMicros => logical::time(value, 6),
+        Schema::TimestampMillis => logical::timestamp(value, 3, "Z"),
+        Schema::TimestampMicros => logical::timestamp(value, 6, "Z"),
+        Schema::TimestampNanos => logical::timestamp(value, 9, "Z"),
+        Schema::LocalTimestampMillis => logical::timestamp(value, 3, ""),
+        Schema::LocalTimestampMicros => logical::timestamp(value, 6, ""),
+        Schema::LocalTimestampNanos => logical::timestamp(value, 9, ""),
+        _ => return Err(SchemaError::new("the schema has an unsupported Avro type")),
+    })
+}
