@@ -56,7 +56,15 @@ pub(crate) fn uses_default_cluster(connect: &ConnectionArgs) -> bool {
         socket: None,
     };
     let socket = socket(&usual);
-    if !has_default_cluster(connect) || socket.as_ref().is_ok_and(|socket| socket.exists()) {
+    if socket.as_ref().is_ok_and(|socket| socket.exists()) {
+        if let Ok(Some(profile)) = connect.implicit_profile() {
+            note(&format!(
+                "aquifer: warning: using the node on this host, and not the profile '{profile}'; add --profile to use the profile"
+            ));
+        }
+        return false;
+    }
+    if !has_default_cluster(connect) {
         return false;
     }
     if socket.is_ok() || installed::usual().is_some() {
@@ -68,9 +76,11 @@ pub(crate) fn uses_default_cluster(connect: &ConnectionArgs) -> bool {
     true
 }
 
-fn has_default_cluster(_: &ConnectionArgs) -> bool {
+/// An invalid selection counts too, so that the command reports it.
+fn has_default_cluster(connect: &ConnectionArgs) -> bool {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     ["AQUIFER_BOOTSTRAP_SERVER", "AQUIFER_COMMAND_CONFIG"].into_iter().any(is_set)
+        || !matches!(connect.implicit_profile(), Ok(None))
 }
 
 /// The flags of a command that needs a running broker.

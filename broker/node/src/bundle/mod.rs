@@ -102,7 +102,7 @@ pub(crate) fn run(bundle: &Bundle) -> Outcome {
         }
         match cluster {
             Some((client, Ok(cluster))) => {
-                cluster::collect(&mut archive, client, cluster, &mut summary).await?
+                cluster::collect(&mut archive, client, cluster, &mut summary).await?;
             }
             Some((_, Err(error))) => summary.missing.push(format!("the other nodes of the cluster: {error}")),
             None => {}
