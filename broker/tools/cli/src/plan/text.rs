@@ -1,0 +1,246 @@
+//! A plan as text.
+
+use aquifer_planner::units::{DAY, GIB, duration, number, rate, size};
+use aquifer_planner::{Alternative, Limit, Plan, Resource, Site, StoreKind, System};
+
+use super::Report;
+use super::measure::Measurement;
+use crate::table::{Table, cell};
+
+pub(super) fn render(Report { site, measured, plan, .. }: &Report) -> String {
+    let sections = [
+        Some(summary(site, plan)),
+        measured.as_ref().map(measurement),
+        Some(load(site)),
+        Some(brokers(site, plan)),
+        Some(store(site, plan)),
+        Some(limits(plan)),
+        Some(comparison(site, plan)),
+        Some(settings(plan)),
+    ];
+    sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn section(title: &str, rows: impl IntoIterator<Item = (&'static str, String)>) -> String {
+    let lines = rows.into_iter().map(|(label, text)| format!("  {label:<14}{text}\n"));
+    format!("{title}\n{}", lines.collect::<String>())
+}
+
+fn summary(site: &Site, plan: &Plan) -> String {
+    let hosts = if plan.brokers == 1 { "1 host".to_owned() } else { format!("{} hosts", plan.brokers) };
+    let raw = size(plan.store_raw_bytes);
+    let mut text = match plan.fits() {
+        true => format!("This load fits on {hosts}, with {raw} of raw capacity in the object store.\n"),
+        false => format!("This load does not fit on {hosts}; see Limits.\n"),
+    };
+    if site.brokers.is_some_and(|brokers| brokers < 3) {
+        text += "With fewer than 3 hosts, the cluster does not survive the loss of a host.\n";
+    }
+    text
+}
+
+fn measurement(measured: &Measurement) -> String {
+    let Measurement { brokers, topics, partitions, .. } = measured;
+    let rows = [
+        ("Cluster", format!("brokers: {brokers}, topics: {topics}, partitions: {partitions}")),
+        ("Stored now", format!("{}, without replicas", size(measured.stored_bytes))),
+    ];
+    let caveats = measured.caveats.iter().map(|caveat| ("Note", caveat.clone()));
+    section(&format!("Measured for {}", duration(measured.seconds)), rows.into_iter().chain(caveats))
+}
+
+fn load(Site { load, .. }: &Site) -> String {
+    let average = load.write_bytes_per_second;
+    let age = load.age_seconds.map(|age| format!("; the cluster is {} old", duration(age)));
+    let rows = [
+        (
+            "Writes",
+            format!(
+                "{} ({} a day), {} at the peak",
+                rate(average),
+                size(average * DAY),
+                rate(average * load.peak)
+            ),
+        ),
+        ("Retention", duration(load.retention_seconds) + &age.unwrap_or_default()),
+        ("Partitions", number(load.partitions.into())),
+        (
+            "Readers",
+            format!("{}, of which {} read from the store", number(load.readers), number(load.late_readers)),
+        ),
+    ];
+    section("Load", rows)
+}
+
+fn brokers(Site { host, .. }: &Site, plan: &Plan) -> String {
+    let each = |total: f64| rate(total / f64::from(plan.brokers));
+    let gib = |bytes: f64| format!("{} GiB", number(bytes / GIB));
+    let link = number(host.network_bytes_per_second * 8.0 / 1e9);
+    let (wal, worn) = (gib(plan.wal_bytes), plan.drive_bytes_per_day);
+    let (sent, received) = (each(plan.flow.sent_bytes_per_second), each(plan.flow.received_bytes_per_second));
+    let (used, rated) = (number(worn / host.drive_bytes), number(host.drive_writes_per_day));
+    let rows = [
+        (
+            "Hardware",
+            format!("{} cores, {link} Gbit/s, a WAL drive of {}", host.cores, size(host.drive_bytes)),
+        ),
+        ("Memory", gib(plan.memory_bytes)),
+        ("WAL", format!("{wal}, a mirror log of {wal}, and a spool of {}", size(plan.spool_bytes))),
+        (
+            "Drive wear",
+            format!("{} a day, which is {used} of the rated {rated} drive writes per day", size(worn)),
+        ),
+        ("Network", format!("{sent} sent and {received} received, on average")),
+    ];
+    section("Each broker", rows)
+}
+
+fn store(Site { store, .. }: &Site, plan: &Plan) -> String {
+    let Plan { flow, .. } = plan;
+    let (stored, raw) = (size(flow.stored_bytes), size(plan.store_raw_bytes));
+    let (overhead, fill) = (number(store.overhead), number(store.fill * 100.0));
+    let (written, read) = (rate(flow.store_written_bytes_per_second), rate(flow.store_read_bytes_per_second));
+    let requests = flow.requests_per_second;
+    let [writes, reads, deletes] = [requests.write, requests.read, requests.delete].map(number);
+    let outage = match plan.spool_bytes > 0.0 {
+        true => format!("the spools bridge {} at the average rate", duration(plan.outage_seconds)),
+        false => "none can be bridged, because the WAL drive has no space for a spool".to_owned(),
+    };
+    let rows = [
+        (
+            "Capacity",
+            format!("{stored} of objects; {raw} raw, with an overhead of {overhead} and {fill} % full"),
+        ),
+        ("Traffic", format!("{written} written and {read} read, including merges")),
+        ("Requests", format!("{writes} writes, {reads} reads and {deletes} deletions per second")),
+        (
+            "Objects",
+            format!(
+                "{}; old records are in objects of {}",
+                number(flow.objects.ceil()),
+                size(flow.object_bytes)
+            ),
+        ),
+        ("Outage", outage),
+    ];
+    let namenode = plan.namenode.map(|it| {
+        let [files, blocks, directories] = [it.files, it.blocks, it.directories].map(|it| number(it.ceil()));
+        ("NameNode", format!("{files} files, {blocks} blocks and {directories} directories"))
+    });
+    let kind = match store.kind {
+        StoreKind::S3 => "S3",
+        StoreKind::Hdfs => "HDFS",
+        StoreKind::File => "shared directory",
+    };
+    section(&format!("Object store ({kind})"), rows.into_iter().chain(namenode))
+}
+
+/// The name of a resource, how to write an amount of it, and how to get more of it.
+fn describe(resource: Resource) -> (&'static str, fn(f64) -> String, &'static str) {
+    match resource {
+        Resource::Network => ("network link", rate, "Add brokers, or use faster links."),
+        Resource::Cpu => ("CPU cores", number, "Add brokers or cores."),
+        Resource::DriveSpeed => ("WAL drive speed", rate, "Add brokers, or use faster drives."),
+        Resource::DriveEndurance => (
+            "WAL drive endurance",
+            |bytes| format!("{}/day", size(bytes)),
+            "Use larger or more durable drives, or add brokers.",
+        ),
+        Resource::BrokerThroughput => ("writes to one broker", rate, "Add brokers and partitions."),
+        Resource::BrokerPartitions => ("partitions per broker", number, "Add brokers."),
+        Resource::Memory => {
+            ("memory", |bytes| format!("{} GiB", number(bytes / GIB)), "Add memory to every node.")
+        }
+        Resource::ClusterPartitions => {
+            ("partitions per cluster", number, "Divide the load between several clusters.")
+        }
+        Resource::HdfsDirectory => (
+            "HDFS directory entries",
+            number,
+            "Raise dfs.namenode.fs-limits.max-directory-items on the NameNode.",
+        ),
+    }
+}
+
+fn limits(plan: &Plan) -> String {
+    let mut table = Table::new(["LIMIT", "NEEDED", "USABLE", "REACHED AT"]).with_units();
+    for Limit { resource, needed, usable, growth } in &plan.limits {
+        let (name, amount, _) = describe(*resource);
+        table.row([name.to_owned(), amount(*needed), amount(*usable), times(*growth)]);
+    }
+    let sentence = |limit: &Limit| {
+        let (name, _, remedy) = describe(limit.resource);
+        match limit.is_exceeded() {
+            true => format!("Exceeded: {name}. {remedy}\n"),
+            false => format!("First limit: {name}, at {} this load. {remedy}\n", times(limit.growth)),
+        }
+    };
+    let nearest = plan.limits.iter().enumerate().filter(|(index, limit)| *index == 0 || limit.is_exceeded());
+    let advice: String = nearest.map(|(_, limit)| sentence(limit)).collect();
+    format!(
+        "Limits (speeds are at the peak, with one broker down; 70 % of the hardware is usable)\n{}",
+        indented(&format!("{table}{advice}"))
+    )
+}
+
+fn times(factor: f64) -> String {
+    match factor < 1000.0 {
+        true => format!("{:.2} times", (factor * 100.0).floor() / 100.0),
+        false => "1000+ times".to_owned(),
+    }
+}
+
+fn name(system: System) -> &'static str {
+    match system {
+        System::Aquifer => "Aquifer",
+        System::Kafka => "Kafka",
+        System::KafkaTiered => "Kafka with tiered storage",
+    }
+}
+
+fn comparison(site: &Site, plan: &Plan) -> String {
+    let mut table =
+        Table::new(["SYSTEM", "HOSTS", "BROKER DISKS", "STORE", "SENT", "REPLACING A BROKER COPIES", "COST"]);
+    for it in &plan.comparison {
+        let amount = |bytes: f64| cell((bytes > 0.0).then(|| size(bytes)));
+        table.row([
+            name(it.system).to_owned(),
+            it.brokers.to_string(),
+            amount(it.broker_raw_bytes),
+            amount(it.store_raw_bytes),
+            rate(it.sent_bytes_per_second),
+            amount(it.replacement_bytes),
+            cell(it.cost.map(number)),
+        ]);
+    }
+    let (replicas, disks) = (number(site.kafka.replicas), size(site.kafka.disk_bytes));
+    let text = indented(&format!("{table}{}", verdict(plan)));
+    format!(
+        "The same load on Kafka (replication factor {replicas}, up to {disks} per broker; capacities are raw)\n{text}"
+    )
+}
+
+fn verdict(plan: &Plan) -> String {
+    let cost = |it: &Alternative| it.cost.unwrap_or_default();
+    let kafka = plan.comparison[1..].iter().min_by(|one, other| cost(one).total_cmp(&cost(other)));
+    let (Some(cheapest), Some(kafka)) = (plan.cheapest, kafka) else {
+        return "To compare costs, add --price-host, --price-wal-drive, --price-store-tb and --price-kafka-tb.".to_owned();
+    };
+    let (ours, theirs, other) = (cost(&plan.comparison[0]), cost(kafka), name(kafka.system));
+    let saved = |low: f64, high: f64| format!("{} ({:.0} %)", number(high - low), 100.0 * (1.0 - low / high));
+    match cheapest {
+        System::Aquifer => format!("Aquifer is cheaper than {other}, by {}.", saved(ours, theirs)),
+        _ if theirs < ours => format!("{other} is cheaper than Aquifer, by {}.", saved(theirs, ours)),
+        _ => format!("Aquifer and {other} cost the same."),
+    }
+}
+
+fn settings(plan: &Plan) -> String {
+    let lines: String = plan.settings.iter().map(|it| format!("  {}={}\n", it.name, it.value)).collect();
+    let mode = if plan.brokers > 1 { "mirror" } else { "local" };
+    format!("Options for every broker\n  wal.mode={mode}\n{lines}")
+}
+
+fn indented(text: &str) -> String {
+    text.lines().map(|line| format!("  {line}\n")).collect()
+}

@@ -1,0 +1,214 @@
+//! Follows the records from the WAL through their uploads and merges until they expire.
+
+use serde::Serialize;
+
+use crate::site::Site;
+use crate::units::{DAY, MIB};
+
+/// The copies of the WAL: the broker's own and two mirrors.
+pub(crate) const COPIES: f64 = 3.0;
+/// The WAL writes whole blocks.
+const BLOCK_BYTES: f64 = 4096.0;
+/// The headers of a WAL frame with one batch.
+const FRAME_HEADER_BYTES: f64 = 168.0;
+/// Above this rate, the batches of a broker share frames.
+const MOST_FRAMES_PER_SECOND: f64 = 5000.0;
+/// The part size of a multipart upload.
+const PART_BYTES: f64 = 8.0 * MIB;
+/// Batches below this size are copied into parts instead of being uploaded with one request.
+const SMALL_BATCH_BYTES: f64 = 8192.0;
+/// The largest request of a sequential reader.
+const READ_BYTES: f64 = 4.0 * MIB;
+/// A merge writes an object that is at least this many times larger than its sources.
+const GROWTH: f64 = 4.0;
+/// The most partitions in one object.
+const PARTITIONS_PER_OBJECT: f64 = 8000.0;
+/// The merged ranges of a partition that go into one manifest.
+const RANGES_PER_SEAL: f64 = 16.0;
+/// The shortest interval between two restore points.
+const RESTORE_POINT_SECONDS: f64 = 30.0;
+/// How long restore points are kept.
+const JOURNAL_SECONDS: f64 = 600.0;
+/// The interval at which each broker checks the store's identity and deletes objects.
+const SWEEP_SECONDS: f64 = 10.0;
+/// The requests of one such check.
+const CHECK_REQUESTS: f64 = 4.0;
+
+/// The average work of the whole cluster.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Flow {
+    /// How often merging rewrites a record.
+    pub rewrites: f64,
+    /// Writes to all WAL drives, including the mirrors' copies.
+    pub wal_bytes_per_second: f64,
+    /// Bytes that all brokers send.
+    pub sent_bytes_per_second: f64,
+    /// Bytes that all brokers receive.
+    pub received_bytes_per_second: f64,
+    /// Writes to the object store.
+    pub store_written_bytes_per_second: f64,
+    /// Reads from the object store.
+    pub store_read_bytes_per_second: f64,
+    /// Requests to the object store.
+    pub requests_per_second: Requests,
+    /// Objects that uploads and merges create.
+    pub new_objects_per_second: f64,
+    /// Objects in the store, including those that wait for deletion.
+    pub objects: f64,
+    /// The size of these objects.
+    pub stored_bytes: f64,
+    /// The size of an object after its last merge.
+    pub object_bytes: f64,
+}
+
+/// Requests to the object store, by kind.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Requests {
+    /// Whole objects and parts, and the starts and ends of multipart uploads.
+    pub write: f64,
+    /// Reads, lookups and listings.
+    pub read: f64,
+    /// Deletions.
+    pub delete: f64,
+}
+
+/// The objects of one broker that were merged equally often.
+#[derive(Clone, Copy, Debug)]
+struct Generation {
+    bytes: f64,
+    /// The time that the records of one object span.
+    span: f64,
+    /// The average age of the records when their object is written.
+    age: f64,
+    /// The interval between two of the uploads or merges that write these objects.
+    interval: f64,
+}
+
+impl Generation {
+    fn uploads(site: &Site, rate: f64) -> Self {
+        let by_size = rate / site.tuning.upload_bytes;
+        let by_time = 1000.0 / site.tuning.upload_interval_ms;
+        // Each restore point ends an upload early, on average halfway.
+        let span = 1.0 / (by_size.max(by_time) + 0.5 / restore_point_seconds(site));
+        Self { bytes: rate * span, span, age: span / 2.0, interval: span }
+    }
+
+    /// The objects into which these are merged, unless they are large enough or expire first.
+    fn merged(&self, site: &Site, rate: f64, partitions: f64) -> Option<Self> {
+        let Site { tuning, load, .. } = site;
+        if self.bytes >= tuning.merged_bytes / 8.0 {
+            return None;
+        }
+        let (merge_age, longest_span) = (tuning.merge_age_ms / 1000.0, DAY.min(load.retention_seconds / 4.0));
+        let gap = self.bytes / rate;
+        // The broker looks for work at an interval, so it finds more sources than the minimum.
+        let prompt = tuning.merge_sources + tuning.merge_interval_ms / 2000.0 / gap;
+        let has_small_ranges = self.bytes / partitions < tuning.upload_bytes / 8.0;
+        let is_prompt = has_small_ranges && tuning.merge_sources * gap <= merge_age.min(longest_span);
+        let sources = if is_prompt { prompt } else { (merge_age.min(longest_span) / gap).max(GROWTH) };
+        let sources = sources.min(2.0 * tuning.merge_sources);
+        let (span, bytes) = (sources * gap, sources * self.bytes);
+        let wait = if is_prompt { span / 2.0 } else { (merge_age - span / 2.0).max(span / 2.0) };
+        // Longer spans are merged only when the records are twice as old as the span.
+        let age = (self.age + wait).max(if span > longest_span { 2.0 * span } else { 0.0 });
+        let outputs = (bytes / tuning.merged_bytes).round().max((partitions / PARTITIONS_PER_OBJECT).ceil());
+        let merged = Self { bytes: bytes / outputs, span, age, interval: span };
+        (age < load.history_seconds() && merged.bytes > self.bytes).then_some(merged)
+    }
+}
+
+impl Flow {
+    /// The flow of the site's load on this number of brokers.
+    pub(crate) fn of(site: &Site, brokers: u32) -> Self {
+        let Site { load, .. } = site;
+        let total = load.write_bytes_per_second;
+        let writers = f64::from(brokers.min(load.partitions));
+        let (rate, partitions) = (total / writers, f64::from(load.partitions) / writers);
+        let first = Some(Generation::uploads(site, rate));
+        let generations: Vec<_> =
+            std::iter::successors(first, |it| it.merged(site, rate, partitions)).collect();
+        let rewrites = (generations.len() - 1) as f64;
+        let copies = COPIES.min(f64::from(brokers));
+        let mut flow = Self {
+            rewrites,
+            wal_bytes_per_second: copies * writers * wal_rate(rate, load.batch_bytes),
+            sent_bytes_per_second: (copies + rewrites + load.readers) * total,
+            received_bytes_per_second: (copies + rewrites + load.late_readers) * total,
+            store_written_bytes_per_second: (1.0 + rewrites) * total,
+            store_read_bytes_per_second: (rewrites + load.late_readers) * total,
+            ..Self::default()
+        };
+        for (index, generation) in generations.iter().enumerate() {
+            // Uploads of small batches are written in parts, like merged objects.
+            let has_parts = index > 0 || load.batch_bytes < SMALL_BATCH_BYTES;
+            if has_parts && generation.bytes > PART_BYTES {
+                flow.requests_per_second.write += total / PART_BYTES + 1.5 * total / generation.bytes;
+            }
+            flow.add_objects(site, generation, generations.get(index + 1));
+            if index > 0 {
+                flow.add_merges(site, generation, writers);
+            }
+        }
+        let range_bytes = rate * generations[generations.len() - 1].span / partitions;
+        flow.requests_per_second.read += load.late_readers * total / range_bytes.min(READ_BYTES);
+        flow.add_bookkeeping(site, brokers);
+        flow
+    }
+
+    /// Adds the creation, the life and the deletion of the objects of one generation.
+    fn add_objects(&mut self, site: &Site, generation: &Generation, next: Option<&Generation>) {
+        let Site { load, .. } = site;
+        let created = load.write_bytes_per_second / generation.bytes;
+        // An object expires with its newest record.
+        let released = next.map_or(load.retention_seconds + generation.span / 2.0, |next| next.age);
+        let deleted = released + deletion_seconds(site);
+        let life = (deleted.min(load.age_seconds.unwrap_or(deleted)) - generation.age).max(0.0);
+        self.new_objects_per_second += created;
+        self.objects += created * life;
+        self.stored_bytes += load.write_bytes_per_second * life;
+        self.object_bytes = generation.bytes;
+        // The broker checks the store's identity after every write. A merge reads an object's index and then its records.
+        let reads = if next.is_some() { 3.0 } else { 1.0 };
+        let is_deleted = load.age_seconds.is_none_or(|age| age > deleted);
+        let requests = &mut self.requests_per_second;
+        requests.write += created;
+        requests.read += created * reads;
+        requests.delete += if is_deleted { created } else { 0.0 };
+    }
+
+    /// Adds the small objects of the merges that write a generation: their checkpoints, and the manifests of their ranges.
+    fn add_merges(&mut self, site: &Site, generation: &Generation, writers: f64) {
+        let requests = &mut self.requests_per_second;
+        let small = writers / generation.interval * (1.0 + 1.0 / RANGES_PER_SEAL);
+        requests.write += small;
+        requests.read += small;
+        requests.delete += small;
+        self.new_objects_per_second += small;
+        self.objects += small * (generation.interval + deletion_seconds(site));
+    }
+
+    /// Adds the requests that do not depend on the load: restore points, generation markers and each broker's checks.
+    fn add_bookkeeping(&mut self, site: &Site, brokers: u32) {
+        let (points, markers) = (1.0 / restore_point_seconds(site), 1.0 / SWEEP_SECONDS);
+        let points_expire = site.load.age_seconds.is_none_or(|age| age > JOURNAL_SECONDS);
+        let requests = &mut self.requests_per_second;
+        requests.write += points + markers;
+        requests.read += points + markers + f64::from(brokers) * CHECK_REQUESTS / SWEEP_SECONDS;
+        requests.delete += markers + if points_expire { points } else { 0.0 };
+    }
+}
+
+fn restore_point_seconds(site: &Site) -> f64 {
+    RESTORE_POINT_SECONDS.max(site.tuning.upload_interval_ms / 1000.0)
+}
+
+/// The time from an object's release to its deletion. The newest restore point may need the object until the next one is taken.
+fn deletion_seconds(site: &Site) -> f64 {
+    (site.tuning.delete_delay_ms / 1000.0).max(restore_point_seconds(site) / 2.0) + SWEEP_SECONDS / 2.0
+}
+
+/// The rate at which one copy of a broker's WAL is written, with the padding of its frames.
+fn wal_rate(rate: f64, batch_bytes: f64) -> f64 {
+    let frames = (rate / batch_bytes).min(MOST_FRAMES_PER_SECOND);
+    frames * (rate / frames + FRAME_HEADER_BYTES + BLOCK_BYTES / 2.0).max(BLOCK_BYTES)
+}

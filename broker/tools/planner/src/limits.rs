@@ -1,0 +1,161 @@
+//! The share of each limited resource that a load uses.
+
+use serde::Serialize;
+
+use crate::flow::{COPIES, Flow};
+use crate::site::{Site, StoreKind};
+use crate::units::{DAY, GIB, MIB};
+
+/// The share of a link, a CPU or a drive that a plan uses. The rest absorbs bursts, uneven load and the spool's writes.
+pub(crate) const USABLE: f64 = 0.7;
+/// The CPU seconds that a cluster needs to accept a GB with three copies.
+const CPU_PER_WRITTEN_GB: f64 = 7.3;
+/// The CPU seconds that each record batch adds to that.
+const CPU_PER_BATCH: f64 = 160e-6;
+/// The CPU seconds to read a GB, from memory or from the store.
+const CPU_PER_READ_GB: f64 = 0.7;
+/// The CPU seconds to merge a GB: one read and one upload.
+const CPU_PER_MERGED_GB: f64 = 1.7;
+/// The most written partitions that a plan gives to one broker.
+pub(crate) const PARTITIONS_PER_BROKER: f64 = 4000.0;
+/// The most partitions that a cluster accepts.
+const PARTITIONS_PER_CLUSTER: f64 = 1e6;
+/// The rate at which the serial stage of the mirror log limits a broker.
+const BROKER_BYTES_PER_SECOND: f64 = 2.5e9;
+/// The default of `dfs.namenode.fs-limits.max-directory-items`.
+const HDFS_DIRECTORY_ITEMS: f64 = 1_048_576.0;
+/// The object ids that share a directory.
+const OBJECTS_PER_DIRECTORY: f64 = 1000.0;
+/// The memory of a node with the default options and little metadata.
+const BASE_MEMORY_BYTES: f64 = 2.0 * GIB;
+/// The memory that every node needs for an object.
+const MEMORY_PER_OBJECT: f64 = 400.0;
+/// The same for a written partition, which has about 50 ranges that are not sealed yet.
+const MEMORY_PER_PARTITION: f64 = 7500.0;
+/// The default of `store.upload.bytes.in.flight`.
+const UPLOAD_BYTES_IN_FLIGHT: f64 = 128.0 * MIB;
+
+/// Something that a growing load exhausts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Resource {
+    /// The busier direction of a broker's link, in bytes per second.
+    Network,
+    /// A broker's cores.
+    Cpu,
+    /// The write rate of a WAL drive, in bytes per second.
+    DriveSpeed,
+    /// The endurance of a WAL drive, in bytes per day.
+    DriveEndurance,
+    /// The rate at which one broker can accept records, in bytes per second.
+    BrokerThroughput,
+    /// The written partitions of one broker.
+    BrokerPartitions,
+    /// A node's memory.
+    Memory,
+    /// The partitions of the cluster.
+    ClusterPartitions,
+    /// The entries of the store's `data` directory on HDFS.
+    HdfsDirectory,
+}
+
+impl Resource {
+    /// Whether more brokers use less of it.
+    pub fn is_shared_by_brokers(self) -> bool {
+        !matches!(self, Self::Memory | Self::ClusterPartitions | Self::HdfsDirectory)
+    }
+}
+
+/// How much of a resource a load needs.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Limit {
+    /// The resource, which determines the unit.
+    pub resource: Resource,
+    /// The amount that the load needs.
+    pub needed: f64,
+    /// The amount that a plan may use.
+    pub usable: f64,
+    /// The factor by which the load can grow until the limit is reached. It is below 1 if the limit is exceeded.
+    pub growth: f64,
+}
+
+impl Limit {
+    fn new(resource: Resource, needed: f64, usable: f64) -> Self {
+        Self { resource, needed, usable, growth: usable / needed }
+    }
+
+    /// Whether the load needs more than is usable.
+    pub fn is_exceeded(&self) -> bool {
+        self.needed > self.usable
+    }
+}
+
+/// The limits of a cluster, the nearest first.
+pub(crate) fn limits(site: &Site, brokers: u32, flow: &Flow) -> Vec<Limit> {
+    let Site { load, host, .. } = site;
+    let at_peak = |average: f64| average * load.peak / sharing(site, brokers);
+    let network = flow.sent_bytes_per_second.max(flow.received_bytes_per_second);
+    let worn = flow.wal_bytes_per_second * DAY / f64::from(brokers);
+    let partitions = f64::from(load.partitions);
+    // A broker cannot pass on a part of a partition.
+    let accepted =
+        at_peak(load.write_bytes_per_second).max(load.write_bytes_per_second * load.peak / partitions);
+    let grown = memory_bytes(site, brokers, flow) - BASE_MEMORY_BYTES;
+    let memory = Limit::new(Resource::Memory, BASE_MEMORY_BYTES + grown, host.memory_bytes);
+    let mut limits = vec![
+        Limit::new(Resource::Network, at_peak(network), host.network_bytes_per_second * USABLE),
+        Limit::new(Resource::Cpu, at_peak(cores(site, flow.rewrites)), f64::from(host.cores) * USABLE),
+        Limit::new(
+            Resource::DriveSpeed,
+            at_peak(flow.wal_bytes_per_second),
+            host.drive_bytes_per_second * USABLE,
+        ),
+        Limit::new(Resource::DriveEndurance, worn, host.drive_bytes * host.drive_writes_per_day * USABLE),
+        Limit::new(Resource::BrokerThroughput, accepted, BROKER_BYTES_PER_SECOND * USABLE),
+        Limit::new(Resource::BrokerPartitions, partitions / survivors(brokers), PARTITIONS_PER_BROKER),
+        Limit { growth: (host.memory_bytes - BASE_MEMORY_BYTES).max(0.0) / grown, ..memory },
+        Limit::new(Resource::ClusterPartitions, partitions, PARTITIONS_PER_CLUSTER),
+    ];
+    if site.store.kind == StoreKind::Hdfs {
+        limits.push(Limit::new(Resource::HdfsDirectory, directories(site, flow), HDFS_DIRECTORY_ITEMS));
+    }
+    limits.sort_by(|one, other| one.growth.total_cmp(&other.growth));
+    limits
+}
+
+/// The brokers that remain while one is down.
+fn survivors(brokers: u32) -> f64 {
+    f64::from(brokers.max(2) - 1)
+}
+
+/// The survivors that get a part of the traffic. A partition is written to its leader and to two mirrors.
+fn sharing(site: &Site, brokers: u32) -> f64 {
+    survivors(brokers).min(f64::from(site.load.partitions) * COPIES)
+}
+
+/// The cores that the average load keeps busy in the whole cluster.
+pub(crate) fn cores(site: &Site, rewrites: f64) -> f64 {
+    let per_gb = CPU_PER_WRITTEN_GB + site.load.readers * CPU_PER_READ_GB + rewrites * CPU_PER_MERGED_GB;
+    site.load.write_bytes_per_second * (per_gb / 1e9 + CPU_PER_BATCH / site.load.batch_bytes)
+}
+
+/// The directories that contain objects.
+pub(crate) fn directories(site: &Site, flow: &Flow) -> f64 {
+    (flow.new_objects_per_second * site.load.history_seconds() / OBJECTS_PER_DIRECTORY)
+        .min(flow.objects)
+        .ceil()
+}
+
+/// The power of two by which the default budgets for uploads must be multiplied to carry the peak.
+pub(crate) fn upload_scale(site: &Site, brokers: u32) -> f64 {
+    let Site { load, store, .. } = site;
+    let rate = load.write_bytes_per_second * load.peak / survivors(brokers).min(f64::from(load.partitions));
+    (rate * store.put_seconds / UPLOAD_BYTES_IN_FLIGHT).log2().ceil().exp2().max(1.0)
+}
+
+/// The memory of one broker.
+pub(crate) fn memory_bytes(site: &Site, brokers: u32, flow: &Flow) -> f64 {
+    let buffers = (upload_scale(site, brokers) - 1.0) * 5.0 * UPLOAD_BYTES_IN_FLIGHT;
+    let metadata = flow.objects * MEMORY_PER_OBJECT + f64::from(site.load.partitions) * MEMORY_PER_PARTITION;
+    BASE_MEMORY_BYTES + buffers + metadata
+}

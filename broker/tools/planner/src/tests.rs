@@ -1,0 +1,121 @@
+use crate::units::{DAY, GIB, HOUR, TB};
+use crate::{Host, Kafka, Load, Plan, Prices, Resource, Site, Store, StoreKind, System, Tuning};
+
+fn site(write_bytes_per_second: f64, days: f64, partitions: u32) -> Site {
+    Site {
+        load: Load {
+            write_bytes_per_second,
+            peak: 2.0,
+            retention_seconds: days * DAY,
+            age_seconds: None,
+            partitions,
+            readers: 2.0,
+            late_readers: 0.0,
+            batch_bytes: 65_536.0,
+        },
+        host: Host {
+            cores: 16,
+            memory_bytes: 32.0 * GIB,
+            network_bytes_per_second: 25e9 / 8.0,
+            drive_bytes: 6.4 * TB,
+            drive_bytes_per_second: 2e9,
+            drive_writes_per_day: 3.0,
+        },
+        store: Store { kind: StoreKind::S3, overhead: 1.5, put_seconds: 0.5, fill: 0.8 },
+        kafka: Kafka { replicas: 3.0, disk_bytes: 48.0 * TB, local_retention_seconds: 6.0 * HOUR },
+        tuning: Tuning::default(),
+        prices: None,
+        brokers: None,
+    }
+}
+
+const PRICES: Prices =
+    Prices { host: 6000.0, wal_drive: 600.0, store_tb: 40.0, store_fixed: 0.0, kafka_tb: 40.0 };
+
+#[track_caller]
+fn assert_near(value: f64, expected: f64, tolerance: f64) {
+    assert!((value / expected - 1.0).abs() <= tolerance, "{value} is not near {expected}");
+}
+
+#[test]
+fn a_week_at_100_mb_per_second_agrees_with_a_calculation_by_hand() {
+    let plan = Plan::new(&site(1e8, 7.0, 1000));
+    assert_eq!((plan.brokers, plan.flow.rewrites), (3, 1.0));
+    assert_near(plan.drive_bytes_per_day, 8.64 * TB, 0.04);
+    assert_near(plan.flow.stored_bytes, 60.48 * TB, 0.01);
+    assert_near(plan.store_raw_bytes, 60.48 * TB * 1.5 / 0.8, 0.01);
+    assert_near(plan.flow.sent_bytes_per_second, 6e8, 0.0);
+    assert_near(plan.outage_seconds, 0.8 * 6.4 * TB / 1e8, 0.01);
+    assert_eq!(plan.limits[0].resource, Resource::DriveEndurance);
+    assert_near(plan.comparison[1].broker_raw_bytes, 2.0 * plan.store_raw_bytes, 0.01);
+    assert_eq!(plan.comparison[1].brokers, 5);
+}
+
+#[test]
+fn the_chosen_cluster_is_the_smallest_one_that_fits() {
+    for rate in [1.0, 1e3, 1e6, 1e8, 1e9, 1e10] {
+        for (days, partitions) in [(0.001, 100), (1.0, 100), (30.0, 5000), (365.0, 50_000)] {
+            let mut site = site(rate, days, partitions);
+            site.host.memory_bytes = 256.0 * GIB;
+            let plan = Plan::new(&site);
+            assert!(plan.fits(), "{plan:?}");
+            assert!(plan.limits.iter().all(|limit| limit.growth.is_finite()), "{plan:?}");
+            site.brokers = Some(plan.brokers - 1);
+            assert!(plan.brokers == 3 || !Plan::new(&site).fits(), "{plan:?}");
+        }
+    }
+}
+
+#[test]
+fn little_traffic_is_rewritten_more_often_and_short_retention_never() {
+    assert!(Plan::new(&site(1e4, 30.0, 100)).flow.rewrites >= 2.0);
+    assert_near(Plan::new(&site(1e8, 0.01, 3)).flow.store_written_bytes_per_second, 1e8, 0.0);
+}
+
+#[test]
+fn a_petabyte_has_about_a_million_objects() {
+    let flow = Plan::new(&site(1e9, 1e6 / DAY, 20_000)).flow;
+    assert_near(flow.objects, 1e6, 0.3);
+}
+
+#[test]
+fn a_limit_that_more_brokers_do_not_lift_is_reported() {
+    let mut site = site(3e9, 365.0, 50_000);
+    site.store.kind = StoreKind::Hdfs;
+    site.host.memory_bytes = 256.0 * GIB;
+    let plan = Plan::new(&site);
+    assert!(!plan.fits() && plan.brokers < 100, "{plan:?}");
+    assert_eq!(plan.limits[0].resource, Resource::HdfsDirectory);
+    let one_partition = Plan::new(&self::site(5e9, 1.0, 1));
+    assert!(
+        one_partition.limits.iter().any(|it| it.resource == Resource::BrokerThroughput && it.is_exceeded())
+    );
+}
+
+#[test]
+fn kafka_is_cheaper_for_a_small_site_that_must_buy_a_store() {
+    let mut small = site(5e6, 3.0, 100);
+    assert_eq!(Plan::new(&small).cheapest, None);
+    small.prices = Some(Prices { store_fixed: 20_000.0, ..PRICES });
+    assert_eq!(Plan::new(&small).cheapest, Some(System::Kafka));
+    let mut large = site(1e8, 90.0, 1000);
+    large.prices = Some(Prices { kafka_tb: 400.0, ..PRICES });
+    assert_eq!(Plan::new(&large).cheapest, Some(System::Aquifer));
+}
+
+#[test]
+fn a_fast_broker_gets_larger_upload_budgets() {
+    let mut site = site(1e9, 1.0, 1000);
+    site.brokers = Some(3);
+    let plan = Plan::new(&site);
+    let settings: Vec<_> = plan.settings.iter().map(|it| format!("{}={}", it.name, it.value)).collect();
+    assert_eq!(
+        settings[..4],
+        [
+            "wal.size=8GiB",
+            "wal.mirror.size=8GiB",
+            "wal.unoffloaded.max.bytes=1024MiB",
+            "store.offload.max.in.flight=16"
+        ]
+    );
+}
