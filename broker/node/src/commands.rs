@@ -36,6 +36,11 @@ pub(crate) enum Command {
     /// Demonstrate a feature on a temporary local cluster.
     #[command(subcommand)]
     Demo(DemoCommand),
+    /// Size a cluster for a load, and compare it with Apache Kafka.
+    ///
+    /// Give the load with --write-rate, --retention and --partitions, or measure a running cluster with --from. Exits with 3 if
+    /// the load exceeds a limit. See docs/sizing.md.
+    Plan(Box<aquifer_cli::plan::PlanArguments>),
     /// Check the health of a cluster.
     Cluster(cluster::ClusterArguments),
     /// List, describe, create, alter and delete topics.
@@ -54,14 +59,28 @@ pub(crate) enum Command {
     User(user::UserArguments),
     /// List and alter client quotas.
     Quota(quota::QuotaArguments),
+    /// Create, list, renew and revoke delegation tokens.
+    Token(aquifer_cli::token::TokenArguments),
+    /// Move partitions between brokers, and elect leaders.
+    Partition(aquifer_cli::partition::PartitionArguments),
+    /// List and describe transactions, and abort hanging ones.
+    Transaction(aquifer_cli::transaction::TransactionArguments),
+    /// List, raise and lower the cluster's feature levels.
+    Feature(aquifer_cli::feature::FeatureArguments),
+    /// Measure the throughput and the latency of a cluster with a load test.
+    Perf(aquifer_cli::perf::PerfArguments),
+    /// Store the connection settings of clusters under names, and select one.
+    Profile(aquifer_cli::profile::ProfileArguments),
     /// Drain, resume, decommission and inspect nodes.
     ///
-    /// These commands use the admin socket of a running node on this host, and can target any node of the cluster.
+    /// These commands can target any node of the cluster. They use the admin socket of a running node on this host, or the
+    /// cluster that --bootstrap-server, --command-config or --profile selects.
     #[command(subcommand)]
     Node(NodeCommand),
     /// Show how the load is distributed over the brokers, and control automatic balancing.
     ///
-    /// These commands use the admin socket of a running node on this host, which forwards them to the active controller.
+    /// These commands use the admin socket of a running node on this host, or the cluster that --bootstrap-server,
+    /// --command-config or --profile selects.
     #[command(subcommand)]
     Balance(BalanceCommand),
     /// Run a node in the foreground.
@@ -72,9 +91,10 @@ pub(crate) enum Command {
     ///
     /// Run it before installing a node or while the node is running. Exits with 3 if it finds a problem.
     Doctor(Doctor),
-    /// Create a support bundle for the node on this host.
+    /// Create a support bundle for the whole cluster.
     ///
-    /// The archive contains the configuration with secrets redacted, the node's state, its metrics and its logs.
+    /// The archive contains each node's configuration with secrets redacted, its state, its metrics and its recent log, and
+    /// the cluster's topics and groups. On the host of a node, it also contains that node's host checks and its longer log.
     Bundle(Bundle),
     /// Show what blocks the takeover of a failed broker, or force the takeover.
     ///
@@ -85,7 +105,7 @@ pub(crate) enum Command {
     /// Run it on one stopped controller whose `metadata.dir` and `wal.dir` are empty. It prints the restore point and asks for
     /// confirmation. The other nodes then start with empty directories and join. See docs/recovery.md.
     Restore(crate::restore::Restore),
-    /// Recover the metadata quorum after the loss of a majority of the controllers.
+    /// Show the metadata quorum, or recover it after the loss of a majority of the controllers.
     #[command(subcommand)]
     Quorum(crate::restore::QuorumCommand),
     /// Create a CA and TLS certificates for internal ports and client listeners.
@@ -95,7 +115,8 @@ pub(crate) enum Command {
     Access(AccessCommand),
     /// Test an object store, or inspect, verify and change the cluster's store.
     ///
-    /// All commands except `probe` use the admin socket of a running broker on this host.
+    /// All commands except `probe` use the admin socket of a running broker on this host, or the cluster that
+    /// --bootstrap-server, --command-config or --profile selects.
     #[command(subcommand)]
     Store(StoreCommand),
     /// Print a shell completion script.
@@ -147,6 +168,7 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Recover(recover) => return node_commands::recover(&recover),
         Command::Restore(arguments) => crate::restore::run(&arguments),
         Command::Quorum(command) => crate::restore::quorum(&command),
+        Command::Plan(arguments) => return ask(aquifer_cli::plan::run(&arguments)),
         Command::Cluster(arguments) => return ask(cluster::run(&arguments)),
         Command::Topic(TopicCommand::Kafka(arguments)) => ask(topic::run(&arguments)),
         Command::Topic(TopicCommand::Deleted(command)) => ask(deleted_topics::run(&command)),
@@ -154,7 +176,13 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Config(arguments) => ask(config::run(&arguments)),
         Command::Acl(arguments) => ask(acl::run(&arguments)),
         Command::User(arguments) => ask(user::run(&arguments)),
+        Command::Profile(arguments) => aquifer_cli::profile::run(&arguments),
         Command::Quota(arguments) => ask(quota::run(&arguments)),
+        Command::Token(arguments) => ask(aquifer_cli::token::run(&arguments)),
+        Command::Partition(arguments) => ask(aquifer_cli::partition::run(&arguments)),
+        Command::Transaction(arguments) => return ask(aquifer_cli::transaction::run(&arguments)),
+        Command::Feature(arguments) => ask(aquifer_cli::feature::run(&arguments)),
+        Command::Perf(arguments) => ask(aquifer_cli::perf::run(&arguments)),
         Command::Produce(arguments) => ask(produce::run(&arguments)),
         Command::Consume(arguments) => ask(consume::run(&arguments)),
         Command::Store(StoreCommand::Probe { url, config, overrides }) => {
@@ -177,7 +205,7 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
 }
 
 /// Carries out a command that speaks to a cluster.
-fn ask<T>(work: impl Future<Output = Result<T, Box<dyn Error>>>) -> Result<T, Box<dyn Error>> {
+pub(crate) fn ask<T>(work: impl Future<Output = Result<T, Box<dyn Error>>>) -> Result<T, Box<dyn Error>> {
     let runtime = runtime()?;
     // Of one type: otherwise the program has several copies of each command.
     let work: Pin<Box<dyn Future<Output = _>>> = Box::pin(work);

@@ -140,7 +140,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} hanging transactions on {{ $labels.instance }} block read_committed consumers."
-          action: "Find them with `kafka-transactions.sh find-hanging`, and abort them with `kafka-transactions.sh abort`."
+          action: "Find them with `aquifer transaction find-hanging`, and abort them with `aquifer transaction abort`."
 
       - alert: AquiferCompactionFails
         expr: aquifer_compaction_failing > 0

@@ -16,8 +16,8 @@ pub enum Rejection {
     /// An older release could not read the command.
     #[error(
         "{command} requires aquifer.version {}, but the cluster is at level {}; when all nodes run a \
-         release that supports the required level, raise it with `kafka-features.sh --bootstrap-server \
-         HOST:PORT upgrade --feature aquifer.version={}`",
+         release that supports the required level, raise it with `aquifer feature \
+         upgrade --feature aquifer.version={}`",
         needed.0, present.0, needed.0
     )]
     LevelTooLow {

@@ -105,7 +105,7 @@ async fn without_io_uring_the_remedy_is_named_and_works() {
     let without = script("without_io_uring.py");
     let wrapper = [python.to_str().expect("a path of letters"), without.to_str().expect("a path of letters")];
     let dir = temporary();
-    let mut node = Node::prepare(dir.path(), &[]);
+    let mut node = Node::prepare(dir.path(), &[("wal.io.engine", "io_uring")]);
     node.start_through(&wrapper);
     let failed = node.try_start_again().await.expect_err("there is no io_uring");
     assert_says(&failed.output, &["io_uring is not available", "wal.io.engine=threads"]);

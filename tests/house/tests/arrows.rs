@@ -148,8 +148,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "kafka-client",
         &["sasl", "guard", "messages", "options", "properties", "record", "runtime", "tls", "types"],
     ),
-    ("console", &["controller", "kafka-client", "options", "runtime", "types"]),
-    ("cli", &["sasl", "kafka-client", "options", "record", "runtime", "tls", "types"]),
+    ("schemas", &["options", "tls"]),
+    ("console", &["schemas", "controller", "kafka-client", "kerberos", "oauth", "options", "runtime", "types"]),
+    ("planner", &[]),
+    ("cli", &["sasl", "kafka-client", "options", "planner", "record", "runtime", "tls", "types"]),
     (
         "lifecycle",
         &[
@@ -214,6 +216,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "audit",
             "client",
             "console",
+            "schemas",
             "controller",
             "disk",
             "group-apis",

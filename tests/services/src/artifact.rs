@@ -60,8 +60,14 @@ pub enum Artifact {
     Prometheus,
     /// Chromium, and Node.js with what drives it.
     Browser,
+    /// A sysroot with glibc 2.28.
+    Glibc,
+    /// The Debian root with rpm, dnf and firewalld.
+    RpmHosts,
     /// `nfpm`, which makes packages.
     Nfpm,
+    /// The directory with Helm, the Kubernetes API server and the packages of the container image.
+    Containers,
     /// The `aquifer` binary of the release from which upgrades are tested.
     Released,
 }
@@ -89,6 +95,9 @@ impl fmt::Display for Artifact {
             Artifact::Prometheus => "Prometheus",
             Artifact::Browser => "Chromium with playwright-core",
             Artifact::Nfpm => "nfpm",
+            Artifact::Containers => "the container and Kubernetes tools",
+            Artifact::Glibc => "glibc 2.28",
+            Artifact::RpmHosts => "a root with dnf for systemd-nspawn",
             Artifact::Released => "the released aquifer binary",
         })
     }
@@ -117,6 +126,9 @@ impl Artifact {
             Artifact::Promtool | Artifact::Prometheus => "prometheus",
             Artifact::Browser => "browser",
             Artifact::Nfpm => "nfpm",
+            Artifact::Containers => "containers",
+            Artifact::Glibc => "glibc",
+            Artifact::RpmHosts => "rpmhosts",
             Artifact::Released => "released",
         }
     }
@@ -156,6 +168,12 @@ impl Artifact {
                 .and(file(cache.join(BROWSER)))
                 .map(|complete| complete.with_file_name("node_modules")),
             Artifact::Nfpm => on_path("bsdtar").and(file(cache.join("nfpm/nfpm"))),
+            Artifact::Containers => {
+                on_path("crun").and(file(cache.join("containers/complete"))).map(|_| cache.join("containers"))
+            }
+            Artifact::Glibc => file(cache.join("glibc/complete"))
+                .map(|_| cache.join(format!("glibc/{}-conda-linux-gnu/sysroot", std::env::consts::ARCH))),
+            Artifact::RpmHosts => file(cache.join("rpmhosts/complete")).map(|_| cache.join("rpmhosts/root")),
             Artifact::Released => file(cache.join(RELEASED)),
         };
         found.ok_or(ServiceError::Missing(self))

@@ -145,6 +145,15 @@ impl Kdc {
         Ok(keytab)
     }
 
+    /// Adds a user who logs in with a password, and whose tickets live for `lifetime_s` seconds.
+    ///
+    /// # Errors
+    /// If the KDC's database cannot be changed.
+    pub fn add_user(&self, name: &str, password: &str, lifetime_s: u32) -> Result<(), ServiceError> {
+        let query = format!("addprinc +requires_preauth -maxlife \"{lifetime_s} seconds\" -pw {password} {name}");
+        run(self.directory.path(), "kadmin.local", &["-q", &query])
+    }
+
     /// The user's keytab.
     pub fn keytab(&self) -> PathBuf {
         self.directory.path().join("alice.keytab")

@@ -89,7 +89,7 @@ pub enum AppendError {
     },
     /// An older release would take a log with transactions for one without. (UNSUPPORTED_VERSION)
     #[error(
-        "transactions require {AQUIFER_VERSION}={needed}, but the cluster is at level {present}; raise the level with `kafka-features.sh upgrade`",
+        "transactions require {AQUIFER_VERSION}={needed}, but the cluster is at level {present}; raise the level with `aquifer feature upgrade`",
         needed = Level::TRANSACTIONS.0
     )]
     LevelTooLow {

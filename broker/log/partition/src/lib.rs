@@ -40,6 +40,7 @@ mod handover_barrier;
 mod handover_listener;
 mod interruptions;
 mod lead;
+mod next_record;
 mod offsets;
 mod partition;
 mod partitions;
@@ -67,6 +68,7 @@ pub use error::{
 };
 pub use handover_barrier::{HandoverBarrier, HandoverGuard};
 pub use handover_listener::HandoverListener;
+pub use next_record::NextRecord;
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use partition::{Acks, AppendRequest, Appended, Partition, PartitionId, describe};
 pub use partitions::{Partitions, PartitionsConfig, ProducerConfig};

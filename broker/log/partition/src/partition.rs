@@ -296,6 +296,9 @@ impl Partition {
     /// What was read is on its way to a client.
     pub fn sent(&self, read: &ReadResult) {
         self.traffic.sent(read.record_count, read.bytes);
+        if read.from_store {
+            self.traffic.sent_from_store(read.bytes);
+        }
         self.shared.used.sent(&self.usage, read.bytes, read.from_store);
     }
 

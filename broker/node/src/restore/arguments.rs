@@ -34,6 +34,8 @@ pub(crate) struct Restore {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QuorumCommand {
+    /// Show the leader, the voters and the observers of the metadata quorum, with their lag.
+    Status(aquifer_cli::quorum::QuorumStatus),
     /// Make the stopped controller on this host the only voter, after a majority of the controllers was permanently lost.
     ///
     /// Prints what may be lost and asks for confirmation. The other controllers then join with an empty `metadata.dir`.

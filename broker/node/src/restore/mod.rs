@@ -18,6 +18,7 @@ pub(crate) use from_store::run;
 /// Runs a subcommand of `aquifer quorum` to its end.
 pub(crate) fn quorum(command: &QuorumCommand) -> aquifer_cli::Outcome {
     match command {
+        QuorumCommand::Status(arguments) => crate::commands::ask(aquifer_cli::quorum::run(arguments)),
         QuorumCommand::Force(arguments) => force::run(arguments),
     }
 }

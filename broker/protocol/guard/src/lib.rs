@@ -34,6 +34,10 @@ pub const LEAVING_TAG: i32 = 0x4151;
 /// Another tagged field of DescribeCluster. In a request it asks the broker to check its own health; in the response it holds the result.
 pub const HEALTH_TAG: i32 = 0x4152;
 
+/// The tagged field of DescribeCluster that carries a request to the node's admin API, and its response. The response to an empty request is
+/// the broker's id in decimal digits.
+pub const ADMIN_TAG: i32 = 0x4160;
+
 /// How a broker is on its way out of service: its process stops; it hands over its partitions; it has; it will be forgotten.
 pub const LEAVING: [&str; 4] = ["stopping", "draining", "drained", "decommissioning"];
 

@@ -53,6 +53,11 @@ impl NodeHealth {
         assert!(self.layers.set(health).is_ok(), "a node starts once");
     }
 
+    /// The layers, once they have started.
+    pub(crate) fn started(&self) -> Option<&StartedLayers> {
+        self.layers.get()
+    }
+
     /// What this node has counted until now, if it is a broker and serves.
     pub(crate) fn counters(&self) -> Option<Counters> {
         Some(self.layers.get()?.page.broker.as_ref()?.counters())

@@ -1,9 +1,9 @@
 //! The real machine of a broker: the directories below `wal.dir`, and the object stores that the settings name.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use aquifer_disk::{Disk, DiskOptions};
+use aquifer_disk::{DeviceInfo, Disk, DiskOptions};
 use aquifer_image::{Endpoint, Image};
 use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSettings};
 use aquifer_mirror::{PeerCopies, Takeovers};
@@ -60,6 +60,8 @@ pub(crate) struct Machine<'a> {
     /// The admin API answers before the broker serves, from the layers that are open by then.
     pub(crate) open: OpenLayers,
     pub(crate) takeovers: watch::Sender<Option<Takeovers<PeerCopies>>>,
+    /// Set when the WAL's directory is opened.
+    pub(crate) wal_device: &'a OnceLock<DeviceInfo>,
 }
 
 impl Machine<'_> {
@@ -127,7 +129,12 @@ impl Host for Machine<'_> {
     }
 
     async fn open_disk(&self, directory: Directory) -> Result<Arc<dyn Disk>> {
-        Ok(aquifer_disk::open(&self.path(directory), &DiskOptions { engine: self.storage.engine }).await?)
+        let options = DiskOptions { engine: self.storage.engine };
+        let disk = aquifer_disk::open(&self.path(directory), &options).await?;
+        if matches!(directory, Directory::Wal) {
+            self.wal_device.get_or_init(|| disk.info().clone());
+        }
+        Ok(disk)
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {

@@ -79,7 +79,8 @@ impl Node {
         let http_socket = bind_http(&settings.http).await?;
         let mut certificates = certificates(&clients, http_socket.as_ref().map(|(_, how)| how));
         let health = Arc::new(NodeHealth::new(build));
-        let host = ConsoleHost::new(node, clock.clone(), health.clone(), audit.clone());
+        let schemas = crate::console::schema_registry(&settings.http)?;
+        let host = ConsoleHost::new(node, clock.clone(), health.clone(), audit.clone(), schemas);
         let console = settings.http.console.then(|| host.console(&settings.listeners, &clients.endpoints()));
         let http = http_socket
             .map(|(socket, protection)| {

@@ -117,7 +117,7 @@ options! {
         /// resolved: an entry with a host name is rejected if it would lower the limit, and is ignored with a warning otherwise.
         pub overrides: PerAddress = kafka("max.connections.per.ip.overrides", Kind::List).default(""),
         /// Maximum number of new connections per second; further connections wait to be accepted. A listener can have a lower
-        /// limit of its own. For quotas per IP address, use `kafka-configs.sh --entity-type ips`.
+        /// limit of its own. For quotas per IP address, use `aquifer quota alter --ip`.
         pub creation_rate: u32 = kafka("max.connection.creation.rate", POSITIVE)
             .default("2147483647")
             .update(Update::ClusterWide)

@@ -15,6 +15,7 @@
 //! its size from a memory budget before it is read, and the guard validates it before it is decoded.
 
 mod access;
+mod admin;
 mod api;
 mod audit;
 mod budget;
@@ -52,6 +53,7 @@ mod users;
 mod view;
 mod wire;
 
+pub use admin::{AdminApi, RemoteAccess};
 pub use api::{Api, ApiSpec, ApiTable};
 pub use audit::audited_acl;
 pub use config::{BrokerOption, ConnectionLimits, Limits, LoginLimits, ServerConfig, TokenOptions};
@@ -63,7 +65,7 @@ pub use listener::Listener;
 pub use login::Sasl;
 pub use metrics::{Metrics, Sample};
 pub use moves::{ForwardError, Forwarder};
-pub use quotas::QuotaWindows;
+pub use quotas::{QuotaWindows, ThrottledClient};
 pub use server::{Server, Services};
 pub use users::{alter_credentials, audited_revocation};
 pub use view::Replicas;

@@ -6,7 +6,7 @@ use aquifer_group_configs::{
 };
 use aquifer_groups::GroupConfig;
 use aquifer_kerberos::KerberosOptions;
-use aquifer_oauth::OAuthOptions;
+use aquifer_oauth::{CodeFlowOptions, OAuthOptions};
 use aquifer_objects::{HdfsOptions, S3Options, StoreOptions};
 use aquifer_options::{Kind, Options, Scope, Spec, kafka};
 use aquifer_partition::config::broker_defaults;
@@ -54,7 +54,7 @@ const STORE_CLIENT: Section = Section {
 pub(super) const SECTIONS: &[Section] = &[
     Section {
         title: "Node",
-        parts: &[NodeOptions::OPTIONS, HttpOptions::OPTIONS, MetricsOptions::OPTIONS, MemoryOptions::OPTIONS],
+        parts: &[NodeOptions::OPTIONS, HttpOptions::OPTIONS, crate::SchemaRegistryOptions::OPTIONS, MetricsOptions::OPTIONS, MemoryOptions::OPTIONS],
     },
     Section {
         title: "Network",
@@ -68,6 +68,7 @@ pub(super) const SECTIONS: &[Section] = &[
             LoginLimits::OPTIONS,
             KerberosOptions::OPTIONS,
             OAuthOptions::OPTIONS,
+            CodeFlowOptions::OPTIONS,
             TokenOptions::OPTIONS,
             AccessOptions::OPTIONS,
             AuditOptions::OPTIONS,

@@ -180,6 +180,12 @@ impl RawConfig {
         value_of(&known(name), &texts).map_err(|wrong| self.invalid(name, wrong.expected))
     }
 
+    /// One line for each option that was given, with its origin and without its credentials.
+    pub fn listing(&self) -> String {
+        let lines = self.all().map(|(name, value, origin)| (name, redacted(name, value), origin));
+        lines.map(|(name, value, origin)| format!("{name}={value}    # {origin}\n")).collect()
+    }
+
     /// The values of all secret options, as far as they can be resolved.
     pub fn secrets(&self) -> Vec<String> {
         let secrets = self.all().filter(|(name, ..)| is_secret(name));

@@ -7,7 +7,10 @@ use kafka_protocol::protocol::Request;
 
 /// The requests of both message crates.
 mod m {
-    pub(super) use aquifer_messages::apis::{DescribeShareGroupOffsetsRequest, StreamsGroupDescribeRequest};
+    pub(super) use aquifer_messages::apis::{
+        DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+        StreamsGroupDescribeRequest,
+    };
     pub(super) use kafka_protocol::messages::*;
 }
 
@@ -82,6 +85,21 @@ apis! {
     AlterUserScramCredentialsRequest 0..=0, ALTER_USER_SCRAM_CREDENTIALS;
     DescribeClientQuotasRequest 0..=1, DESCRIBE_CLIENT_QUOTAS;
     AlterClientQuotasRequest 0..=1, ALTER_CLIENT_QUOTAS;
+    ListTransactionsRequest 0..=2, LIST_TRANSACTIONS;
+    DescribeTransactionsRequest 0..=0, DESCRIBE_TRANSACTIONS;
+    DescribeProducersRequest 0..=0, DESCRIBE_PRODUCERS;
+    WriteTxnMarkersRequest 1..=1, WRITE_TXN_MARKERS;
+    UpdateFeaturesRequest 1..=2, UPDATE_FEATURES;
+    AlterPartitionReassignmentsRequest 0..=0, ALTER_PARTITION_REASSIGNMENTS;
+    ElectLeadersRequest 1..=2, ELECT_LEADERS;
+    DeleteRecordsRequest 0..=2, DELETE_RECORDS;
+    ShareGroupHeartbeatRequest 1..=1, SHARE_GROUP_HEARTBEAT;
+    ShareFetchRequest 2..=2, SHARE_FETCH;
+    ShareAcknowledgeRequest 2..=2, SHARE_ACKNOWLEDGE;
+    CreateDelegationTokenRequest 1..=3, CREATE_DELEGATION_TOKEN;
+    DescribeDelegationTokenRequest 1..=3, DESCRIBE_DELEGATION_TOKEN;
+    RenewDelegationTokenRequest 1..=2, RENEW_DELEGATION_TOKEN;
+    ExpireDelegationTokenRequest 1..=2, EXPIRE_DELEGATION_TOKEN;
 }
 
 #[cfg(test)]

@@ -150,13 +150,27 @@ fn meaning(code: ResponseError) -> Option<&'static str> {
         }
         Code::LeaderNotAvailable => "the partition has no leader",
         Code::NotLeaderOrFollower => "the partition's leader is moving to another broker",
-        Code::CoordinatorNotAvailable => "the group coordinator is not available yet",
-        Code::CoordinatorLoadInProgress => "the group coordinator is still loading",
+        Code::CoordinatorNotAvailable => "the coordinator is not available yet",
+        Code::CoordinatorLoadInProgress => "the coordinator is still loading",
+        Code::TransactionalIdNotFound => "the transactional id does not exist, or it has expired",
+        Code::InvalidProducerEpoch => "the producer's epoch has changed; describe the producers again",
+        Code::InvalidRegularExpression => "the regular expression is invalid",
+        Code::DelegationTokenAuthDisabled => {
+            "delegation tokens are disabled; set delegation.token.secret.key on all nodes"
+        }
+        Code::DelegationTokenRequestNotAllowed => {
+            "managing tokens requires a login with SASL or a client certificate, and not with a token"
+        }
+        Code::DelegationTokenNotFound => "the token does not exist",
+        Code::DelegationTokenExpired => "the token has expired",
+        Code::DelegationTokenOwnerMismatch => "you are not the token's owner, requester or renewer",
         Code::GroupIdNotFound => "the group does not exist",
         Code::NonEmptyGroup => "the group has active members; stop them first",
         Code::GroupSubscribedToTopic => "members of the group subscribe to the topic; stop them first",
         Code::TopicAuthorizationFailed
         | Code::GroupAuthorizationFailed
+        | Code::TransactionalIdAuthorizationFailed
+        | Code::DelegationTokenAuthorizationFailed
         | Code::ClusterAuthorizationFailed => "not authorized; the operation requires an ACL that allows it",
         Code::SecurityDisabled => "the cluster has no authorizer (authorizer.class.name)",
         Code::MessageTooLarge => "a record is larger than the topic's max.message.bytes",

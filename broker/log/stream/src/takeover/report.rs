@@ -41,7 +41,7 @@ pub enum TakeOverError {
     /// The takeover needs several metadata entries, which the cluster's feature level does not allow.
     #[error(
         "the WAL of broker {owner} has records of {partitions} partitions, which are too many for a takeover below \
-         aquifer.version {level}; upgrade all nodes, and run `kafka-features.sh --bootstrap-server HOST:PORT upgrade \
+         aquifer.version {level}; upgrade all nodes, and run `aquifer feature upgrade \
          --feature aquifer.version={level}`",
         level = Level::SCALE.0
     )]

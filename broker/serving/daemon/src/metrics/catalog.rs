@@ -115,6 +115,8 @@ catalog! {
         WAL_COPIES: Gauge "aquifer_wal_copies"
             "Copies of the current WAL segment, including this broker's own. 0 while there are too few copies to accept writes.";
         WAL_ROLLS: Counter "aquifer_wal_rolls_total" "WAL segments started because a WAL mirror was added or removed.";
+        WAL_IO_ENGINE: Gauge "aquifer_wal_io_engine" [engine, fallback]
+            "Always 1. `engine` is `io_uring` or `threads`. `fallback` is `true` if `wal.io.engine=auto` could not use io_uring.";
         WAL_STALLED: Gauge "aquifer_wal_stalled_seconds"
             "How long this broker has been unable to commit writes. 0 while it acknowledges writes.";
         WAL_WRITE_SECONDS: Histogram "aquifer_wal_write_seconds" [durable]

@@ -42,6 +42,8 @@ use crate::process_use::ProcessUse;
 pub(crate) struct Page {
     /// Absent on a node that is only a controller.
     pub(crate) broker: Option<BrokerLayers>,
+    /// Present if the node has opened a WAL.
+    pub(crate) wal_device: Option<aquifer_disk::DeviceInfo>,
     /// Absent on a node that is only a broker.
     pub(crate) quorum: Option<Quorum>,
     /// Present on a controller of a cluster.
@@ -108,6 +110,10 @@ impl Page {
             store::write(out, broker.current_store())?;
             recovery::write(out, &broker.journal, &broker.metadata.image())?;
             balance::write_recorded(out, &broker.metadata.image())?;
+        }
+        if let Some(device) = &self.wal_device {
+            let fallback = device.fallback.is_some().to_string();
+            out.family(catalog::WAL_IO_ENGINE)?.series(&[device.engine, &fallback], 1)?;
         }
         if let Some(balancer) = &self.balancer {
             balance::write_balancer(out, balancer)?;

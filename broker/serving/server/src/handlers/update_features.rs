@@ -109,7 +109,7 @@ fn check_dependencies(image: &Image, command: &UpdateFeatures) -> Result<(), Rej
     };
     command.updates.iter().find(is_premature).map_or(Ok(()), |update| {
         let reason = format!(
-            "It depends on {AQUIFER_VERSION} {}. Raise that feature first, or run `kafka-features.sh upgrade --release-version 4.4`.",
+            "It depends on {AQUIFER_VERSION} {}. Raise that feature first, or run `aquifer feature upgrade --all`.",
             Level::GROUPS.0
         );
         Err(Rejection::InvalidFeatureUpdate { feature: update.feature.clone(), level: update.level, reason })

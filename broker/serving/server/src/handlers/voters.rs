@@ -26,8 +26,7 @@ use crate::errors::{ApiError, NONE, invalid};
 const CHANGE_LIMIT: Duration = Duration::from_secs(15);
 /// The interval between two queries of the quorum's leader. The voters are not part of the image.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const SHOW_VOTERS: &str =
-    "`kafka-metadata-quorum.sh describe --status` lists the voters and their directory ids.";
+const SHOW_VOTERS: &str = "`aquifer quorum status` lists the voters and their directory ids.";
 
 pub(super) fn add(call: Call) -> Answer {
     call.later(|call, request: AddRaftVoterRequest| async move {

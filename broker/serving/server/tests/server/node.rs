@@ -168,6 +168,7 @@ impl Node {
             authorizer,
             readers,
             health: None,
+            admin: None,
             forwarder,
             audit,
         };

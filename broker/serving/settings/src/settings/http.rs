@@ -1,3 +1,5 @@
+use std::path::PathBuf;
+
 use aquifer_image::SecurityProtocol;
 use aquifer_options::{Kind, Secret, options, ours};
 use aquifer_tls::TlsOptions;
@@ -47,6 +49,41 @@ options! {
     }
 }
 
+options! {
+    /// The schema registry with which the console decodes records.
+    #[derive(Clone, Debug)]
+    pub struct SchemaRegistryOptions {
+        /// URL of a Confluent-compatible schema registry, such as `https://registry.example.com:8081`. The web console uses the
+        /// registry to decode Avro, Protobuf and JSON Schema records. If unset, the console shows such records in hexadecimal.
+        pub url: Option<String> = ours("console.schema.registry.url", Kind::Text),
+        /// Credentials for HTTP basic authentication with the schema registry, as `user:password`.
+        pub user_info: Option<Secret> = ours("console.schema.registry.basic.auth.user.info", Kind::Secret),
+        /// PEM file with the CA certificates that are trusted for an `https` schema registry. If unset, the operating system's CAs
+        /// are trusted.
+        pub truststore: Option<PathBuf> = ours("console.schema.registry.ssl.truststore.location", Kind::Text),
+    }
+}
+
+impl SchemaRegistryOptions {
+    fn checked(self, raw: &RawConfig) -> Result<Self, OptionError> {
+        let url = self.url.as_deref().unwrap_or_default();
+        let address = url.strip_prefix("https://").or(url.strip_prefix("http://"));
+        let expected = if self.truststore.is_some() && !url.starts_with("https://") {
+            "an https:// URL, because a truststore is set for the registry"
+        } else if (self.url.is_some() || self.user_info.is_some())
+            && address.is_none_or(|address| address.is_empty() || address.contains(['@', ',']))
+        {
+            "one http:// or https:// URL without credentials"
+        } else if self.user_info.as_ref().is_some_and(|info| !info.reveal().contains(':')) {
+            let name = "console.schema.registry.basic.auth.user.info";
+            return Err(raw.invalid(name, "user:password".to_owned()));
+        } else {
+            return Ok(self);
+        };
+        Err(raw.invalid("console.schema.registry.url", expected.to_owned()))
+    }
+}
+
 impl MetricsOptions {
     /// Whether the names of danielqsj/kafka_exporter are wanted.
     pub fn has_kafka_exporter(&self) -> bool {
@@ -70,6 +107,8 @@ pub struct HttpSettings {
     pub password: Option<Secret>,
     /// Whether it serves the console.
     pub console: bool,
+    /// The registry with which the console decodes records.
+    pub schema_registry: SchemaRegistryOptions,
     /// What `/metrics` includes.
     pub metrics: MetricsOptions,
 }
@@ -83,11 +122,14 @@ pub(super) fn check(raw: &RawConfig, node: &NodeOptions, problems: &mut Problems
     };
     let tls = problems.keep(security::tls(raw, LISTENER, protocol));
     let metrics = read(raw, problems);
+    let registry: Option<SchemaRegistryOptions> = read(raw, problems);
+    let schema_registry = registry.and_then(|options| problems.keep(options.checked(raw)));
     Some(HttpSettings {
         listen: listen?,
         tls: tls?,
         password: options.password,
         console: options.console,
+        schema_registry: schema_registry?,
         metrics: metrics?,
     })
 }

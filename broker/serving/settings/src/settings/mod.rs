@@ -21,7 +21,7 @@ use aquifer_audit::AuditOptions;
 use aquifer_group_configs::GroupOptions;
 use aquifer_groups::GroupConfig;
 use aquifer_objects::StoreOptions;
-use aquifer_options::{Effect, Options, Owner, Spec};
+use aquifer_options::{Effect, Options, Owner, Secret, Spec};
 use aquifer_partition::PartitionsConfig;
 use aquifer_partition::config::BrokerOptions;
 use aquifer_server::{BrokerOption, ServerConfig};
@@ -30,7 +30,7 @@ use aquifer_types::{ClusterId, NodeId};
 
 pub use self::cluster::{ClusterSettings, InternalPort};
 pub(crate) use self::http::HttpOptions;
-pub use self::http::{HttpSettings, MetricsOptions};
+pub use self::http::{HttpSettings, MetricsOptions, SchemaRegistryOptions};
 pub use self::listeners::Listener;
 pub(crate) use self::listeners::ListenerOptions;
 pub(crate) use self::node::NodeOptions;
@@ -86,6 +86,10 @@ pub struct Settings {
     pub storage: Option<StorageSettings>,
     /// Where the node is probably less secure than its operator believes.
     pub warnings: Vec<String>,
+    /// The options as a support bundle shows them.
+    pub listing: String,
+    /// The values that must not appear in a support bundle.
+    pub secrets: Vec<Secret>,
 }
 
 impl Settings {
@@ -182,6 +186,8 @@ fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
         min_copies: storage.min_copies,
         storage: storage.settings,
         warnings: warnings?,
+        listing: raw.listing(),
+        secrets: raw.secrets().into_iter().map(Secret::new).collect(),
     };
     let unused = effect::check(raw, &settings, &options.internal_listeners, problems);
     settings.warnings.extend(unused.into_iter().chain(group_warnings).chain(raw.encoding_warnings()));

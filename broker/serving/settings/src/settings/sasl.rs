@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_image::SecurityProtocol;
 use aquifer_kerberos::{KerberosOptions, ServiceKey};
-use aquifer_oauth::OAuthOptions;
+use aquifer_oauth::{CodeFlowOptions, OAuthOptions};
 use aquifer_options::{Kind, Options, Scoped, Secret, kafka, options};
 use aquifer_sasl::{LoginModule, PlainUsers, parse_jaas};
 use aquifer_server::LoginLimits;
@@ -36,7 +36,7 @@ options! {
         /// JAAS login module of a mechanism, in Kafka's format. For PLAIN, it lists the users and passwords: `…PlainLoginModule required
         /// user_alice="secret";`. For GSSAPI, it names the keytab: `…Krb5LoginModule required useKeyTab=true storeKey=true
         /// keyTab="/etc/aquifer/kafka.keytab" principal="kafka/host@REALM";`. SCRAM needs no login module: its users are
-        /// stored in the cluster metadata (`kafka-configs.sh --entity-type users`).
+        /// stored in the cluster metadata (`aquifer user`).
         jaas: Option<Secret> = kafka(JAAS, Kind::Secret).per_mechanism(),
         /// Maximum session lifetime, after which a connection must re-authenticate; clients do so automatically. 0 disables the limit.
         /// It can be set per listener, or per mechanism with `listener.name.LISTENER.MECHANISM.connections.max.reauth.ms`.
@@ -59,6 +59,8 @@ pub struct SaslSettings {
     pub kerberos: Option<(KerberosOptions, ServiceKey)>,
     /// Whose tokens are taken, if OAUTHBEARER is among the mechanisms, and whom the keys are read from.
     pub oauth: Option<(OAuthOptions, TlsOptions)>,
+    /// How users of the web console obtain their tokens for OAUTHBEARER.
+    pub console_oauth: CodeFlowOptions,
 }
 
 /// How the clients of a listener log in, by its security protocol.
@@ -94,7 +96,10 @@ pub(super) fn sasl(
         }
     }
     let limits = reader.read()?;
-    Ok(Some(SaslSettings { mechanisms, plain: Arc::new(plain), max_sessions, limits, kerberos, oauth }))
+    let console_oauth: CodeFlowOptions = reader.read()?;
+    console_oauth.check().map_err(|wrong| reader.invalid(wrong.name, wrong.expected))?;
+    let plain = Arc::new(plain);
+    Ok(Some(SaslSettings { mechanisms, plain, max_sessions, limits, kerberos, oauth, console_oauth }))
 }
 
 /// Reads the options of one listener, or of one of its mechanisms.

@@ -28,7 +28,7 @@ options! {
     pub struct FoundingOptions {
         /// Initial SCRAM users of a new cluster, separated by commas, in the format of Kafka's `--add-scram`:
         /// `SCRAM-SHA-256=[name=admin,password=…]`. Set it on all controllers. It is used only when the cluster is created; afterwards,
-        /// manage users with `aquifer user`, `aquifer access` or `kafka-configs.sh`.
+        /// manage users with `aquifer user` or `aquifer access`.
         first_users: Option<Secret> = ours("cluster.first.users", Kind::Secret),
     }
 }

@@ -51,8 +51,9 @@ options! {
         /// largest record batch twice. Startup checks this for `message.max.bytes`, but not for each topic's `max.message.bytes`.
         mirror_bytes: u64 =
             ours("wal.mirror.size", Kind::Bytes { min: 64 << 20, max: i64::MAX }).default("2GiB"),
-        /// I/O engine of the WAL: `io_uring` (with O_DIRECT), or `threads` for kernels and containers without io_uring.
-        engine: String = ours("wal.io.engine", Kind::Choice(&["io_uring", "threads"])).default("io_uring"),
+        /// I/O engine of the WAL. `auto` uses io_uring with O_DIRECT if the kernel and the file system allow it, and otherwise
+        /// falls back to the slower engine `threads` and logs a warning. With `io_uring`, the node does not start in that case.
+        engine: String = ours("wal.io.engine", Kind::Choice(&["auto", "io_uring", "threads"])).default("auto"),
     }
 }
 

@@ -1,7 +1,9 @@
 //! The pages, each with what can be changed there.
 
+mod admin;
 mod balance;
 mod group;
+mod group_diagnosis;
 mod group_members;
 mod group_offsets;
 mod groups;
@@ -14,6 +16,8 @@ mod quorum;
 mod records;
 mod sign_in;
 mod topic;
+mod topic_charts;
+mod topic_groups;
 mod topics;
 
 use aquifer_kafka_client::{AclOperation, Client, ClientError};
@@ -167,12 +171,16 @@ async fn route(
         (&Method::GET, "topic/options") => topic::options(context).await?,
         (&Method::POST, "topic/options") => return Ok(topic::set_option(context, form).await),
         _ if page.starts_with("topic/records") => return records::route(context, method, page, form).await,
+        (&Method::GET, "topic/groups") => topic_groups::show(context).await?,
+        _ if admin::has(page) => return Box::pin(admin::route(context, method, page, form)).await,
         (&Method::GET, "groups") => groups::list(context).await?,
         (&Method::GET, "group") => group::show(context).await?,
         (&Method::POST, "group") => return Ok(group::delete(context, form).await),
         (&Method::GET, "group/offsets") if context.user.is_some() => group_offsets::preview(context).await?,
         (&Method::POST, "group/offsets") => return group_offsets::reset(context, form).await,
         (&Method::POST, "group/offsets/delete") => return group_offsets::delete(context, form).await,
+        (&Method::GET, "topic/charts") => topic_charts::show(context).await?,
+        (&Method::GET, "group/diagnosis") => group_diagnosis::show(context).await?,
         (&Method::GET, "group/members") => group_members::show(context).await?,
         (&Method::GET, "group/options") => group::options(context).await?,
         (&Method::POST, "group/options") => return Ok(group::set_option(context, form).await),
@@ -187,10 +195,13 @@ async fn route(
             | "topics/new"
             | "topic"
             | "topic/options"
+            | "topic/groups"
             | "groups"
             | "group"
             | "group/offsets"
             | "group/offsets/delete"
+            | "topic/charts"
+            | "group/diagnosis"
             | "group/members"
             | "group/options"
             | "performance"
