@@ -110,7 +110,7 @@ pub(super) fn fields(query: &Fields) -> Markup {
         (input(query, "key", "Key", ""))
         (select(query, "match", "Key match", &[("", "Contains"), ("exact", "Exact")]))
         (input(query, "value", "Value contains", ""))
-        (input(query, "header", "Header", "text, or name=text"))
+        (input(query, "header", "Header", "name=text"))
         (input(query, "partitions", "Partitions", "all, or 0-9, 12"))
     }
 }

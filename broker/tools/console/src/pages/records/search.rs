@@ -17,12 +17,8 @@ use crate::format::count;
 
 const STEP_LIMIT: Duration = Duration::from_secs(1);
 /// The choices for the number of records after which a search pauses.
-const LIMITS: [(&str, &str); 4] = [
-    ("1000000", "1 million records"),
-    ("10000", "10 000 records"),
-    ("10000000", "10 million records"),
-    ("100000000", "100 million records"),
-];
+const LIMITS: [(&str, &str); 4] =
+    [("1000000", "1 million"), ("10000", "10 000"), ("10000000", "10 million"), ("100000000", "100 million")];
 const DEFAULT_LIMIT: i64 = 1_000_000;
 
 /// What the form requests.
@@ -119,7 +115,8 @@ pub(super) async fn show(context: &PageContext<'_>, topic: &Topic) -> Result<Mar
     let result = match Request::new(query, topic) {
         Err(error) => problem(&error),
         Ok(_) if !is_submitted => {
-            html! { p.faint { "A record must meet all conditions. Matching is case-sensitive, and includes decoded content." } }
+            html! { p.faint { "A record must meet all conditions. Matching is case-sensitive, and includes decoded content. "
+            "A time is an age such as 2h, or a UTC time such as 2027-01-31T18:30:00Z." } }
         }
         Ok(request) => {
             let (found, problems) = step(context, topic, &request).await?;
@@ -131,8 +128,8 @@ pub(super) async fn show(context: &PageContext<'_>, topic: &Topic) -> Result<Mar
             input type="hidden" name="name" value=(topic.name);
             (filter::fields(query))
             (input(query, "since", "From", "earliest, or 2h"))
-            (input(query, "until", "To", "now, or 2027-01-31T18:30:00Z"))
-            (select(query, "limit", "Pause after", &LIMITS))
+            (input(query, "until", "To", "now, or 30m"))
+            (select(query, "limit", "Records per run", &LIMITS))
             div.choices {
                 (checkbox(query, "committed", "Committed records only"))
                 (checkbox(query, "late", "Include late records"))
