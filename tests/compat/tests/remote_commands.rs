@@ -286,5 +286,5 @@ async fn apache_kafka_is_recognised() {
     let mut kafka = Node::start_as(Target::Kafka, &dir.path().join("kafka"), &[]).await;
     let output = run(dir.path(), &format!("node drain 1 -b {}", kafka.bootstrap()), &[]).await;
     output.fails_with("it is Apache Kafka, or an older release");
-    kafka.stop().await;
+    kafka.kill();
 }
