@@ -57,6 +57,11 @@ async fn the_chart_forms_a_cluster_that_restarts_and_scales() {
     site.produce_and_verify();
     site.check_upgrades();
     site.run_a_single_pod_with_existing_certificates();
+
+    // Without a quorum, as during an uninstallation, the hook must not wait for its time limit.
+    site.pods.truncate(1);
+    run(&mut site.pods[0].pre_stop());
+    assert!(!site.pods[0].node.log().contains("safeToStopSeconds"));
 }
 
 impl Site {

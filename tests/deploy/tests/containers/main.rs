@@ -3,6 +3,8 @@
 //! The image runs under crun, and the chart is installed on a real API server. There is no kubelet: `pods` runs the
 //! pod template that the API server has stored, and `network` stands in for DNS and node ports.
 
+#![expect(clippy::disallowed_methods, reason = "these tests block on real processes and sockets")]
+
 mod api;
 mod chart;
 mod cluster;

@@ -46,8 +46,8 @@ fn the_image_runs_the_demo_and_the_quickstart_without_privileges() {
     let consumed =
         run(&mut node.exec(&["aquifer", "consume", "greetings", "--from-beginning", "--until-end"]));
     assert_eq!(consumed, "through the published port\n");
-    let log = run(&mut node.exec(&["sh", "-c", "cat aquifer-quickstart/*.log"]));
-    assert!(log.contains("threads engine"), "the node must fall back from io_uring: {log}");
+    let log = run(&mut node.exec(&["cat", "aquifer-quickstart/log"]));
+    assert!(log.contains("falling back to the threads I/O engine"), "{log}");
     check_contents(&node);
     node.stop();
 }
