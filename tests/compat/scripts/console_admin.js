@@ -180,9 +180,27 @@ run(async (page, errors) => {
     assert.match(await notice(), /CLUSTER_AUTHORIZATION_FAILED/);
   }
 
+  // The session ends with the first changed credential, but the old password must not survive for the other mechanism.
+  async function ownPassword() {
+    await signIn(user, password);
+    await open("acls/new");
+    await fill({ principal: "User:ann" });
+    await page.selectOption("#resource", "cluster");
+    await page.check("[name=operation][value=alter]");
+    await press("Create");
+    await signIn("ann", "second");
+    await open("user?name=ann");
+    await page.click("summary:text-is('Change password')");
+    await fill({ password: "third", repeated: "third" });
+    await press("Change password");
+    await signIn("ann", "third");
+    await assert.rejects(signIn("ann", "second"), /ann signs in/);
+  }
+
   await signIn(user, password);
   for (const step of [hangingTransaction, openTransaction, sorting, configuration, users, acls, quotas, restrictedUser]) {
     await step();
   }
   assert.deepEqual(errors, []);
+  await ownPassword();
 });

@@ -1,5 +1,5 @@
 // What the console's browser tests share: their arguments, the browser, and the checks that every page must pass.
-// The arguments of a test are MODULES URL PICTURES [USER PASSWORD].
+// The arguments of a test are MODULES URL PICTURES [USER PASSWORD]. Screenshots are saved in PICTURES unless it is empty.
 "use strict";
 const [modules, url, pictures, user, password] = process.argv.slice(2);
 const { chromium } = require(`${modules}/playwright-core`);
@@ -25,14 +25,14 @@ async function look(page, address, told) {
   const answer = await page.goto(address);
   assert.equal(answer.status(), 200, address);
   const name = kind(address).replace(/^\/console\/?/, "").replace(/[^a-z]+/g, "-") || "overview";
+  await page.evaluate(axe);
   for (const view of VIEWS) {
     await page.setViewportSize(view.viewport);
     await page.emulateMedia({ colorScheme: view.colorScheme });
-    await page.screenshot({ path: `${pictures}/${name}-${view.name}.png`, fullPage: true });
+    if (pictures) await page.screenshot({ path: `${pictures}/${name}-${view.name}.png`, fullPage: true });
     const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
     assert.ok(wide <= 0, `${address} is ${wide} pixels too wide: ${view.name}`);
-    await page.evaluate(axe);
-    const { violations } = await page.evaluate(() => axe.run());
+    const { violations } = await page.evaluate(() => axe.run({ resultTypes: ["violations"] }));
     const found = violations.map(({ id, nodes }) => `${id}: ${nodes.map((node) => node.html).join("\n    ")}`);
     assert.deepEqual(found, [], `${address}: ${view.name}`);
   }

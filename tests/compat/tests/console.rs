@@ -1,6 +1,5 @@
 //! The web console in a real browser, with names and records that try to be more than text.
 
-use std::path::Path;
 use std::process::Command;
 
 use aquifer_compat::{LIMIT, Node, Script, Target, aquifer, http_get, script};
@@ -33,15 +32,15 @@ async fn fill(connect: &[&str]) {
 }
 
 /// Walks through all pages; `None` if there is no browser.
-async fn walk(dir: &Path, url: &str, login: &[&str]) -> Option<Vec<String>> {
-    browse("console.js", dir, url, login).await
+async fn walk(url: &str, login: &[&str]) -> Option<Vec<String>> {
+    browse("console.js", url, login).await
 }
 
 /// Runs a browser script, and returns the kinds of page that it reports; `None` if there is no browser.
-async fn browse(name: &str, dir: &Path, url: &str, login: &[&str]) -> Option<Vec<String>> {
+async fn browse(name: &str, url: &str, login: &[&str]) -> Option<Vec<String>> {
     let modules = or_skip(Artifact::Browser.find())?;
-    let pictures = dir.join("pictures");
-    std::fs::create_dir_all(&pictures).expect("a directory");
+    // Screenshots are slow, so they are taken only for a person who names a directory for them.
+    let pictures = std::env::var_os("AQUIFER_SCREENSHOTS").unwrap_or_default();
     let mut node = tokio::process::Command::new("node");
     node.arg(script(name)).arg(modules).arg(url).arg(&pictures).args(login);
     let output = node.kill_on_drop(true).output();
@@ -60,7 +59,7 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
     let mut node = Node::start(dir.path(), &[]).await;
     fill(&["--bootstrap-server", &node.bootstrap()]).await;
     let url = format!("http://127.0.0.1:{}", node.http_port());
-    let Some(seen) = walk(dir.path(), &url, &[]).await else { return };
+    let Some(seen) = walk(&url, &[]).await else { return };
     for page in [
         "/console/",
         "/console/nodes",
@@ -140,7 +139,7 @@ async fn users_sign_in_with_their_kafka_password_and_change_what_they_may() {
     std::fs::write(&properties, text).expect("written");
     fill(&["--command-config", &properties.display().to_string()]).await;
     let url = format!("http://127.0.0.1:{}", node.http_port());
-    let Some(seen) = walk(dir.path(), &url, &["admin", "admin-secret"]).await else { return };
+    let Some(seen) = walk(&url, &["admin", "admin-secret"]).await else { return };
     assert!(seen.iter().any(|page| page == "/console/topics/new"), "{seen:?}");
     node.stop().await;
     let audit = std::fs::read_to_string(audit).expect("it was written");
@@ -180,7 +179,7 @@ async fn lists_are_sorted_and_administrators_manage_users_acls_quotas_and_transa
     let Some(mut blocked) = Script::start("hanging.py", &[&bootstrap, "ledger"]).await else { return };
     blocked.expect("hanging", LIMIT).await;
     let url = format!("http://127.0.0.1:{}", node.http_port());
-    browse("console_admin.js", dir.path(), &url, &["admin", "admin-secret", ATTACK]).await;
+    browse("console_admin.js", &url, &["admin", "admin-secret", ATTACK]).await;
     // The consumer has read past the hanging transaction that the browser aborted.
     blocked.expect("read", LIMIT).await;
     data.tell("commit").await;

@@ -8,8 +8,11 @@ const LONGEST_PAUSE_MS = 30_000;
 const toggle = document.getElementById("updates");
 let paused = sessionStorage.getItem("paused") === "yes";
 
+// A page with the result of an expensive search is marked data-static, because a refresh would repeat the search.
+const isLive = () => document.querySelector("[data-live]") !== null && document.querySelector("[data-static]") === null;
+
 function show() {
-  toggle.hidden = !document.querySelector("[data-live]");
+  toggle.hidden = !isLive();
   toggle.setAttribute("aria-pressed", String(paused));
 }
 
@@ -28,7 +31,7 @@ function replacePart(part, next) {
 }
 
 async function update() {
-  if (paused || document.hidden || !document.querySelector("[data-live]")) return;
+  if (paused || document.hidden || !isLive()) return;
   const answer = await fetch(location.href, { headers: { "X-Refresh": "1" } });
   if (answer.status === 401) {
     // The session is over; the server says where to sign in.

@@ -8,6 +8,9 @@ use crate::fields::{Fields, link};
 use crate::layout::{table, token};
 use crate::quantity::{Quantity, option_value, readable};
 
+/// The description of an option that exists only for compatibility with Kafka contains this text. Such options are listed last.
+const NO_EFFECT: &str = "Has no effect in Aquifer";
+
 /// The configuration page of a resource.
 pub(super) struct OptionsPage {
     /// The page's path below the console.
@@ -23,8 +26,10 @@ impl OptionsPage {
         // The values are useful without their descriptions.
         let texts = context.client.config_documentation(&self.resource).await.unwrap_or_default();
         let text = |entry: &ConfigEntry| texts.get(&entry.name).map_or("", String::as_str);
-        entries
-            .sort_by_key(|entry| (!self.resource.sets(entry), entry.source == Some(ConfigSource::Default)));
+        entries.sort_by_key(|entry| {
+            let is_default = entry.source == Some(ConfigSource::Default);
+            (!self.resource.sets(entry), is_default, text(entry).contains(NO_EFFECT))
+        });
         let chosen = entries.iter().find(|entry| entry.name == context.query.text("option"));
         let rows =
             html! { @for entry in &entries { (self.row(entry, text(entry), context.user.is_some())) } };

@@ -33,7 +33,7 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     });
     let body = html! {
         (transactions::head(PAGE))
-        form.line method="get" action=(link(PAGE, &[])) role="search" {
+        form.line data-static method="get" action=(link(PAGE, &[])) role="search" {
             (search("topic", "Topic (empty for all)", topic))
             (search("idle", "No writes for at least", idle))
             button { "Search" }
