@@ -86,10 +86,13 @@ impl TokenEndpoint {
         let explain = |reason: &str| {
             format!("cannot get an OAuth token from {}: {reason}", redact_url(self.url.as_str()))
         };
-        let (status, body) = self
-            .post(grant)
-            .await
-            .map_err(|error| TokenRequestError::Unavailable(explain(&http_failure(&error.without_url()))))?;
+        let (status, body) = self.post(grant).await.map_err(|error| {
+            // The remedy for an untrusted certificate names the option, but only the login module's truststore applies here.
+            let option = "ssl.truststore.location";
+            let reason = http_failure(&error.without_url());
+            let reason = reason.replace(option, &format!("{option} in sasl.jaas.config"));
+            TokenRequestError::Unavailable(explain(&reason))
+        })?;
         let response: Value = serde_json::from_slice(&body).unwrap_or_default();
         let text = |name: &str| response.get(name).and_then(Value::as_str);
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
