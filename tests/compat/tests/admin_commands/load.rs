@@ -12,11 +12,19 @@ pub(crate) async fn throughput(cli: &Cli) {
     let consumed = cli.json("perf consume load --from-beginning").await;
     assert!(consumed["records"] == 5000 && consumed["bytes"] == produced["bytes"], "{consumed}");
 
-    let (paced, tailed) = tokio::join!(
-        cli.json("perf produce load --rate 100kB --record-size 100 --duration 3s"),
-        cli.json("perf consume load --duration 2s"),
-    );
-    assert!(paced["records"] == 3000 && paced["seconds"].as_f64() > Some(2.9), "{paced}");
+    let paced =
+        cli.json("perf produce load --rate 100kB --record-size 100 --duration 1s --in-flight 4").await;
+    assert!(paced["records"] == 1000 && paced["seconds"].as_f64() > Some(0.99), "{paced}");
+
+    let before = cli.json("topic offsets load").await;
+    let tail = async {
+        while cli.json("topic offsets load").await == before {}
+        cli.json("perf consume load --duration 2s").await
+    };
+    let tailed = tokio::select! {
+        tailed = tail => tailed,
+        report = cli.json("perf produce load --rate 100 --duration 1h --in-flight 2") => panic!("{report}"),
+    };
     assert!(tailed["records"].as_u64() > Some(0) && tailed["latency_ms"]["p99"].is_number(), "{tailed}");
     cli.fails("perf produce load --records 1 --record-size 2MiB --in-flight 1", "MESSAGE_TOO_LARGE").await;
 }

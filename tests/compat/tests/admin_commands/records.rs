@@ -56,7 +56,7 @@ pub(crate) async fn share_group(cli: &Cli) {
     assert_eq!(read("-n 1 --acknowledge release").await, "a\n");
     assert_eq!(read("-n 1 --acknowledge reject").await, "a\n");
     assert_eq!(read("-n 3").await, "b\nc\nd\n");
-    cli.until_prints("group describe workers --format json", r#""start":4"#).await;
+    cli.until_prints("group describe workers --format json", r#""end":4,"lag":0"#).await;
     // This requires that the members have left the group.
     assert!(cli.changes("group delete-offsets workers --topic tasks").await);
 }
