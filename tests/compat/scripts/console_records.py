@@ -15,7 +15,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
-from talk import check, say
+from talk import check, say, told
 from topics import create_topics
 
 BOOTSTRAP, PORT, CERTIFICATE = sys.argv[1:]
@@ -91,7 +91,7 @@ def main() -> None:
     check(producer.flush(120) == 0, "all records are written")
     write_transactions()
     say("filled")
-    sys.stdin.readline()
+    told()
     known = [path for path in requested if path.startswith("/schemas") and path in SAMPLES["registry"]]
     check(len(known) == len(set(known)), f"each schema is requested once: {known}")
     say("cached")
