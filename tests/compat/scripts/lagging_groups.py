@@ -35,9 +35,9 @@ def produce() -> None:
     producer = Producer({"bootstrap.servers": BOOTSTRAP})
     while True:
         for partition in range(PARTITIONS):
-            producer.produce(TOPIC, bytes(1000), partition=partition)
+            producer.produce(TOPIC, bytes(4000), partition=partition)
         producer.poll(0)
-        time.sleep(0.05)
+        time.sleep(0.5)
 
 
 def consume(group: str, client_id: str, protocol: str) -> None:

@@ -10,18 +10,24 @@ use tokio::time::{Instant, sleep, timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A throttled client can save up only one second of its quota, and groups form without delay.
-const OPTIONS: [&str; 2] = ["quota.window.num=1", "group.initial.rebalance.delay.ms=0"];
+/// The session outlasts the pauses that the browser causes on a small machine.
+const OPTIONS: [&str; 3] =
+    ["broker.session.timeout.ms=9000", "quota.window.num=1", "group.initial.rebalance.delay.ms=0"];
 const TOPIC_CHARTS: &str = "topic/charts?name=orders";
 
-async fn run(command: &mut Command) {
+async fn run(cluster: &Cluster, command: &mut Command) {
     let output =
         timeout(LIMIT * 2, command.kill_on_drop(true).output()).await.expect("it ends").expect("it starts");
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {stderr}\n{}", cluster.logged("ERROR"));
 }
 
 async fn cli(cluster: &Cluster, words: &str) {
-    run(Command::new(aquifer()).args(words.split(' ')).args(["--bootstrap-server", &cluster.bootstrap()]))
-        .await;
+    run(
+        cluster,
+        Command::new(aquifer()).args(words.split(' ')).args(["--bootstrap-server", &cluster.bootstrap()]),
+    )
+    .await;
 }
 
 /// Waits until a page of node 1 contains all these texts, and returns the page.
@@ -47,9 +53,11 @@ async fn check_in_browser(cluster: &Cluster, modules: &Path, dir: &Path) {
     let mut node = Command::new("node");
     node.arg(script("console_diagnosis.js")).arg(modules);
     node.arg(format!("http://127.0.0.1:{}", cluster.http_port(1))).arg(pictures);
-    run(node
-        .args(["throttled", "stuck", "flapping-consumer"].map(diagnosis))
-        .args([TOPIC_CHARTS, "performance"]))
+    run(
+        cluster,
+        node.args(["throttled", "stuck", "flapping-consumer"].map(diagnosis))
+            .args([TOPIC_CHARTS, "performance"]),
+    )
     .await;
 }
 
@@ -88,10 +96,10 @@ async fn the_console_explains_why_each_group_is_behind() {
 
     assert_diagnoses(&cluster).await;
     let charts = until_shown(&cluster, TOPIC_CHARTS, &["broker 1: current", "broker 3: current"]).await;
-    // The producer sends at most 120 records per second.
+    // The producer sends at most 12 records per second.
     let records =
         charts.split("records: current ").nth(1).and_then(|rest| rest.split('/').next()?.parse().ok());
-    assert!(records.is_some_and(|rate: f64| rate > 0.0 && rate < 240.0), "{charts}");
+    assert!(records.is_some_and(|rate: f64| rate > 0.0 && rate < 24.0), "{charts}");
     check_in_browser(&cluster, &modules, dir.path()).await;
 
     cluster.kill(3);

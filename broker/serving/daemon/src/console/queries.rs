@@ -15,9 +15,9 @@ use super::host::{MEASUREMENTS, QUERY_LIMIT};
 use super::measurements::{Measurements, Query};
 
 /// The reason for a broker that does not know the channel.
-pub(super) const EARLIER_RELEASE: &str = "the broker runs an earlier release, or is starting";
-/// A node declines a request with this text if it does not serve the channel.
-const NOT_SERVED: &str = "not served here";
+pub(super) const EARLIER_RELEASE: &str = "the broker runs an earlier release";
+/// A node declines a request with this text if its release does not have the channel.
+const UNKNOWN_CHANNEL: &str = "this channel is not known here";
 
 /// Responds to the other nodes from now on.
 pub(super) fn serve(port: &Port, measurements: Arc<Measurements>) {
@@ -77,7 +77,7 @@ async fn call(port: &Port, node: NodeId, query: &Query) -> Result<Bytes, CallErr
 
 fn reason(error: CallError) -> String {
     match error {
-        CallError::NotDelivered(text) if text.contains(NOT_SERVED) => EARLIER_RELEASE.to_owned(),
+        CallError::NotDelivered(text) if text.contains(UNKNOWN_CHANNEL) => EARLIER_RELEASE.to_owned(),
         CallError::NotDelivered(text) => text,
         error @ CallError::NoAnswer(_) => error.to_string(),
     }
