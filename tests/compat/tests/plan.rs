@@ -1,19 +1,18 @@
 //! `aquifer plan`: its predictions agree with the metrics of a running cluster, and `--from` measures Aquifer and Kafka.
 
 use std::collections::BTreeMap;
-use std::process::{Output, Stdio};
+use std::process::Output;
 use std::time::Duration;
 
 use aquifer_compat::{Cluster, LIMIT, Node, Target, aquifer, http_get};
 use aquifer_services::{Artifact, or_skip};
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
 
 const PARTITIONS: &str = "60";
-const VALUE_BYTES: usize = 4000;
+const VALUE_BYTES: usize = 20_000;
 /// Smaller objects than by default, so that a minute has dozens of merges.
 const SCALED: [&str; 5] = [
     "store.offload.bytes=1MiB",
@@ -40,20 +39,12 @@ fn at(json: &Value, pointer: &str) -> f64 {
     json.pointer(pointer).and_then(Value::as_f64).unwrap_or_else(|| panic!("no {pointer} in {json}"))
 }
 
-/// Writes records to all partitions of a topic, ten times a second, until it is dropped.
+/// Writes records to all partitions of a topic, until it is dropped.
 async fn produce(bootstrap: String, topic: &str, records_per_second: usize) {
+    let pace = format!("--record-size {VALUE_BYTES} --rate {records_per_second} --duration 1h");
     let mut producer = Command::new(aquifer());
-    producer.args(["produce", topic, "--key-separator", ",", "-b", &bootstrap]);
-    let mut producer = producer.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("the binary runs");
-    let mut input = producer.stdin.take().expect("it is piped");
-    let (value, mut keys) = ("x".repeat(VALUE_BYTES), 0_u64..);
-    let mut ticks = interval(Duration::from_millis(100));
-    loop {
-        ticks.tick().await;
-        let lines: String =
-            keys.by_ref().take(records_per_second / 10).map(|key| format!("{key},{value}\n")).collect();
-        input.write_all(lines.as_bytes()).await.expect("the producer is running");
-    }
+    producer.args(["perf", "produce", topic, "-b", &bootstrap]).args(pace.split(' '));
+    panic!("the producer has ended: {:?}", producer.kill_on_drop(true).output().await);
 }
 
 /// The sum of each series over all nodes.
@@ -68,13 +59,16 @@ async fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
     sums
 }
 
-/// Fails with all figures unless each prediction is within 15 % of its measurement.
+/// Prints all figures, and fails unless each prediction is within 15 % of its measurement.
+#[expect(clippy::print_stdout, reason = "the manual quotes these figures")]
 fn assert_close(figures: &[(&str, f64, f64)]) {
     let lines = figures.iter().map(|(name, planned, measured)| {
         format!("{name}: planned {planned:.2}, measured {measured:.2}, ratio {:.3}\n", planned / measured)
     });
+    let lines: String = lines.collect();
     let is_close = figures.iter().all(|(_, planned, measured)| (planned / measured - 1.0).abs() <= 0.15);
-    assert!(is_close, "{}", lines.collect::<String>());
+    println!("{lines}");
+    assert!(is_close, "{lines}");
 }
 
 #[tokio::test]
@@ -83,7 +77,7 @@ async fn bytes_requests_and_objects_are_within_15_percent_of_a_real_run() {
     let cluster = Cluster::start_with(dir.path(), 3, &SCALED).await;
     json(&format!("topic create load --partitions {PARTITIONS} -b {}", cluster.bootstrap())).await;
     let mut clients = JoinSet::new();
-    clients.spawn(produce(cluster.bootstrap(), "load", 1500));
+    clients.spawn(produce(cluster.bootstrap(), "load", 300));
     let began = Instant::now();
     sleep(RESTORE_POINT).await;
 
@@ -136,14 +130,17 @@ async fn measures(target: Target) {
     let bootstrap = node.bootstrap();
     json(&format!("topic create day --partitions 4 --config retention.ms=86400000 -b {bootstrap}")).await;
     json(&format!("topic create week --partitions 2 --config retention.ms=604800000 -b {bootstrap}")).await;
-    // A new partition has a leader only after a moment.
-    json(&format!("topic offsets week -b {bootstrap}")).await;
+    // Kafka acknowledges a new topic before its broker knows it.
+    let deadline = Instant::now() + LIMIT;
+    while !run(&format!("topic offsets week -b {bootstrap}")).await.status.success() {
+        assert!(Instant::now() < deadline, "the topic does not appear");
+    }
     let idle = run(&format!("plan --from {bootstrap} --sample 100ms")).await;
     assert!(String::from_utf8_lossy(&idle.stderr).contains("nothing was written"), "{idle:?}");
 
     let mut clients = JoinSet::new();
-    clients.spawn(produce(bootstrap.clone(), "day", 150));
-    clients.spawn(produce(bootstrap.clone(), "week", 50));
+    clients.spawn(produce(bootstrap.clone(), "day", 30));
+    clients.spawn(produce(bootstrap.clone(), "week", 10));
     let consume = format!("consume day --group billing --from-beginning --until-end -b {bootstrap}");
     sleep(Duration::from_secs(2)).await;
     assert!(run(&consume).await.status.success());
@@ -159,7 +156,7 @@ async fn measures(target: Target) {
     assert_eq!(plan["site"]["load"]["partitions"], 6);
     let load = |name: &str| at(&plan, &format!("/site/load/{name}"));
     assert_close(&[
-        ("write rate", load("write_bytes_per_second"), 200.0 * VALUE_BYTES as f64),
+        ("write rate", load("write_bytes_per_second"), 40.0 * VALUE_BYTES as f64),
         ("retention in days", load("retention_seconds") / 86_400.0, 0.75 * 1.0 + 0.25 * 7.0),
         ("readers", load("readers"), 0.75),
     ]);

@@ -124,7 +124,7 @@ mod tests {
         assert_eq!(parse_size("3.84TB"), Ok(3.84e12));
         assert_eq!(parse_size("16 KiB"), Ok(16_384.0));
         assert_eq!(parse_rate("100MB/s"), Ok(1e8));
-        assert_eq!(parse_rate("8.64TB/day"), Ok(1e8));
+        assert_eq!(parse_rate("8640GB/day"), Ok(1e8));
         assert_eq!(parse_rate("10Gbit"), Ok(1.25e9));
         assert_eq!(parse_redundancy("8+4"), Ok(1.5));
         assert_eq!(parse_redundancy("3"), Ok(3.0));
