@@ -2,16 +2,17 @@
 
 console_data.py BOOTSTRAP TRANSACTIONAL_ID
 
-After the input line `commit`, it checks that the transaction was aborted in the meantime.
+After the input line `commit`, it checks that this transaction and the one that hanging.py left in the
+topic `ledger` were aborted in the meantime.
 """
 
-import select
 import sys
+import time
 
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from talk import check, say
+from talk import check, messages, say, told_already
 from topics import create_topics
 
 BOOTSTRAP, TRANSACTIONAL_ID = sys.argv[1:]
@@ -49,14 +50,21 @@ def main() -> None:
     transactional.produce("payments", "pending", partition=1)
     check(transactional.flush(60) == 0)
     say("filled")
-    while not select.select([sys.stdin], [], [], 0.2)[0]:
+    while told_already() is None:
         producer.produce("web.clicks", "x" * 5000)
         producer.poll(0)
+        time.sleep(0.2)
     try:
         transactional.commit_transaction(60)
     except KafkaException as error:
         check(error.args[0].fatal(), error)
-        say("fenced")
+    else:
+        check(False, "the aborted transaction was committed")
+    consumer = Consumer(CONFIG | {"group.id": "none", "isolation.level": "read_committed"})
+    consumer.assign([TopicPartition("ledger", 0, 0)])
+    check(next(messages(consumer)).value() == b"waits")
+    consumer.close()
+    say("aborted")
 
 
 main()
