@@ -128,7 +128,7 @@ async fn brokers_of_the_previous_release_are_charted_or_reported_as_missing() {
     cluster.start_again(1, &upgraded).await;
 
     until_shown(&cluster, TOPIC_CHARTS, &["Broker 2 is missing: the broker runs an earlier release"]).await;
-    let charts = until_shown(&cluster, "performance", &["broker 2: current", "Broker 1 has no data"]).await;
+    let charts = until_shown(&cluster, "performance", &["broker 2: current", "broker 3: current"]).await;
     assert!(!charts.contains("is missing"), "{charts}");
     cluster.stop().await;
 }

@@ -167,7 +167,7 @@ fn throttled(evidence: &Evidence<'_>) -> Option<Finding> {
     let (node, worst) = clients.first()?;
     let ids: BTreeSet<_> = clients.iter().map(|(_, client)| client.client_id.clone()).collect();
     let facts = format!(
-        "Brokers have throttled requests with the client id {} in the last minute. Broker {node} paused {} for {} of the time because of the quota {}.",
+        "Brokers have throttled requests with the client id {} in the last minute. Broker {node} paused the client id {} for {} of the time because of the quota {}.",
         listed(ids.into_iter()),
         worst.client_id,
         percent(worst.paused_share),
@@ -176,7 +176,7 @@ fn throttled(evidence: &Evidence<'_>) -> Option<Finding> {
     finding(
         "A quota throttles the consumers",
         facts,
-        "Raise or remove the quota with aquifer quota. A quota applies on each broker, and all clients that match it share it.",
+        "Raise or remove the quota on the Quotas page, or with the command aquifer quota alter. A quota applies on each broker, and all clients that match it share it.",
     )
 }
 

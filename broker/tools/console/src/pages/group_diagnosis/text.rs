@@ -30,7 +30,7 @@ pub(super) fn partitions(rows: &[&Row<'_>]) -> String {
 
 /// Records per second, without the unit.
 pub(super) fn rate(value: f64) -> String {
-    if value >= 10.0 || value == 0.0 { count(value.round() as i64) } else { format!("{:.1}", value.max(0.1)) }
+    if value >= 9.95 || value == 0.0 { count(value.round() as i64) } else { format!("{:.1}", value.max(0.1)) }
 }
 
 pub(super) fn percent(share: f64) -> String {
