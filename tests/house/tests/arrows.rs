@@ -149,7 +149,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["sasl", "guard", "messages", "options", "properties", "record", "runtime", "tls", "types"],
     ),
     ("schemas", &["options", "tls"]),
-    ("console", &["schemas", "controller", "kafka-client", "kerberos", "oauth", "options", "runtime", "types"]),
+    (
+        "console",
+        &["schemas", "controller", "kafka-client", "kerberos", "oauth", "options", "runtime", "types"],
+    ),
     ("planner", &[]),
     ("cli", &["sasl", "kafka-client", "options", "planner", "record", "runtime", "tls", "types"]),
     (

@@ -150,7 +150,8 @@ impl Kdc {
     /// # Errors
     /// If the KDC's database cannot be changed.
     pub fn add_user(&self, name: &str, password: &str, lifetime_s: u32) -> Result<(), ServiceError> {
-        let query = format!("addprinc +requires_preauth -maxlife \"{lifetime_s} seconds\" -pw {password} {name}");
+        let query =
+            format!("addprinc +requires_preauth -maxlife \"{lifetime_s} seconds\" -pw {password} {name}");
         run(self.directory.path(), "kadmin.local", &["-q", &query])
     }
 

@@ -54,7 +54,13 @@ const STORE_CLIENT: Section = Section {
 pub(super) const SECTIONS: &[Section] = &[
     Section {
         title: "Node",
-        parts: &[NodeOptions::OPTIONS, HttpOptions::OPTIONS, crate::SchemaRegistryOptions::OPTIONS, MetricsOptions::OPTIONS, MemoryOptions::OPTIONS],
+        parts: &[
+            NodeOptions::OPTIONS,
+            HttpOptions::OPTIONS,
+            crate::SchemaRegistryOptions::OPTIONS,
+            MetricsOptions::OPTIONS,
+            MemoryOptions::OPTIONS,
+        ],
     },
     Section {
         title: "Network",

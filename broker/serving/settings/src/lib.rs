@@ -25,5 +25,6 @@ pub use raw::{Origin, RawConfig, is_secret, option_of, redacted};
 pub use reference::Format;
 pub use settings::{
     ClusterSettings, GSSAPI, HttpSettings, InternalPort, Listener, MetricsOptions, OAUTHBEARER, Roles,
-    SaslSettings, SchemaRegistryOptions, SecondaryStore, Settings, StorageSettings, check_values, metadata_dir, store_options,
+    SaslSettings, SchemaRegistryOptions, SecondaryStore, Settings, StorageSettings, check_values,
+    metadata_dir, store_options,
 };

@@ -29,10 +29,10 @@ mod sorting;
 
 pub use admission::{AccessMode, HttpPeer, KerberosSignIn, OAuthSignIn, PasswordSignIn, SignInMethods};
 pub use console::{Console, PATH};
-pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
-pub use host::{Host, LegacyClient, LegacyClients, NodeChange, NodeReport};
 pub use history::topics::{TopicCounters, TopicHistory, TopicPoint, TopicTraffic};
+pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
 pub use host::consumers::{GroupActivity, Progress, ReadConditions, ReadQuery, Rebalance, Throttled, Unread};
 pub use host::{Gathered, TopicRate, TopicRates};
+pub use host::{Host, LegacyClient, LegacyClients, NodeChange, NodeReport};
 pub use lags::Lags;
 pub use sign_in_limiter::Delay;

@@ -30,27 +30,19 @@ enum Type {
 
 impl Avro {
     pub(crate) fn compile(source: &Source) -> Result<Self> {
-        let references: Vec<_> = source
-            .references
-            .iter()
-            .map(|(_, text)| without_defaults(text))
-            .collect::<Result<_>>()?;
-        let (schema, others) =
-            Schema::parse_str_with_list(&without_defaults(&source.text)?, &references)
-                .map_err(SchemaError::new)?;
+        let references: Vec<_> =
+            source.references.iter().map(|(_, text)| without_defaults(text)).collect::<Result<_>>()?;
+        let (schema, others) = Schema::parse_str_with_list(&without_defaults(&source.text)?, &references)
+            .map_err(SchemaError::new)?;
         let mut builder = Builder::default();
         for other in &others {
             builder.add(other);
         }
         let root = builder.add(&schema);
         let types: Option<_> = builder.types.into_iter().collect();
-        let types = types
-            .ok_or_else(|| SchemaError::new("the schema uses a type that it does not define"))?;
-        Ok(Self {
-            name: schema.name().map(|name| name.fullname(None)),
-            types,
-            root,
-        })
+        let types =
+            types.ok_or_else(|| SchemaError::new("the schema uses a type that it does not define"))?;
+        Ok(Self { name: schema.name().map(|name| name.fullname(None)), types, root })
     }
 
     /// The name of the type, and the record as JSON.
@@ -64,19 +56,11 @@ impl Avro {
         }
         match input.len() {
             0 => Ok((self.name.clone(), output.finish())),
-            left => Err(SchemaError::new(format!(
-                "{left} bytes remain after the end of the Avro value"
-            ))),
+            left => Err(SchemaError::new(format!("{left} bytes remain after the end of the Avro value"))),
         }
     }
 
-    fn value(
-        &self,
-        index: usize,
-        input: &mut &[u8],
-        output: &mut Output,
-        depth: usize,
-    ) -> Result<()> {
+    fn value(&self, index: usize, input: &mut &[u8], output: &mut Output, depth: usize) -> Result<()> {
         let depth = deeper(depth)?;
         match &self.types[index] {
             Type::Leaf(schema) => leaf(schema, input, output),
@@ -153,18 +137,12 @@ impl Builder {
         }
         let defined = match schema {
             Schema::Ref { .. } => return index,
-            Schema::Record(record) => Type::Record(
-                record
-                    .fields
-                    .iter()
-                    .map(|it| (it.name.clone(), self.add(&it.schema)))
-                    .collect(),
-            ),
+            Schema::Record(record) => {
+                Type::Record(record.fields.iter().map(|it| (it.name.clone(), self.add(&it.schema))).collect())
+            }
             Schema::Array(array) => Type::Array(self.add(&array.items)),
             Schema::Map(map) => Type::Map(self.add(&map.types)),
-            Schema::Union(union) => {
-                Type::Union(union.variants().iter().map(|it| self.add(it)).collect())
-            }
+            Schema::Union(union) => Type::Union(union.variants().iter().map(|it| self.add(it)).collect()),
             leaf => Type::Leaf(Box::new(leaf.clone())),
         };
         self.types[index] = Some(defined);
@@ -173,10 +151,7 @@ impl Builder {
 }
 
 /// Calls `item` for each element of an array or map.
-fn blocks<'a>(
-    input: &mut &'a [u8],
-    mut item: impl FnMut(&mut &'a [u8]) -> Result<()>,
-) -> Result<()> {
+fn blocks<'a>(input: &mut &'a [u8], mut item: impl FnMut(&mut &'a [u8]) -> Result<()>) -> Result<()> {
     loop {
         let count = zigzag(input)?;
         if count == 0 {
@@ -191,9 +166,7 @@ fn blocks<'a>(
 }
 
 fn chosen<'a, T>(choices: &'a [T], input: &mut &[u8]) -> Result<&'a T> {
-    choices
-        .get(natural(input)?)
-        .ok_or_else(|| SchemaError::new("a union or enum index is out of range"))
+    choices.get(natural(input)?).ok_or_else(|| SchemaError::new("a union or enum index is out of range"))
 }
 
 fn bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
@@ -229,10 +202,7 @@ fn leaf(schema: &Schema, input: &mut &[u8], output: &mut Output) -> Result<()> {
                 InnerDecimalSchema::Bytes => bytes(input)?,
                 InnerDecimalSchema::Fixed(fixed) => take(input, fixed.size)?,
             };
-            output.raw(&logical::decimal(
-                digits,
-                i64::try_from(decimal.scale).unwrap_or(i64::MAX),
-            )?)
+            output.raw(&logical::decimal(digits, i64::try_from(decimal.scale).unwrap_or(i64::MAX))?)
         }
         Schema::BigDecimal => {
             let mut inner = bytes(input)?;

@@ -34,23 +34,11 @@ pub(crate) struct Cache {
 impl Cache {
     /// The result for `id`, or `None` if the registry should be queried.
     pub(crate) fn get(&mut self, id: SchemaId, now: Instant) -> Option<Result<Arc<Schema>>> {
-        if let Some(entry) = self
-            .schemas
-            .get(&id)
-            .filter(|entry| now < entry.loaded + SCHEMA_LIFETIME)
-        {
+        if let Some(entry) = self.schemas.get(&id).filter(|entry| now < entry.loaded + SCHEMA_LIFETIME) {
             return Some(Ok(entry.schema.clone()));
         }
-        while self
-            .failures
-            .pop_front_if(|(failed, ..)| now >= *failed + FAILURE_LIFETIME)
-            .is_some()
-        {}
-        match self
-            .failures
-            .iter()
-            .find(|(_, failed, _)| failed.is_none_or(|failed| failed == id))
-        {
+        while self.failures.pop_front_if(|(failed, ..)| now >= *failed + FAILURE_LIFETIME).is_some() {}
+        match self.failures.iter().find(|(_, failed, _)| failed.is_none_or(|failed| failed == id)) {
             Some((.., error)) => Some(Err(error.clone())),
             None => (self.failures.len() >= MAX_FAILURES).then(|| {
                 Err(SchemaError::new(
@@ -61,27 +49,11 @@ impl Cache {
     }
 
     pub(crate) fn insert(&mut self, id: SchemaId, schema: Arc<Schema>, bytes: usize, now: Instant) {
-        self.schemas.insert(
-            id,
-            Entry {
-                schema,
-                bytes,
-                loaded: now,
-            },
-        );
+        self.schemas.insert(id, Entry { schema, bytes, loaded: now });
         while self.schemas.len() > MAX_SCHEMAS
-            || self
-                .schemas
-                .values()
-                .map(|entry| entry.bytes)
-                .sum::<usize>()
-                > MAX_SCHEMA_BYTES
+            || self.schemas.values().map(|entry| entry.bytes).sum::<usize>() > MAX_SCHEMA_BYTES
         {
-            let oldest = self
-                .schemas
-                .iter()
-                .min_by_key(|(_, entry)| entry.loaded)
-                .map(|(id, _)| *id);
+            let oldest = self.schemas.iter().min_by_key(|(_, entry)| entry.loaded).map(|(id, _)| *id);
             self.schemas.retain(|id, _| Some(*id) != oldest);
         }
     }

@@ -31,13 +31,7 @@ impl fmt::Display for SchemaId {
             Self::Number(id) => write!(formatter, "{id}"),
             Self::Guid(guid) => {
                 let hex = format!("{guid:032x}");
-                let groups = [
-                    &hex[..8],
-                    &hex[8..12],
-                    &hex[12..16],
-                    &hex[16..20],
-                    &hex[20..],
-                ];
+                let groups = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
                 formatter.write_str(&groups.join("-"))
             }
         }
@@ -58,16 +52,8 @@ impl<'a> Envelope<'a> {
     /// Recognises the wire format. `header` is the value of [`KEY_HEADER`] or [`VALUE_HEADER`], which takes precedence.
     pub fn parse(data: &'a [u8], header: Option<&'a [u8]>) -> Option<Self> {
         match header.and_then(split_id) {
-            Some((id, rest)) => Some(Self {
-                id,
-                header_rest: Some(rest),
-                body: data,
-            }),
-            None => split_id(data).map(|(id, body)| Self {
-                id,
-                header_rest: None,
-                body,
-            }),
+            Some((id, rest)) => Some(Self { id, header_rest: Some(rest), body: data }),
+            None => split_id(data).map(|(id, body)| Self { id, header_rest: None, body }),
         }
     }
 }
@@ -77,22 +63,18 @@ fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
         (0, rest) => {
             let (id, rest) = rest.split_first_chunk()?;
             // Ids start at 1, so small big-endian integers are not mistaken for the wire format.
-            Some(i32::from_be_bytes(*id))
-                .filter(|id| *id > 0)
-                .map(|id| (SchemaId::Number(id), rest))
+            Some(i32::from_be_bytes(*id)).filter(|id| *id > 0).map(|id| (SchemaId::Number(id), rest))
         }
-        (1, rest) => rest
-            .split_first_chunk()
-            .map(|(guid, rest)| (SchemaId::Guid(u128::from_be_bytes(*guid)), rest)),
+        (1, rest) => {
+            rest.split_first_chunk().map(|(guid, rest)| (SchemaId::Guid(u128::from_be_bytes(*guid)), rest))
+        }
         _ => None,
     }
 }
 
 /// Removes `length` bytes from the start of `input`.
 pub(crate) fn take<'a>(input: &mut &'a [u8], length: usize) -> Result<&'a [u8]> {
-    input
-        .split_off(..length)
-        .ok_or_else(|| SchemaError::new("the data ends in the middle of a value"))
+    input.split_off(..length).ok_or_else(|| SchemaError::new("the data ends in the middle of a value"))
 }
 
 /// Reads a variable-length integer in zigzag encoding, as Avro and the message indexes use it.
@@ -110,6 +92,5 @@ pub(crate) fn zigzag(input: &mut &[u8]) -> Result<i64> {
 
 /// Reads a length or an index.
 pub(crate) fn natural(input: &mut &[u8]) -> Result<usize> {
-    usize::try_from(zigzag(input)?)
-        .map_err(|_| SchemaError::new("a length or an index is negative"))
+    usize::try_from(zigzag(input)?).map_err(|_| SchemaError::new("a length or an index is negative"))
 }

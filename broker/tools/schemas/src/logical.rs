@@ -11,44 +11,24 @@ pub(crate) fn date(days: i64) -> String {
     // Counted in eras of 400 years that begin on 1 March, so that a leap day is the last day of its year.
     let days = i128::from(days) + 719_468;
     let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let months = (5 * day_of_year + 2) / 153;
-    let (day, month) = (
-        day_of_year - (153 * months + 2) / 5 + 1,
-        (months + 2) % 12 + 1,
-    );
-    format!(
-        "{:04}-{month:02}-{day:02}",
-        era * 400 + year_of_era + i128::from(month <= 2)
-    )
+    let (day, month) = (day_of_year - (153 * months + 2) / 5 + 1, (months + 2) % 12 + 1);
+    format!("{:04}-{month:02}-{day:02}", era * 400 + year_of_era + i128::from(month <= 2))
 }
 
 /// A time of day, in units of a second with `digits` decimal places.
 pub(crate) fn time(value: i64, digits: u32) -> String {
     let unit = 10_i64.pow(digits);
-    let (seconds, fraction, width) = (
-        value.div_euclid(unit),
-        value.rem_euclid(unit),
-        digits as usize,
-    );
-    format!(
-        "{:02}:{:02}:{:02}.{fraction:0width$}",
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60
-    )
+    let (seconds, fraction, width) = (value.div_euclid(unit), value.rem_euclid(unit), digits as usize);
+    format!("{:02}:{:02}:{:02}.{fraction:0width$}", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }
 
 /// A date and time in the same units, followed by `zone`.
 pub(crate) fn timestamp(value: i64, digits: u32, zone: &str) -> String {
     let day = SECONDS_PER_DAY * 10_i64.pow(digits);
-    format!(
-        "{}T{}{zone}",
-        date(value.div_euclid(day)),
-        time(value.rem_euclid(day), digits)
-    )
+    format!("{}T{}{zone}", date(value.div_euclid(day)), time(value.rem_euclid(day), digits))
 }
 
 /// A big-endian integer in two's complement, divided by 10 to the power of `scale`.
@@ -71,18 +51,12 @@ pub(crate) fn decimal(bytes: &[u8], scale: i64) -> Result<String> {
             carry /= 10;
         }
     };
-    bytes
-        .iter()
-        .for_each(|byte| multiply_add(256, u32::from(if negative { !*byte } else { *byte })));
+    bytes.iter().for_each(|byte| multiply_add(256, u32::from(if negative { !*byte } else { *byte })));
     multiply_add(1, u32::from(negative));
     if scale > 0 {
         digits.resize(digits.len().max(places + 1), 0);
     }
-    let mut text: String = digits
-        .iter()
-        .rev()
-        .map(|digit| char::from(b'0' + digit))
-        .collect();
+    let mut text: String = digits.iter().rev().map(|digit| char::from(b'0' + digit)).collect();
     match scale {
         0 => {}
         1.. => text.insert(text.len() - places, '.'),

@@ -17,9 +17,7 @@ impl Output {
     pub(crate) fn raw(&mut self, text: &str) -> Result<()> {
         if self.0.len() + text.len() > MAX_OUTPUT_BYTES {
             let limit = MAX_OUTPUT_BYTES >> 20;
-            return Err(SchemaError::new(format!(
-                "the decoded record is larger than {limit} MiB"
-            )));
+            return Err(SchemaError::new(format!("the decoded record is larger than {limit} MiB")));
         }
         self.0.push_str(text);
         Ok(())
@@ -27,11 +25,7 @@ impl Output {
 
     /// Writes the comma that precedes every element of an object or array except the first.
     pub(crate) fn element(&mut self) -> Result<()> {
-        if self.0.ends_with(['{', '[']) {
-            Ok(())
-        } else {
-            self.raw(",")
-        }
+        if self.0.ends_with(['{', '[']) { Ok(()) } else { self.raw(",") }
     }
 
     pub(crate) fn key(&mut self, name: &str) -> Result<()> {
@@ -55,11 +49,7 @@ impl Output {
     /// JSON has no numbers for infinity and NaN, so they become strings.
     pub(crate) fn float(&mut self, value: impl Into<f64> + std::fmt::Debug + Copy) -> Result<()> {
         let text = format!("{value:?}");
-        if value.into().is_finite() {
-            self.raw(&text)
-        } else {
-            self.string(&text)
-        }
+        if value.into().is_finite() { self.raw(&text) } else { self.string(&text) }
     }
 
     pub(crate) fn finish(self) -> String {
@@ -71,8 +61,6 @@ impl Output {
 pub(crate) fn deeper(depth: usize) -> Result<usize> {
     match depth < MAX_DEPTH {
         true => Ok(depth + 1),
-        false => Err(SchemaError::new(format!(
-            "the record is nested more than {MAX_DEPTH} levels deep"
-        ))),
+        false => Err(SchemaError::new(format!("the record is nested more than {MAX_DEPTH} levels deep"))),
     }
 }

@@ -57,19 +57,13 @@ struct Files(HashMap<String, String>);
 
 impl FileResolver for Files {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        File::from_source(
-            name,
-            self.0
-                .get(name)
-                .ok_or_else(|| protox::Error::file_not_found(name))?,
-        )
+        File::from_source(name, self.0.get(name).ok_or_else(|| protox::Error::file_not_found(name))?)
     }
 }
 
 impl Protobuf {
     pub(crate) fn compile(source: &Source) -> Result<Self> {
-        let built_in =
-            BUILT_IN.map(|(name, text)| (name.to_owned(), format!("syntax = \"proto3\"; {text}")));
+        let built_in = BUILT_IN.map(|(name, text)| (name.to_owned(), format!("syntax = \"proto3\"; {text}")));
         let mut files = HashMap::from(built_in);
         files.extend(source.references.iter().cloned());
         files.insert(ROOT.to_owned(), source.text.clone());
@@ -79,8 +73,7 @@ impl Protobuf {
         let mut compiler = Compiler::with_file_resolver(resolver);
         compiler.open_file(ROOT).map_err(SchemaError::new)?;
         let file = compiler.descriptor_pool().get_file_by_name(ROOT);
-        file.map(Self)
-            .ok_or_else(|| SchemaError::new("the schema defines no file"))
+        file.map(Self).ok_or_else(|| SchemaError::new("the schema defines no file"))
     }
 
     /// The name of the message type, and the message as JSON.
@@ -92,27 +85,19 @@ impl Protobuf {
         };
         let name = descriptor.full_name().to_owned();
         let mut output = Output::default();
-        message(
-            &DynamicMessage::decode(descriptor, body).map_err(SchemaError::new)?,
-            &mut output,
-            0,
-        )?;
+        message(&DynamicMessage::decode(descriptor, body).map_err(SchemaError::new)?, &mut output, 0)?;
         Ok((Some(name), output.finish()))
     }
 
     /// Follows the message indexes: a count, then the position of the type at each level. A count of 0 selects the first type.
     fn message_type(&self, input: &mut &[u8]) -> Result<MessageDescriptor> {
-        let unknown =
-            || SchemaError::new("the message indexes refer to no message type of the schema");
+        let unknown = || SchemaError::new("the message indexes refer to no message type of the schema");
         let count = natural(input)?;
         let first = if count == 0 { 0 } else { natural(input)? };
         let mut found = self.0.messages().nth(first).ok_or_else(unknown)?;
         for _ in 1..count {
             // The types that the compiler generates for map fields do not appear in the schema's text.
-            let child = found
-                .child_messages()
-                .filter(|it| !it.is_map_entry())
-                .nth(natural(input)?);
+            let child = found.child_messages().filter(|it| !it.is_map_entry()).nth(natural(input)?);
             found = child.ok_or_else(unknown)?;
         }
         Ok(found)
@@ -123,13 +108,8 @@ fn message(message: &DynamicMessage, output: &mut Output, depth: usize) -> Resul
     let (descriptor, depth) = (message.descriptor(), deeper(depth)?);
     // Only the library's own files can have this prefix and a well-known name.
     let file = descriptor.parent_file();
-    match file
-        .name()
-        .strip_prefix("google/protobuf/")
-        .unwrap_or_default()
-    {
-        "timestamp.proto" | "duration.proto" | "struct.proto" | "wrappers.proto"
-        | "field_mask.proto" => {
+    match file.name().strip_prefix("google/protobuf/").unwrap_or_default() {
+        "timestamp.proto" | "duration.proto" | "struct.proto" | "wrappers.proto" | "field_mask.proto" => {
             // A value outside the range of its type is shown field by field.
             if let Ok(json) = serde_json::to_string(message) {
                 return output.raw(&json);
@@ -168,10 +148,7 @@ fn message(message: &DynamicMessage, output: &mut Output, depth: usize) -> Resul
 /// The content of an `Any`, if the schema defines its type.
 fn unpacked(any: &DynamicMessage) -> Option<DynamicMessage> {
     let (url, bytes) = (any.get_field_by_number(1)?, any.get_field_by_number(2)?);
-    let descriptor = any
-        .descriptor()
-        .parent_pool()
-        .get_message_by_name(url.as_str()?.rsplit('/').next()?)?;
+    let descriptor = any.descriptor().parent_pool().get_message_by_name(url.as_str()?.rsplit('/').next()?)?;
     DynamicMessage::decode(descriptor, bytes.as_bytes()?.clone()).ok()
 }
 
@@ -186,12 +163,10 @@ fn value(content: &Value, kind: &Kind, output: &mut Output, depth: usize) -> Res
         Value::F64(number) => output.float(*number),
         Value::String(text) => output.string(text),
         Value::Bytes(bytes) => output.bytes(bytes),
-        Value::EnumNumber(number) => {
-            match kind.as_enum().and_then(|known| known.get_value(*number)) {
-                Some(known) => output.string(known.name()),
-                None => output.plain(number),
-            }
-        }
+        Value::EnumNumber(number) => match kind.as_enum().and_then(|known| known.get_value(*number)) {
+            Some(known) => output.string(known.name()),
+            None => output.plain(number),
+        },
         Value::Message(inner) => message(inner, output, depth),
         Value::List(items) => {
             output.raw("[")?;
@@ -202,9 +177,7 @@ fn value(content: &Value, kind: &Kind, output: &mut Output, depth: usize) -> Res
             output.raw("]")
         }
         Value::Map(entries) => {
-            let kind = kind
-                .as_message()
-                .map_or(Kind::Bytes, |entry| entry.map_entry_value_field().kind());
+            let kind = kind.as_message().map_or(Kind::Bytes, |entry| entry.map_entry_value_field().kind());
             let mut entries: Vec<_> = entries.iter().collect();
             entries.sort_by_key(|(key, _)| *key);
             output.raw("{")?;

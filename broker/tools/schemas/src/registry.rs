@@ -75,36 +75,22 @@ impl Registry {
     /// # Errors
     /// The URL or the truststore is invalid.
     pub fn new(config: &RegistryConfig) -> Result<Self> {
-        let url = Url::parse(&config.url)
-            .map_err(|error| SchemaError::new(format!("invalid URL: {error}")))?;
+        let url =
+            Url::parse(&config.url).map_err(|error| SchemaError::new(format!("invalid URL: {error}")))?;
         let tls = match url.scheme() {
             "http" => None,
             "https" => {
                 let (truststore, truststore_type) = (config.truststore.clone(), "PEM".to_owned());
-                let options = TlsOptions {
-                    truststore,
-                    truststore_type,
-                    ..TlsOptions::default()
-                };
+                let options = TlsOptions { truststore, truststore_type, ..TlsOptions::default() };
                 Some(ClientTls::load(&options, true).map_err(SchemaError::new)?)
             }
             _ => {
-                return Err(SchemaError::new(
-                    "the URL must start with http:// or https://",
-                ));
+                return Err(SchemaError::new("the URL must start with http:// or https://"));
             }
         };
-        let http = http_client(tls.as_ref())
-            .build()
-            .map_err(SchemaError::new)?;
+        let http = http_client(tls.as_ref()).build().map_err(SchemaError::new)?;
         let (user_info, loading) = (config.user_info.clone(), Arc::new(Semaphore::new(1)));
-        Ok(Self(Arc::new(Shared {
-            url,
-            user_info,
-            http,
-            cache: Mutex::default(),
-            loading,
-        })))
+        Ok(Self(Arc::new(Shared { url, user_info, http, cache: Mutex::default(), loading })))
     }
 
     /// The result of [`Self::schema`], if it is available without a request.
@@ -120,39 +106,24 @@ impl Registry {
         if let Some(known) = self.cached(id) {
             return known;
         }
-        let late =
-            || LookupError::Registry(format!("did not provide a schema within {LOOKUP_LIMIT:?}"));
-        let (scope, reason) = match timeout(LOOKUP_LIMIT, self.load(id))
-            .await
-            .unwrap_or_else(|_| Err(late()))
+        let late = || LookupError::Registry(format!("did not provide a schema within {LOOKUP_LIMIT:?}"));
+        let (scope, reason) = match timeout(LOOKUP_LIMIT, self.load(id)).await.unwrap_or_else(|_| Err(late()))
         {
             Ok(result) => return result,
             Err(LookupError::Schema(reason)) => (Some(id), reason),
             Err(LookupError::Registry(reason)) => (
                 None,
-                format!(
-                    "the schema registry at {} {reason}",
-                    self.0.url.origin().ascii_serialization()
-                ),
+                format!("the schema registry at {} {reason}", self.0.url.origin().ascii_serialization()),
             ),
         };
         let error = SchemaError::new(reason);
-        self.0
-            .cache
-            .lock()
-            .fail(scope, error.clone(), Instant::now());
+        self.0.cache.lock().fail(scope, error.clone(), Instant::now());
         Err(error)
     }
 
     /// The inner result is in the cache already.
     async fn load(&self, id: SchemaId) -> Result<Result<Arc<Schema>>, LookupError> {
-        let permit = self
-            .0
-            .loading
-            .clone()
-            .acquire_owned()
-            .await
-            .expect("the semaphore is never closed");
+        let permit = self.0.loading.clone().acquire_owned().await.expect("the semaphore is never closed");
         if let Some(known) = self.cached(id) {
             return Ok(known);
         }
@@ -162,60 +133,31 @@ impl Registry {
         let compiled = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             let schema = Schema::compile(&source).map(Arc::new);
-            let schema =
-                schema.map_err(|error| SchemaError::new(format!("the schema is invalid: {error}")));
+            let schema = schema.map_err(|error| SchemaError::new(format!("the schema is invalid: {error}")));
             match &schema {
                 Ok(schema) => {
-                    shared
-                        .cache
-                        .lock()
-                        .insert(id, schema.clone(), source.bytes(), Instant::now());
+                    shared.cache.lock().insert(id, schema.clone(), source.bytes(), Instant::now());
                 }
-                Err(error) => shared
-                    .cache
-                    .lock()
-                    .fail(Some(id), error.clone(), Instant::now()),
+                Err(error) => shared.cache.lock().fail(Some(id), error.clone(), Instant::now()),
             }
             schema
         });
-        compiled
-            .await
-            .map_err(|error| LookupError::Schema(error.to_string()))
+        compiled.await.map_err(|error| LookupError::Schema(error.to_string()))
     }
 
     async fn source(&self, id: SchemaId) -> Result<Source, LookupError> {
-        let kind = if matches!(id, SchemaId::Number(_)) {
-            "ids"
-        } else {
-            "guids"
-        };
-        let root = self
-            .get(&["schemas", kind, &id.to_string()], "this schema")
-            .await?;
+        let kind = if matches!(id, SchemaId::Number(_)) { "ids" } else { "guids" };
+        let root = self.get(&["schemas", kind, &id.to_string()], "this schema").await?;
         let is_json = root.format.as_deref() == Some("JSON");
         let mut pending = root.references.filter(|_| !is_json).unwrap_or_default();
-        let mut source = Source {
-            format: root.format,
-            text: root.schema,
-            references: Vec::new(),
-        };
+        let mut source = Source { format: root.format, text: root.schema, references: Vec::new() };
         let mut seen = HashSet::new();
-        while let Some(Reference {
-            name,
-            subject,
-            version,
-        }) = pending.pop()
-        {
+        while let Some(Reference { name, subject, version }) = pending.pop() {
             if !seen.insert(name.clone()) {
                 continue;
             }
             let what = format!("version {version} of the referenced subject '{subject}'");
-            let found = self
-                .get(
-                    &["subjects", &subject, "versions", &version.to_string()],
-                    &what,
-                )
-                .await?;
+            let found = self.get(&["subjects", &subject, "versions", &version.to_string()], &what).await?;
             pending.extend(found.references.unwrap_or_default());
             source.references.push((name, found.schema));
             if seen.len() > MAX_REFERENCES
@@ -230,47 +172,29 @@ impl Registry {
 
     async fn get(&self, path: &[&str], what: &str) -> Result<Registered, LookupError> {
         let mut url = self.0.url.clone();
-        url.path_segments_mut()
-            .expect("an HTTP URL has a path")
-            .pop_if_empty()
-            .extend(path);
+        url.path_segments_mut().expect("an HTTP URL has a path").pop_if_empty().extend(path);
         if path.first() == Some(&"subjects") {
             // Old records still need a version that was soft-deleted.
             url.set_query(Some("deleted=true"));
         }
-        let mut request = self
-            .0
-            .http
-            .get(url)
-            .header("accept", "application/vnd.schemaregistry.v1+json, */*");
-        if let Some((user, password)) = self
-            .0
-            .user_info
-            .as_ref()
-            .and_then(|it| it.reveal().split_once(':'))
-        {
+        let mut request =
+            self.0.http.get(url).header("accept", "application/vnd.schemaregistry.v1+json, */*");
+        if let Some((user, password)) = self.0.user_info.as_ref().and_then(|it| it.reveal().split_once(':')) {
             request = request.basic_auth(user, Some(password));
         }
-        let unavailable =
-            |error| LookupError::Registry(format!("is unavailable: {}", http_failure(&error)));
+        let unavailable = |error| LookupError::Registry(format!("is unavailable: {}", http_failure(&error)));
         let mut response = request.send().await.map_err(unavailable)?;
         match response.status() {
             StatusCode::OK => {}
             StatusCode::NOT_FOUND => {
-                return Err(LookupError::Schema(format!(
-                    "the registry does not have {what}"
-                )));
+                return Err(LookupError::Schema(format!("the registry does not have {what}")));
             }
             StatusCode::UNAUTHORIZED => {
                 let remedy = "check console.schema.registry.basic.auth.user.info";
-                return Err(LookupError::Registry(format!(
-                    "rejected the credentials; {remedy}"
-                )));
+                return Err(LookupError::Registry(format!("rejected the credentials; {remedy}")));
             }
             status if status.is_client_error() => {
-                return Err(LookupError::Schema(format!(
-                    "the registry returned {status} for {what}"
-                )));
+                return Err(LookupError::Schema(format!("the registry returned {status} for {what}")));
             }
             status => return Err(LookupError::Registry(format!("returned {status}"))),
         }
@@ -281,15 +205,12 @@ impl Registry {
             }
             body.extend_from_slice(&chunk);
         }
-        serde_json::from_slice(&body).map_err(|error| {
-            LookupError::Schema(format!("the registry's response is malformed: {error}"))
-        })
+        serde_json::from_slice(&body)
+            .map_err(|error| LookupError::Schema(format!("the registry's response is malformed: {error}")))
     }
 }
 
 fn too_large() -> LookupError {
     let limit = MAX_SCHEMA_BYTES >> 20;
-    LookupError::Schema(format!(
-        "the schema exceeds {limit} MiB or {MAX_REFERENCES} references"
-    ))
+    LookupError::Schema(format!("the schema exceeds {limit} MiB or {MAX_REFERENCES} references"))
 }

@@ -26,10 +26,7 @@ pub(crate) struct Source {
 
 impl Source {
     fn texts(&self) -> impl Iterator<Item = &String> {
-        self.references
-            .iter()
-            .map(|(_, text)| text)
-            .chain([&self.text])
+        self.references.iter().map(|(_, text)| text).chain([&self.text])
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -61,38 +58,23 @@ pub struct Decoded {
 impl Schema {
     /// Blocks while a thread with a large stack compiles the schema.
     pub(crate) fn compile(source: &Source) -> Result<Self> {
-        let compile: fn(&Source) -> Result<Format> =
-            match source.format.as_deref().unwrap_or("AVRO") {
-                "AVRO" => |source| Avro::compile(source).map(Format::Avro),
-                "PROTOBUF" => |source| Protobuf::compile(source).map(Format::Protobuf),
-                "JSON" => return Ok(Self(Format::Json)),
-                other => {
-                    return Err(SchemaError::new(format!(
-                        "the schema type '{other}' is not supported"
-                    )));
-                }
-            };
-        if source
-            .texts()
-            .map(|text| text.matches(['{', '[', '<']).count())
-            .sum::<usize>()
-            > MAX_BRACKETS
-        {
+        let compile: fn(&Source) -> Result<Format> = match source.format.as_deref().unwrap_or("AVRO") {
+            "AVRO" => |source| Avro::compile(source).map(Format::Avro),
+            "PROTOBUF" => |source| Protobuf::compile(source).map(Format::Protobuf),
+            "JSON" => return Ok(Self(Format::Json)),
+            other => {
+                return Err(SchemaError::new(format!("the schema type '{other}' is not supported")));
+            }
+        };
+        if source.texts().map(|text| text.matches(['{', '[', '<']).count()).sum::<usize>() > MAX_BRACKETS {
             return Err(SchemaError::new(format!(
                 "the schema has more than {MAX_BRACKETS} opening brackets"
             )));
         }
         std::thread::scope(|scope| {
-            let builder = std::thread::Builder::new()
-                .name("schema".into())
-                .stack_size(COMPILER_STACK_BYTES);
-            let thread = builder
-                .spawn_scoped(scope, || compile(source))
-                .map_err(SchemaError::new)?;
-            thread
-                .join()
-                .map_err(|_| SchemaError::new("the schema parser failed"))?
-                .map(Self)
+            let builder = std::thread::Builder::new().name("schema".into()).stack_size(COMPILER_STACK_BYTES);
+            let thread = builder.spawn_scoped(scope, || compile(source)).map_err(SchemaError::new)?;
+            thread.join().map_err(|_| SchemaError::new("the schema parser failed"))?.map(Self)
         })
     }
 
@@ -109,9 +91,7 @@ impl Schema {
             }
             _ if envelope.body.len() > MAX_PAYLOAD_BYTES => {
                 let limit = MAX_PAYLOAD_BYTES >> 20;
-                return Err(SchemaError::new(format!(
-                    "payloads larger than {limit} MiB are not decoded"
-                )));
+                return Err(SchemaError::new(format!("payloads larger than {limit} MiB are not decoded")));
             }
             Format::Avro(avro) => ("Avro", avro.decode(envelope.body)?),
             Format::Protobuf(protobuf) => ("Protobuf", protobuf.decode(envelope)?),

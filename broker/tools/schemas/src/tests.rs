@@ -9,11 +9,7 @@ use crate::schema::Source;
 use crate::{Envelope, Result, Schema, SchemaError, SchemaId, logical};
 
 fn compile(format: &str, text: &str) -> Result<Schema> {
-    Schema::compile(&Source {
-        format: Some(format.into()),
-        text: text.into(),
-        references: Vec::new(),
-    })
+    Schema::compile(&Source { format: Some(format.into()), text: text.into(), references: Vec::new() })
 }
 
 /// The JSON, or the error message.
@@ -28,49 +24,27 @@ fn decode(format: &str, text: &str, payload: &[u8]) -> String {
 fn the_id_is_read_from_the_header_or_the_prefix() {
     let id = |data, header| Envelope::parse(data, header).map(|envelope| envelope.id.to_string());
     assert_eq!(id(&[0, 0, 0, 1, 2, 9], None).unwrap(), "258");
-    assert_eq!(
-        id(&[0, 0, 0, 1, 2], Some(&[1; 17])).unwrap(),
-        "01010101-0101-0101-0101-010101010101"
-    );
+    assert_eq!(id(&[0, 0, 0, 1, 2], Some(&[1; 17])).unwrap(), "01010101-0101-0101-0101-010101010101");
     assert_eq!(id(&[0, 0, 0, 0, 0, 0, 0, 7], None), None);
-    assert_eq!(
-        (id(b"text", None), id(&[0, 1], None), id(&[], None)),
-        (None, None, None)
-    );
+    assert_eq!((id(b"text", None), id(&[0, 1], None), id(&[], None)), (None, None, None));
 }
 
 #[test]
 fn logical_types_are_exact() {
     assert_eq!(logical::timestamp(-1, 3, "Z"), "1969-12-31T23:59:59.999Z");
     assert_eq!(logical::date(19_782), "2024-02-29");
-    assert_eq!(
-        logical::timestamp(i64::MIN, 9, ""),
-        "1677-09-21T00:12:43.145224192"
-    );
-    for (number, scale, text) in [
-        (-5, 2, "-0.05"),
-        (0, 0, "0"),
-        (-256, 0, "-256"),
-        (12, -3, "12e3"),
-    ] {
-        assert_eq!(
-            logical::decimal(&i32::to_be_bytes(number), scale).unwrap(),
-            text
-        );
+    assert_eq!(logical::timestamp(i64::MIN, 9, ""), "1677-09-21T00:12:43.145224192");
+    for (number, scale, text) in [(-5, 2, "-0.05"), (0, 0, "0"), (-256, 0, "-256"), (12, -3, "12e3")] {
+        assert_eq!(logical::decimal(&i32::to_be_bytes(number), scale).unwrap(), text);
     }
-    assert_eq!(
-        logical::decimal(&i128::MIN.to_be_bytes(), 0).unwrap(),
-        i128::MIN.to_string()
-    );
+    assert_eq!(logical::decimal(&i128::MIN.to_be_bytes(), 0).unwrap(), i128::MIN.to_string());
     assert!(logical::decimal(&[1], i64::MIN).is_err());
 }
 
 #[test]
 fn hostile_avro_is_rejected_within_the_limits() {
     let huge = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
-    assert!(
-        decode("AVRO", r#"{"type":"array","items":"null"}"#, &huge).contains("larger than 8 MiB")
-    );
+    assert!(decode("AVRO", r#"{"type":"array","items":"null"}"#, &huge).contains("larger than 8 MiB"));
     assert!(decode("AVRO", r#""string""#, &huge).contains("ends in the middle"));
     let endless = r#"{"type":"record","name":"A","fields":[{"name":"a","type":"A","default":{}}]}"#;
     assert!(decode("AVRO", endless, &[]).contains("levels deep"));
@@ -81,18 +55,8 @@ fn hostile_avro_is_rejected_within_the_limits() {
 
 #[test]
 fn avro_blocks_with_sizes_and_special_floats_are_decoded() {
-    assert_eq!(
-        decode(
-            "AVRO",
-            r#"{"type":"array","items":"int"}"#,
-            &[3, 4, 2, 4, 2, 6, 0]
-        ),
-        "[1,2,3]"
-    );
-    assert_eq!(
-        decode("AVRO", r#""float""#, &f32::NAN.to_le_bytes()),
-        r#""NaN""#
-    );
+    assert_eq!(decode("AVRO", r#"{"type":"array","items":"int"}"#, &[3, 4, 2, 4, 2, 6, 0]), "[1,2,3]");
+    assert_eq!(decode("AVRO", r#""float""#, &f32::NAN.to_le_bytes()), r#""NaN""#);
 }
 
 #[test]
@@ -100,10 +64,7 @@ fn message_indexes_select_nested_types() {
     let schema = r#"syntax = "proto3"; import "google/type/date.proto"; import "confluent/meta.proto";
         message A { int32 a = 1 [(confluent.field_meta) = { doc: "x" }]; }
         message B { map<string, int32> m = 1; message C { uint64 c = 1; } }"#;
-    assert_eq!(
-        decode("PROTOBUF", schema, &[0, 8, 7, 16, 1]),
-        r#"{"a":7,"@unknown_fields":1}"#
-    );
+    assert_eq!(decode("PROTOBUF", schema, &[0, 8, 7, 16, 1]), r#"{"a":7,"@unknown_fields":1}"#);
     assert_eq!(decode("PROTOBUF", schema, &[4, 2, 0, 8, 7]), r#"{"c":7}"#);
     assert!(decode("PROTOBUF", schema, &[2, 10]).contains("no message type"));
 }
@@ -120,9 +81,7 @@ fn hostile_protobuf_is_rejected_within_the_limits() {
     }
     let schema = r#"syntax = "proto3"; import "google/protobuf/any.proto";
         message A { google.protobuf.Any any = 1; A a = 2; }"#;
-    assert!(
-        decode("PROTOBUF", schema, &[vec![0], field(10, &any)].concat()).contains("levels deep")
-    );
+    assert!(decode("PROTOBUF", schema, &[vec![0], field(10, &any)].concat()).contains("levels deep"));
     let nested = (0..300).fold(Vec::new(), |inner, _| field(18, &inner));
     assert!(decode("PROTOBUF", schema, &[vec![0], nested].concat()).contains("recursion limit"));
     let option = |depth: usize| {

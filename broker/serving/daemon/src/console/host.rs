@@ -76,7 +76,13 @@ pub(crate) struct ConsoleHost {
 }
 
 impl ConsoleHost {
-    pub(crate) fn new(node: NodeId, clock: Clock, health: Arc<NodeHealth>, audit: Audit, schemas: Option<Registry>) -> Arc<Self> {
+    pub(crate) fn new(
+        node: NodeId,
+        clock: Clock,
+        health: Arc<NodeHealth>,
+        audit: Audit,
+        schemas: Option<Registry>,
+    ) -> Arc<Self> {
         let (measurements, lags) = (Arc::new(Measurements::new(&health)), Arc::default());
         Arc::new(Self { node, clock, health, audit, measurements, lags, schemas, links: OnceLock::new() })
     }

@@ -147,7 +147,9 @@ impl Ports<'_> {
             }
             // A controller has no clients, and may share its configuration with the brokers.
             _ if !roles.broker => Verdict::Effective,
-            name if name.starts_with("console.schema.") && !http.console => unused("'console.enable' is false"),
+            name if name.starts_with("console.schema.") && !http.console => {
+                unused("'console.enable' is false")
+            }
             name if name.starts_with("console.oauth.") => match http.console {
                 true if listeners.iter().any(|listener| offers(listener, OAUTHBEARER)) => Verdict::Effective,
                 true => unused("OAUTHBEARER is not in 'sasl.enabled.mechanisms' of a SASL listener"),
