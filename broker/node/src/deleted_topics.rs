@@ -159,7 +159,7 @@ impl Selection {
         topics.retain(|deleted| deleted.topic == *name);
         match (&self.id, &topics[..]) {
             (_, []) => Err(format!(
-                "no deleted topic '{name}' is in its grace period (delete.topic.grace.ms); `aquifer topic deleted` lists those that are"
+                "no deleted topic '{name}' is in its grace period (delete.topic.grace.ms, from aquifer.version 10); `aquifer topic deleted` lists those that are"
             )),
             (None, [only]) => Ok(only.clone()),
             (None, _) => Err(format!(

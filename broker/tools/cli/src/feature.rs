@@ -19,6 +19,9 @@ use crate::table::Table;
 
 /// Raising this feature of Apache Kafka converts the controller quorum, which needs a procedure of its own.
 const KRAFT_VERSION: &str = "kraft.version";
+const AQUIFER_VERSION: &str = "aquifer.version";
+/// When Aquifer raises `metadata.version` above the first level, it also raises `aquifer.version` to the second.
+const IMPLIED_LEVEL: (i16, i16) = (30, 10);
 /// How long the brokers may take to apply new levels, and how often they are queried meanwhile.
 const APPLY_LIMIT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -220,6 +223,13 @@ fn requested_levels(
             return Err(format!("the feature {name} is specified more than once"));
         }
     }
+    // Naming the implied change lets the dry run and the confirmation show it.
+    let (above, implied) = IMPLIED_LEVEL;
+    let is_behind = present.iter().any(|it| it.name == AQUIFER_VERSION && it.level < implied);
+    if direction == Direction::Up && is_behind && levels.get("metadata.version").is_some_and(|it| *it > above)
+    {
+        levels.entry(AQUIFER_VERSION.to_owned()).or_insert(implied);
+    }
     Ok(levels)
 }
 
@@ -235,23 +245,17 @@ async fn change(
         .filter(|(it, level)| it.level != *level)
         .map(|(it, level)| (it.name.clone(), level))
         .collect();
-    let mut levels = wanted.clone();
     if !updates.is_empty() {
         update(client, &updates, direction, true).await?;
         if !mode.dry_run {
             confirm(mode.yes, &consequence(&updates, direction))?;
             update(client, &updates, direction, false).await?;
-            // Raising metadata.version can also raise aquifer.version.
-            let is_implied =
-                |it: &Feature| present.iter().any(|old| old.name == it.name && old.level != it.level);
-            for feature in applied(client, &updates).await.into_iter().filter(is_implied) {
-                levels.entry(feature.name).or_insert(feature.level);
-            }
+            applied(client, &updates).await;
         }
     }
     let verb = if direction == Direction::Up { "raised" } else { "lowered" };
     let changes = present.iter().filter_map(|ClusterFeature { name, level: before, .. }| {
-        let after = levels.get(name)?;
+        let after = wanted.get(name)?;
         let message = match (before == after, mode.dry_run) {
             (true, _) => format!("{name} is already at level {after}"),
             (false, true) => format!("{name} would be {verb} from {before} to {after} (dry run)"),
@@ -283,24 +287,21 @@ fn consequence(updates: &[(String, i16)], direction: Direction) -> String {
     format!("after the change to {}, {effect}", levels.join(", "))
 }
 
-/// Waits until every broker that responds reports the new levels. Returns the features of one of them.
-async fn applied(client: &Client, updates: &[(String, i16)]) -> Vec<Feature> {
+/// Waits until every broker that responds reports the new levels.
+async fn applied(client: &Client, updates: &[(String, i16)]) {
     let deadline = Instant::now() + APPLY_LIMIT;
     let has_all = |features: &Vec<Feature>| {
         updates.iter().all(|(name, level)| features.iter().all(|it| it.name != *name || it.level == *level))
     };
     while Instant::now() < deadline {
         let reported = client.features_by_broker().await.unwrap_or_default();
-        let mut reported: Vec<_> = reported.into_iter().filter_map(|(_, features)| features.ok()).collect();
-        if reported.iter().all(has_all)
-            && let Some(features) = reported.pop()
-        {
-            return features;
+        let reported: Vec<_> = reported.into_iter().filter_map(|(_, features)| features.ok()).collect();
+        if !reported.is_empty() && reported.iter().all(has_all) {
+            return;
         }
         sleep(POLL_INTERVAL).await;
     }
     warn("the change was accepted, but not every broker reports it yet; check with `aquifer feature list`");
-    Vec::new()
 }
 
 fn listed(features: &[ClusterFeature]) -> String {
@@ -341,6 +342,16 @@ mod tests {
         assert_eq!(levels, [(5, 10, &[2][..]), (0, 2, &[2][..])]);
         assert!(listed(&present).contains("level 10 requires an upgrade of these brokers: 2"));
         assert_eq!(Vec::from_iter(highest_levels(&present).into_values()), [10, 2]);
+    }
+
+    #[test]
+    fn the_level_that_metadata_version_implies_is_part_of_the_request() {
+        let feature = |name: &str, level, supported| Feature { name: name.to_owned(), level, supported };
+        let present =
+            merged(&[(1, vec![feature(AQUIFER_VERSION, 5, 10), feature("metadata.version", 30, 33)])]);
+        let requested = ["metadata.version".parse().expect("a valid argument")];
+        let levels = requested_levels(&present, &requested, Direction::Up).expect("an upgrade");
+        assert_eq!(Vec::from_iter(levels.into_values()), [10, 33]);
     }
 
     #[test]

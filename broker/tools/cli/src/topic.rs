@@ -81,7 +81,7 @@ enum TopicCommand {
     /// Delete topics and all their records.
     ///
     /// Until its grace period ends (`delete.topic.grace.ms`), a topic can be brought back with `aquifer topic undelete`. Internal
-    /// topics have no grace period.
+    /// topics have no grace period, and neither has any topic on Apache Kafka or below `aquifer.version` 10.
     Delete {
         /// Topic names.
         #[arg(required = true, value_name = "TOPIC")]
@@ -294,7 +294,7 @@ impl From<Topic> for DescribedTopic {
 }
 
 fn listed(topics: &[DescribedTopic]) -> String {
-    let mut table = Table::new(["TOPIC", "PARTITIONS", "COPIES", "WITHOUT LEADER"]);
+    let mut table = Table::new(["TOPIC", "PARTITIONS", "REPLICAS", "WITHOUT LEADER"]);
     for topic in topics {
         let copies = topic.partitions.iter().map(|partition| partition.replicas.len()).max();
         let leaderless = topic.partitions.iter().filter(|partition| partition.leader.is_none()).count();

@@ -24,6 +24,9 @@ use crate::units;
 const FOUND_HANGING: u8 = 3;
 /// The state of a transactional id whose producer has a transaction open.
 const ONGOING: &str = "Ongoing";
+/// Coordinators omit the transactional ids that the user may not describe, so the omission cannot be detected.
+const HIDDEN_IDS: &str = "a live transaction also appears to be hanging if you lack the Describe permission on its transactional id; \
+                          aborting it in one partition would leave it committed in the others";
 
 /// The arguments of `aquifer transaction`.
 #[derive(Debug, Args)]
@@ -220,6 +223,9 @@ async fn find_hanging(
         ),
         None => format!("no hanging transactions found in {}", Counted(partitions.len(), "partition")),
     };
+    if !hanging.is_empty() {
+        warn(HIDDEN_IDS);
+    }
     connect.say(&hanging, text);
     Ok(if hanging.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FOUND_HANGING) })
 }
@@ -251,6 +257,9 @@ async fn abort(client: &Client, arguments: &Abort) -> Result<Change, Box<dyn Err
             known.id
         )
         .into());
+    }
+    if !force {
+        warn(HIDDEN_IDS);
     }
     let what = format!("the transaction of producer {} in {partition}", producer.producer_id);
     confirm(*yes, &format!("read_committed consumers will skip the records of {what}"))?;

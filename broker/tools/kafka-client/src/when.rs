@@ -10,7 +10,7 @@ pub struct When(pub i64);
 impl FromStr for When {
     type Err = String;
 
-    /// Takes a date and time (UTC), milliseconds since 1970, or how long ago it was.
+    /// Takes a date with an optional time (UTC), milliseconds since 1970, or how long ago it was.
     fn from_str(text: &str) -> Result<Self, String> {
         let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         if let Ok(number) = text.parse() {
@@ -19,7 +19,8 @@ impl FromStr for When {
         if let Ok(ago) = humantime::parse_duration(text) {
             return Ok(Self(Clock::system().wall_ms().saturating_sub(ms(ago))));
         }
-        let time = humantime::parse_rfc3339_weak(text).ok();
+        let parse = |text: &str| humantime::parse_rfc3339_weak(text).ok();
+        let time = parse(text).or_else(|| parse(&format!("{text} 00:00:00")));
         let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
         let expected = || "expected a time such as 2026-01-31T18:30:00Z, an age such as 2h, or milliseconds since the Unix epoch";
         since.map(|since| Self(ms(since))).ok_or_else(|| expected().to_owned())
@@ -50,6 +51,7 @@ mod tests {
         for text in ["2023-11-14T22:13:20Z", "2023-11-14 22:13:20", "2023-11-14T22:13:20.000Z"] {
             assert_eq!(text.parse(), Ok(When(1_700_000_000_000)), "{text}");
         }
+        assert_eq!("2023-11-14".parse(), Ok(When(1_699_920_000_000)));
         let ago: When = "2h".parse().expect("an age");
         let hours = (Clock::system().wall_ms() - ago.0) as f64 / 3_600_000.0;
         assert!((hours - 2.0).abs() < 0.1, "{hours}");

@@ -95,7 +95,7 @@ pub(crate) fn limits(site: &Site, brokers: u32, flow: &Flow) -> Vec<Limit> {
     let Site { load, host, .. } = site;
     let at_peak = |average: f64| average * load.peak / sharing(site, brokers);
     let network = flow.sent_bytes_per_second.max(flow.received_bytes_per_second);
-    let worn = flow.wal_bytes_per_second * DAY / f64::from(brokers);
+    let worn = drive_bytes_per_day(site, brokers, flow);
     let partitions = f64::from(load.partitions);
     // A broker cannot pass on a part of a partition.
     let accepted =
@@ -131,6 +131,11 @@ fn survivors(brokers: u32) -> f64 {
 /// The survivors that get a part of the traffic. A partition is written to its leader and to two mirrors.
 fn sharing(site: &Site, brokers: u32) -> f64 {
     survivors(brokers).min(f64::from(site.load.partitions) * COPIES)
+}
+
+/// The average writes to the busiest WAL drive. With few partitions, not every broker has a log to write.
+pub(crate) fn drive_bytes_per_day(site: &Site, brokers: u32, flow: &Flow) -> f64 {
+    flow.wal_bytes_per_second * DAY / f64::from(brokers).min(f64::from(site.load.partitions) * COPIES)
 }
 
 /// The cores that the average load keeps busy in the whole cluster.

@@ -6,7 +6,7 @@ use crate::comparison::{self, Alternative, System};
 use crate::flow::{COPIES, Flow};
 use crate::limits::{self, Limit};
 use crate::site::{Site, StoreKind};
-use crate::units::{DAY, GIB, MIB};
+use crate::units::{GIB, MIB};
 
 /// The smallest cluster that survives the loss of a host.
 pub(crate) const FEWEST_BROKERS: u32 = 3;
@@ -79,7 +79,7 @@ impl Plan {
         let wal_bytes = LOG_BYTES * scale;
         let spool_bytes =
             ((site.host.drive_bytes * DRIVE_FILL - 2.0 * wal_bytes) / GIB).floor().max(0.0) * GIB;
-        let spools = (f64::from(brokers) / COPIES).max(1.0);
+        let spools = (f64::from(brokers) / COPIES).clamp(1.0, f64::from(site.load.partitions));
         let store_raw_bytes = flow.stored_bytes * site.store.overhead / site.store.fill;
         let comparison = comparison::compare(site, brokers, &flow, store_raw_bytes);
         Self {
@@ -87,7 +87,7 @@ impl Plan {
             memory_bytes: limits::memory_bytes(site, brokers, &flow),
             wal_bytes,
             spool_bytes,
-            drive_bytes_per_day: flow.wal_bytes_per_second * DAY / f64::from(brokers),
+            drive_bytes_per_day: limits::drive_bytes_per_day(site, brokers, &flow),
             outage_seconds: spool_bytes * spools / site.load.write_bytes_per_second,
             store_raw_bytes,
             flow,

@@ -93,6 +93,12 @@ fn a_limit_that_more_brokers_do_not_lift_is_reported() {
 }
 
 #[test]
+fn more_brokers_do_not_share_the_wear_of_one_partition() {
+    let plan = Plan::new(&site(3e8, 7.0, 1));
+    assert!(!plan.fits() && plan.drive_bytes_per_day > 3e8 * DAY, "{plan:?}");
+}
+
+#[test]
 fn kafka_is_cheaper_for_a_small_site_that_must_buy_a_store() {
     let mut small = site(5e6, 3.0, 100);
     assert_eq!(Plan::new(&small).cheapest, None);

@@ -36,7 +36,8 @@ pub fn parse_size(text: &str) -> Result<f64, String> {
 /// # Errors
 /// The text is something else.
 pub fn parse_rate(text: &str) -> Result<f64, String> {
-    let (size, period) = text.split_once('/').unwrap_or((text, "s"));
+    // Only a link speed may omit the period. `10GB` is more likely a mistake for `10Gbit` than a rate.
+    let (size, period) = text.split_once('/').unwrap_or((text, if text.ends_with("bit") { "s" } else { "" }));
     let seconds = match period.trim() {
         "s" => Some(1.0),
         "h" | "hour" => Some(HOUR),
@@ -132,7 +133,10 @@ mod tests {
 
     #[test]
     fn ambiguous_and_impossible_quantities_are_rejected() {
-        for text in ["100", "100M", "10Gb", "10Gbps", "0MB", "-1MB", "NaNMB", "MB", "1MB/week", "1éB", ""] {
+        for text in [
+            "100", "100M", "10Gb", "10GB", "10Gbps", "0MB/s", "-1MB/s", "NaNMB/s", "MB", "1MB/week", "1éB/s",
+            "",
+        ] {
             assert!(parse_rate(text).is_err(), "{text}");
         }
         for text in ["0+4", "0+0", "0.5", "8+", "inf"] {

@@ -12,6 +12,9 @@ use crate::output::{Output, deeper};
 use crate::schema::Source;
 use crate::{Result, SchemaError, logical};
 
+/// The longest name or namespace.
+const MAX_NAME_BYTES: usize = 256;
+
 /// A schema as a flat list of types, so that named types are neither copied nor looked up for each value.
 pub(crate) struct Avro {
     name: Option<String>,
@@ -31,9 +34,9 @@ enum Type {
 impl Avro {
     pub(crate) fn compile(source: &Source) -> Result<Self> {
         let references: Vec<_> =
-            source.references.iter().map(|(_, text)| without_defaults(text)).collect::<Result<_>>()?;
-        let (schema, others) = Schema::parse_str_with_list(&without_defaults(&source.text)?, &references)
-            .map_err(SchemaError::new)?;
+            source.references.iter().map(|(_, text)| stripped(text)).collect::<Result<_>>()?;
+        let (schema, others) =
+            Schema::parse_str_with_list(&stripped(&source.text)?, &references).map_err(SchemaError::new)?;
         let mut builder = Builder::default();
         for other in &others {
             builder.add(other);
@@ -96,20 +99,25 @@ impl Avro {
     }
 }
 
-/// Decoding needs no default values, and the parser would evaluate them, including recursive and invalid ones.
-fn without_defaults(text: &str) -> Result<String> {
-    fn strip(value: &mut Value) {
+/// Removes what decoding does not need. The parser would evaluate default values, including recursive and invalid ones, and it copies
+/// the namespace into every name and alias.
+fn stripped(text: &str) -> Result<String> {
+    fn strip(value: &mut Value) -> Result<()> {
         match value {
             Value::Object(object) => {
-                object.remove("default");
-                object.values_mut().for_each(strip);
+                object.retain(|key, _| key != "default" && key != "aliases");
+                let names = ["name", "namespace"].map(|key| object.get(key).and_then(Value::as_str));
+                if names.into_iter().flatten().any(|name| name.len() > MAX_NAME_BYTES) {
+                    return Err(SchemaError::new(format!("a name is longer than {MAX_NAME_BYTES} bytes")));
+                }
+                object.values_mut().try_for_each(strip)
             }
-            Value::Array(values) => values.iter_mut().for_each(strip),
-            _ => {}
+            Value::Array(values) => values.iter_mut().try_for_each(strip),
+            _ => Ok(()),
         }
     }
     let mut value = serde_json::from_str(text).map_err(SchemaError::new)?;
-    strip(&mut value);
+    strip(&mut value)?;
     Ok(value.to_string())
 }
 

@@ -14,6 +14,7 @@ mod envelope;
 mod logical;
 mod output;
 mod protobuf;
+mod protobuf_cost;
 mod registry;
 mod schema;
 

@@ -10,6 +10,7 @@ use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 
 use crate::envelope::{Envelope, natural};
 use crate::output::{Output, deeper};
+use crate::protobuf_cost::{MAX_NAME_BYTES, name_bytes};
 use crate::schema::Source;
 use crate::{Result, SchemaError};
 
@@ -63,6 +64,10 @@ impl FileResolver for Files {
 
 impl Protobuf {
     pub(crate) fn compile(source: &Source) -> Result<Self> {
+        if source.texts().map(|text| name_bytes(text)).sum::<Result<usize>>()? > MAX_NAME_BYTES {
+            let limit = MAX_NAME_BYTES >> 20;
+            return Err(SchemaError::new(format!("the full names of its elements exceed {limit} MiB")));
+        }
         let built_in = BUILT_IN.map(|(name, text)| (name.to_owned(), format!("syntax = \"proto3\"; {text}")));
         let mut files = HashMap::from(built_in);
         files.extend(source.references.iter().cloned());

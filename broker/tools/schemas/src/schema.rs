@@ -25,7 +25,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    fn texts(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
         self.references.iter().map(|(_, text)| text).chain([&self.text])
     }
 

@@ -97,6 +97,28 @@ fn hostile_protobuf_is_rejected_within_the_limits() {
 }
 
 #[test]
+fn a_small_schema_that_is_expensive_to_compile_is_rejected() {
+    let fields: String = (1..4000).map(|number| format!("optional int32 f{number} = {number};")).collect();
+    let long = "N".repeat(40_000);
+    for text in
+        [format!("message {long} {{ {fields} }}"), format!("message M {{ {fields} }} package {long};")]
+    {
+        assert!(decode("PROTOBUF", &text, &[0]).contains("full names"));
+    }
+    let path = r#". /* ; */ m // ;
+    "#
+    .repeat(15_000);
+    assert!(decode("PROTOBUF", &format!("option (o){path}.v = 1;"), &[0]).contains("32 dots"));
+    let record = format!(r#"{{"type": "record", "name": "R", "namespace": "{long}", "fields": []}}"#);
+    assert!(decode("AVRO", &record, &[]).contains("longer than 256 bytes"));
+
+    let dots = ". ".repeat(100);
+    let ordinary =
+        format!(r#"option java_package = "\"{dots}"; /* {dots} */ message M {{ {fields} }} // {dots}"#);
+    assert_eq!(decode("PROTOBUF", &ordinary, &[0, 8, 7]), r#"{"f1":7}"#);
+}
+
+#[test]
 fn the_cache_and_the_failed_lookups_are_bounded() {
     let (mut cache, now) = (Cache::default(), Instant::now());
     let schema = Arc::new(compile("JSON", "{}").unwrap());

@@ -203,7 +203,7 @@ fn caveats(
 ) -> Vec<String> {
     let mut caveats = vec![
         "The rate of the sample is taken as the average. Measure at a typical hour, or correct it with --write-rate.".to_owned(),
-        "Only topics and groups that this user may describe, and only readers that commit offsets, are counted.".to_owned(),
+        "Only topics and groups that this user may describe, and only readers that committed during the sample, are counted.".to_owned(),
     ];
     let is_unlimited = |topic: &String| retentions.get(topic).is_some_and(|it| it.bytes_at(1.0).is_none());
     let unlimited: f64 = rates.iter().filter(|(key, _)| is_unlimited(&key.topic)).map(|(_, rate)| rate).sum();

@@ -7,6 +7,9 @@ use super::Report;
 use super::measure::Measurement;
 use crate::table::{Table, cell};
 
+/// A limit is out of reach if the load would have to grow by this factor.
+const FAR: f64 = 1000.0;
+
 pub(super) fn render(Report { site, measured, plan, .. }: &Report) -> String {
     let sections = [
         Some(summary(site, plan)),
@@ -144,7 +147,7 @@ fn describe(resource: Resource) -> (&'static str, fn(f64) -> String, &'static st
         Resource::DriveEndurance => (
             "WAL drive endurance",
             |bytes| format!("{}/day", size(bytes)),
-            "Use larger or more durable drives, or add brokers.",
+            "Use larger drives, or add brokers and partitions.",
         ),
         Resource::BrokerThroughput => ("writes to one broker", rate, "Add brokers and partitions."),
         Resource::BrokerPartitions => ("partitions per broker", number, "Add brokers."),
@@ -172,6 +175,7 @@ fn limits(plan: &Plan) -> String {
         let (name, _, remedy) = describe(limit.resource);
         match limit.is_exceeded() {
             true => format!("Exceeded: {name}. {remedy}\n"),
+            false if limit.growth >= FAR => "No limit is near.\n".to_owned(),
             false => format!("First limit: {name}, at {} this load. {remedy}\n", times(limit.growth)),
         }
     };
@@ -184,9 +188,9 @@ fn limits(plan: &Plan) -> String {
 }
 
 fn times(factor: f64) -> String {
-    match factor < 1000.0 {
+    match factor < FAR {
         true => format!("{:.2} times", (factor * 100.0).floor() / 100.0),
-        false => "1000+ times".to_owned(),
+        false => format!("{FAR}+ times"),
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_kafka_client::{At, Client, TopicPartition, When};
+use aquifer_kafka_client::{At, Client, TopicPartition, When, time_text};
+use aquifer_runtime::Clock;
 use clap::Args;
 use serde::Serialize;
 
@@ -137,6 +138,13 @@ pub(super) async fn delete_records(
     let latest = client.offsets(&partitions, At::End).await?;
     let mut limits = match arguments.boundary {
         Boundary { before_offset: Some(offset), .. } => single_limit(&latest, offset)?,
+        Boundary { before_time: Some(When(ms)), .. } if ms > Clock::system().wall_ms() => {
+            let time = time_text(ms);
+            return Err(format!(
+                "--before-time {time} is in the future (times are in UTC); to delete all records, use --all"
+            )
+            .into());
+        }
         Boundary { before_time: Some(When(ms)), .. } => client.offsets(&partitions, At::Time(ms)).await?,
         Boundary { .. } => latest.clone(),
     };
