@@ -11,8 +11,9 @@ from talk import check, say, told
 
 BOOTSTRAP, TOPIC, TRANSACTIONAL_ID = sys.argv[1:]
 
-producer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": TRANSACTIONAL_ID,
-                     "transaction.timeout.ms": 600_000})
+producer = Producer(
+    {"bootstrap.servers": BOOTSTRAP, "transactional.id": TRANSACTIONAL_ID, "transaction.timeout.ms": 600_000}
+)
 producer.init_transactions(60)
 producer.begin_transaction()
 producer.produce(TOPIC, "uncommitted", partition=0)

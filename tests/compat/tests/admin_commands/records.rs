@@ -40,11 +40,7 @@ pub(crate) async fn offsets_sizes_and_deletion(cli: &Cli) {
     assert!(cli.changes("topic delete-records orders:0 --before-offset 3 --execute").await);
     assert!(!cli.changes("topic delete-records orders:0 --before-offset 2 --execute").await);
     assert_eq!(earliest().await, 3);
-    assert!(
-        cli.fails("topic delete-records orders --before-time 2999-01-01 --execute")
-            .await
-            .contains("in the future")
-    );
+    cli.fails("topic delete-records orders --before-time 2999-01-01 --execute", "in the future").await;
     assert!(cli.changes("topic delete-records orders --before-time 4h --execute").await);
     assert_eq!(cli.feed("consume orders --from-beginning --until-end", "").await, "7\n8\n9\n");
     assert!(cli.changes("topic delete-records orders --all --execute").await);
