@@ -146,7 +146,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("share-apis", &["access", "guard", "image", "messages", "partition", "server", "shares", "types"]),
     (
         "kafka-client",
-        &["sasl", "guard", "messages", "options", "properties", "record", "runtime", "tls", "types"],
+        &[
+            "sasl",
+            "guard",
+            "kerberos",
+            "messages",
+            "oauth",
+            "options",
+            "properties",
+            "record",
+            "runtime",
+            "tls",
+            "types",
+        ],
     ),
     ("schemas", &["options", "tls"]),
     (

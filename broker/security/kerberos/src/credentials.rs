@@ -2,8 +2,8 @@
 
 use std::ffi::CString;
 use std::fmt;
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -66,6 +66,8 @@ pub struct TicketSource {
 /// The credentials that all connections of a client share.
 pub struct ClientCredentials {
     tickets: Tickets,
+    /// Stays loaded after the first login, because it holds the ticket cache that is in memory.
+    library: OnceLock<Result<Gss, String>>,
     /// A renewal replaces the contents of the cache, so no other login may read the cache at the same time.
     busy: Mutex<()>,
 }
@@ -89,10 +91,13 @@ impl fmt::Debug for ClientCredentials {
 impl ClientCredentials {
     /// Credentials that are first read when a login begins.
     pub fn new(source: TicketSource) -> Self {
-        static CACHES: AtomicU64 = AtomicU64::new(0);
         // Tickets from a keytab must not replace those in the user's own cache.
-        let private_cache = format!("MEMORY:aquifer-client-{}", CACHES.fetch_add(1, Ordering::Relaxed));
-        Self { tickets: Tickets::Renewed { source, private_cache }, busy: Mutex::new(()) }
+        let private_cache = format!("MEMORY:aquifer-client-{:x}", RandomState::new().hash_one(()));
+        Self {
+            tickets: Tickets::Renewed { source, private_cache },
+            library: OnceLock::new(),
+            busy: Mutex::new(()),
+        }
     }
 
     /// Begins a login to the principal `service/host`, and returns its first message. It blocks.
@@ -100,7 +105,9 @@ impl ClientCredentials {
     /// # Errors
     /// There is no valid ticket, or the KDC issues none for the broker.
     pub fn begin(&self, service: &str, host: &str) -> Result<(GssapiClient, Vec<u8>), TicketError> {
-        let (gss, _busy) = (library()?, self.busy.lock());
+        let gss =
+            self.library.get_or_init(load).as_ref().map_err(|text| TicketError::Unusable(text.clone()))?;
+        let _busy = self.busy.lock();
         let (credential, principal) = match &self.tickets {
             Tickets::Fixed(credential) => {
                 valid(Ok(credential.clone()), "cannot use the Kerberos ticket", "sign in again")?
@@ -125,11 +132,8 @@ impl ClientCredentials {
     }
 }
 
-/// The library stays loaded, because it holds the ticket caches that are in memory.
-fn library() -> Result<&'static Gss, TicketError> {
-    static LIBRARY: OnceLock<Result<Gss, String>> = OnceLock::new();
-    let loaded = LIBRARY.get_or_init(|| Gss::load().map_err(|error| GssapiError::from(error).to_string()));
-    loaded.as_ref().map_err(|text| TicketError::Unusable(text.clone()))
+fn load() -> Result<Gss, String> {
+    Gss::load().map_err(|error| GssapiError::from(error).to_string())
 }
 
 /// A credential with its principal.
@@ -238,7 +242,7 @@ impl PasswordLogin {
                 "the principal or the password is empty or malformed".to_owned(),
             ));
         }
-        let gss = library()?;
+        let gss = &load().map_err(TicketError::Unusable)?;
         let failed = |error: GssError| match TicketError::of(
             "cannot log in to Kerberos",
             &error,
@@ -254,8 +258,11 @@ impl PasswordLogin {
         self.user_name(gss, &principal)?;
         let credential = gss.password_credential(&principal, password).map_err(failed)?;
         let (principal, lifetime) = credential.describe().map_err(failed)?;
-        let credentials =
-            ClientCredentials { tickets: Tickets::Fixed(Arc::new(credential)), busy: Mutex::new(()) };
+        let credentials = ClientCredentials {
+            tickets: Tickets::Fixed(Arc::new(credential)),
+            library: OnceLock::new(),
+            busy: Mutex::new(()),
+        };
         Ok(KerberosUser { name: self.user_name(gss, &principal)?, credentials, lifetime })
     }
 

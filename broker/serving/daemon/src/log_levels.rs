@@ -8,6 +8,8 @@ use tracing::level_filters::LevelFilter;
 use tracing::warn;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
+use crate::logging::RecentLines;
+
 /// The crates that log. A logger covers every target that starts with its name, so `aquifer` covers all of the node's own.
 const CRATES: &[&str] = &[
     "aquifer",
@@ -51,6 +53,8 @@ pub struct LogLevels {
     initial: String,
     overrides: Mutex<BTreeMap<String, LevelFilter>>,
     filter: reload::Handle<EnvFilter, Registry>,
+    /// The newest lines that have passed the filter.
+    pub(crate) recent: RecentLines,
 }
 
 impl LogLevels {
@@ -58,7 +62,7 @@ impl LogLevels {
     pub(crate) fn of(filter: EnvFilter) -> (Filter, Self) {
         let initial = filter.to_string();
         let (layer, filter) = reload::Layer::new(filter);
-        (layer, Self { initial, overrides: Mutex::default(), filter })
+        (layer, Self { initial, overrides: Mutex::default(), filter, recent: RecentLines::default() })
     }
 
     /// The level of each logger that had one at startup. Directives about spans and fields are not loggers.

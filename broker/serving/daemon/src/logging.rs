@@ -12,7 +12,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, registry};
 
 use self::format::{EscapedFields, FoldedLines};
-pub(crate) use self::recent::recent_lines;
+pub(crate) use self::recent::RecentLines;
 use crate::log_levels::LogLevels;
 
 /// Raft and sled tell of every step, and raft warns of each heartbeat that has no answer: of a dead controller the quorum tells once.
@@ -28,7 +28,9 @@ pub fn start(level: &str) -> LogLevels {
         // A line that cannot be written, as on a full disk, is lost. Telling of that would panic in whoever logs.
         .log_internal_errors(false)
         .fmt_fields(EscapedFields)
-        .event_format(FoldedLines::new(std::env::var_os("JOURNAL_STREAM").is_none()).keeping_recent());
+        .event_format(
+            FoldedLines::new(std::env::var_os("JOURNAL_STREAM").is_none()).keeping(levels.recent.clone()),
+        );
     registry().with(filter).with(layer).init();
     levels
 }
@@ -46,7 +48,7 @@ pub fn start_with_file(level: &str, file: File) -> LogLevels {
         .with_writer(Arc::new(file))
         .log_internal_errors(false)
         .fmt_fields(EscapedFields)
-        .event_format(FoldedLines::new(true).keeping_recent())
+        .event_format(FoldedLines::new(true).keeping(levels.recent.clone()))
         .with_filter(adjustable);
     registry().with(kept).with(terminal).init();
     levels

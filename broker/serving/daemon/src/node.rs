@@ -109,8 +109,9 @@ impl Node {
             ..OpenLayers::default()
         };
         let check = SelfCheck::new(node, source.clone(), &health, open.store.clone());
+        let log = log_levels.recent.clone();
         let (operations, remote_admin) =
-            admin::start(settings, &check, port.as_ref(), takeover_watch, open.clone(), serving)?;
+            admin::start(settings, &check, port.as_ref(), takeover_watch, open.clone(), log, serving)?;
         host.start(operations.clone(), port.clone(), serving);
         let readers = Pool::start("aquifer-read")?;
 

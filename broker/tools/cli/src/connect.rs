@@ -3,7 +3,6 @@ use std::env;
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::sync::Once;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError, ClientFile, ConfigError};
 use aquifer_types::printable;
@@ -74,16 +73,12 @@ impl ConnectionArgs {
         let selection = self.selection()?;
         let ClientFile { mut config, warnings } = read(&selection)?;
         let servers = selection.servers(&config.options.bootstrap_servers).map_err(ConfigError::Selection)?;
-        // A command may create several clients.
-        static REPORTED: Once = Once::new();
-        REPORTED.call_once(|| {
-            selection.warnings.iter().chain(&warnings).for_each(|warning| warn(warning));
-            if let (Some(name), None) = (&selection.profile, &self.profile) {
-                // A closed standard error is no reason to fail the command.
-                let note = printable(&format!("using profile '{name}' ({})", servers.join(",")));
-                let _ = writeln!(std::io::stderr(), "aquifer: {note}");
-            }
-        });
+        selection.warnings.iter().chain(&warnings).for_each(|warning| warn(warning));
+        if let (Some(name), None) = (&selection.profile, &self.profile) {
+            // A closed standard error is no reason to fail the command.
+            let note = printable(&format!("using profile '{name}' ({})", servers.join(",")));
+            let _ = writeln!(std::io::stderr(), "aquifer: {note}");
+        }
         config.options.bootstrap_servers = servers;
         Client::new(&config)
     }

@@ -52,7 +52,9 @@ pub struct Console {
     sessions: Mutex<Sessions<Session>>,
     attempts: SignInLimiter,
     signing_in: Semaphore,
+    kdc_threads: Arc<Semaphore>,
     readers: Semaphore,
+    decoders: Arc<Semaphore>,
     /// Where script and style are; it changes with them.
     assets: String,
 }
@@ -96,7 +98,9 @@ impl Console {
             sessions: Mutex::default(),
             attempts: SignInLimiter::default(),
             signing_in,
+            kdc_threads: Arc::new(Semaphore::new(credentials::MAX_KDC_THREADS)),
             readers,
+            decoders: Arc::new(Semaphore::new(pages::MOST_READERS)),
             assets,
         })
     }
@@ -233,6 +237,7 @@ impl Console {
             client,
             host: &*self.host,
             readers: &self.readers,
+            decoders: &self.decoders,
             user,
             address: peer.address.to_canonical().to_string(),
             now_ms: self.clock.wall_ms(),

@@ -38,7 +38,7 @@ impl SaslCredentials {
     pub(crate) fn of(config: &ClientConfig) -> Result<Self, ConfigError> {
         match config.obtained.clone() {
             Some(Obtained::Ticket { service, credentials }) => {
-                return Ok(Self::Kerberos(KerberosLogin { service, credentials }));
+                return Ok(Self::Kerberos(KerberosLogin::new(service, credentials)));
             }
             Some(Obtained::Token(token)) => {
                 return Ok(Self::OAuth(OAuthLogin::new(TokenSource::fixed(token))));

@@ -24,7 +24,7 @@ use super::balance_relay::UNKNOWN_CHANNEL;
 use super::redact::Secrets;
 use super::{Call, OpenBroker, OpenLayers, OpenMetadata, Reply, Router};
 use crate::http::Health as _;
-use crate::logging::recent_lines;
+use crate::logging::RecentLines;
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
 /// A node's own part of a bundle. The request is empty, so a release without this channel declines it cleanly.
@@ -72,6 +72,7 @@ pub(super) struct Collector {
     broker: OpenBroker,
     configuration: String,
     secrets: Secrets,
+    log: RecentLines,
 }
 
 impl Collector {
@@ -81,6 +82,7 @@ impl Collector {
         check: SelfCheck,
         port: Option<Port>,
         open: &OpenLayers,
+        log: RecentLines,
     ) -> Arc<Self> {
         let variables = secret_variables();
         let secrets = settings.secrets.iter().map(Secret::reveal).chain(variables.iter().map(String::as_str));
@@ -91,6 +93,7 @@ impl Collector {
             broker: open.broker.clone(),
             configuration: settings.listing.clone(),
             secrets: Secrets::of(secrets),
+            log,
         });
         if let Some(port) = &collector.port {
             // Weak, because the collector owns the port.
@@ -194,7 +197,7 @@ impl Collector {
                 ("version.txt".to_owned(), format!("{} ({})", health.build.version, health.build.commit)),
                 ("configuration.txt".to_owned(), self.configuration.clone()),
                 ("health.json".to_owned(), String::from_utf8_lossy(&report).into_owned()),
-                ("log.txt".to_owned(), recent_lines()),
+                ("log.txt".to_owned(), self.log.text()),
             ];
             files.extend(groups.map(|groups| ("groups.jsonl".to_owned(), groups)));
             files.extend(HOST_FILES.into_iter().filter_map(|name| {

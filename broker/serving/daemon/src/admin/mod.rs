@@ -87,6 +87,7 @@ pub use self::storage::MARKER;
 pub(crate) use self::storage::OpenStore;
 pub use self::store_change::{ChangeStep, RestorePointReport, StoreReport};
 use crate::http::Health;
+use crate::logging::RecentLines;
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
 /// What answers need beside the quorum. A broker opens its part while it starts, and questions may come before.
@@ -172,6 +173,7 @@ pub(crate) fn start(
     port: Option<&Port>,
     takeover_watch: TakeoverWatch,
     open: OpenLayers,
+    log: RecentLines,
     tasks: &TaskGroup,
 ) -> Result<(NodeOperations, RemoteAdmin), SocketError> {
     let (source, min_copies) = (&check.source, settings.min_copies);
@@ -197,7 +199,7 @@ pub(crate) fn start(
     };
     let audit = open.audit.clone();
     let jobs = Jobs::new(Random::from_os(), tasks.clone());
-    let collector = Collector::start(settings, check.clone(), port.cloned(), &open);
+    let collector = Collector::start(settings, check.clone(), port.cloned(), &open, log);
     let router = collector.routes(routes(&operations, takeover_watch, open, jobs));
     let service = Arc::new(AdminService { router, audit, tasks: tasks.clone() });
     let remote = RemoteAdmin::new(&service, settings.server.remote_access);

@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use super::recent;
+use super::RecentLines;
 use super::repeats::Repeats;
 
 /// The longest message or field.
@@ -50,18 +50,18 @@ impl Visit for EscapingVisitor<'_> {
 pub(super) struct FoldedLines {
     untimed: Format<Full, ()>,
     with_time: bool,
-    keeps_recent: bool,
+    recent: Option<RecentLines>,
     repeats: Mutex<Repeats>,
 }
 
 impl FoldedLines {
     pub(super) fn new(with_time: bool) -> Self {
-        Self { untimed: format().without_time(), with_time, keeps_recent: false, repeats: Mutex::default() }
+        Self { untimed: format().without_time(), with_time, recent: None, repeats: Mutex::default() }
     }
 
     /// Also keeps the newest lines in memory, always with their time.
-    pub(super) fn keeping_recent(self) -> Self {
-        Self { keeps_recent: true, ..self }
+    pub(super) fn keeping(self, recent: RecentLines) -> Self {
+        Self { recent: Some(recent), ..self }
     }
 }
 
@@ -90,8 +90,8 @@ where
             let time_bytes = timed.len() + 1;
             timed.extend([" ", &line, "\n"]);
             writer.write_str(if self.with_time { &timed } else { &timed[time_bytes..] })?;
-            if self.keeps_recent {
-                recent::keep(timed);
+            if let Some(recent) = &self.recent {
+                recent.keep(timed);
             }
         }
         Ok(())

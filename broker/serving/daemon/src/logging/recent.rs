@@ -1,14 +1,16 @@
 //! The newest log lines of this process, for a support bundle that is collected on another host.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 /// The most bytes of log lines that are kept in memory.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Global, like the subscriber that writes to it.
-static RECENT: Mutex<Tail> = Mutex::new(Tail { lines: VecDeque::new(), bytes: 0 });
+/// The newest lines. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct RecentLines(Arc<Mutex<Tail>>);
 
 #[derive(Default)]
 struct Tail {
@@ -32,14 +34,16 @@ impl Tail {
     }
 }
 
-/// Keeps a line, which ends with a line break.
-pub(super) fn keep(line: String) {
-    RECENT.lock().push(line);
-}
+impl RecentLines {
+    /// Keeps a line, which ends with a line break.
+    pub(super) fn keep(&self, line: String) {
+        self.0.lock().push(line);
+    }
 
-/// The newest lines, oldest first.
-pub(crate) fn recent_lines() -> String {
-    RECENT.lock().text()
+    /// The lines, oldest first.
+    pub(crate) fn text(&self) -> String {
+        self.0.lock().text()
+    }
 }
 
 #[cfg(test)]

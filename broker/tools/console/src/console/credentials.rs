@@ -1,6 +1,7 @@
 //! Verifies a user's credentials by logging in to a broker with them. The console itself trusts no password, ticket or token.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError};
@@ -17,9 +18,7 @@ use crate::clients::Clients;
 /// Maximum time to wait for the KDC's verdict on a password.
 const KDC_LIMIT: Duration = Duration::from_secs(15);
 /// Threads that may wait for the KDC. A call cannot be cancelled, so it keeps its permit after the browser has disconnected.
-const MAX_KDC_THREADS: usize = 4;
-
-static KDC_THREADS: Semaphore = Semaphore::const_new(MAX_KDC_THREADS);
+pub(super) const MAX_KDC_THREADS: usize = 4;
 
 /// A user whom a broker has accepted.
 pub(super) struct SignedIn {
@@ -94,6 +93,7 @@ pub(super) async fn with_password(
 /// Obtains a ticket and presents it to a broker. A forged KDC cannot issue a ticket that the broker's key decrypts.
 pub(super) async fn with_kerberos(
     method: &KerberosSignIn,
+    threads: &Arc<Semaphore>,
     (principal, password): (&str, &str),
     browser: IpAddr,
     clock: &Clock,
@@ -101,7 +101,7 @@ pub(super) async fn with_kerberos(
     let (login, name, password) = (method.login.clone(), principal.to_owned(), Secret::new(password));
     let requested_ms = clock.wall_ms();
     let requested = timeout(KDC_LIMIT, async {
-        let permit = KDC_THREADS.acquire().await;
+        let permit = threads.clone().acquire_owned().await;
         blocking(move || {
             let _permit = permit;
             login.log_in(&name, password.reveal())

@@ -81,6 +81,7 @@ impl Console {
             "kerberos" => {
                 credentials::with_kerberos(
                     methods.kerberos.as_ref()?,
+                    &self.kdc_threads,
                     (name, password),
                     peer.address,
                     &self.clock,

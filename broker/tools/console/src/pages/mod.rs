@@ -20,6 +20,8 @@ mod topic_charts;
 mod topic_groups;
 mod topics;
 
+use std::sync::Arc;
+
 use aquifer_kafka_client::{AclOperation, Client, ClientError};
 use hyper::{Method, StatusCode};
 use maud::html;
@@ -38,6 +40,8 @@ pub(crate) struct PageContext<'a> {
     pub(crate) host: &'a dyn Host,
     /// Places for those who read records.
     pub(crate) readers: &'a Semaphore,
+    /// Limits the blocking tasks that decode records. Such a task outlives a request that the browser abandons.
+    pub(crate) decoders: &'a Arc<Semaphore>,
     /// Absent where nobody signs in: then nothing can be changed.
     pub(crate) user: Option<&'a User>,
     /// Where the browser is.

@@ -16,18 +16,21 @@ use crate::error::ClientError;
 const DEFAULT_SERVICE: &str = "kafka";
 /// A login takes three messages.
 const MAX_MESSAGES: usize = 8;
-/// Threads of this process that may wait for the KDC. A call cannot be cancelled, so it keeps its permit after its caller gives up.
-const MAX_BLOCKED_THREADS: usize = 8;
-
-static THREADS: Semaphore = Semaphore::const_new(MAX_BLOCKED_THREADS);
+/// Threads of one client that may wait for the KDC. A call cannot be cancelled, so it keeps its permit after its caller gives up.
+const MAX_BLOCKED_THREADS: usize = 2;
 
 #[derive(Debug)]
 pub(crate) struct KerberosLogin {
-    pub(super) service: String,
-    pub(super) credentials: Arc<ClientCredentials>,
+    service: String,
+    credentials: Arc<ClientCredentials>,
+    threads: Arc<Semaphore>,
 }
 
 impl KerberosLogin {
+    pub(super) fn new(service: String, credentials: Arc<ClientCredentials>) -> Self {
+        Self { service, credentials, threads: Arc::new(Semaphore::new(MAX_BLOCKED_THREADS)) }
+    }
+
     pub(super) fn of(options: &LoginOptions, module: Option<&LoginModule>) -> Result<Self, String> {
         let service = match (options.service.as_deref(), module_option(module, "serviceName")) {
             (Some(own), Some(other)) if own != other => {
@@ -37,19 +40,21 @@ impl KerberosLogin {
             }
             (own, other) => own.or(other).unwrap_or(DEFAULT_SERVICE).to_owned(),
         };
-        Ok(Self { service, credentials: Arc::new(ClientCredentials::new(ticket_source(options, module)?)) })
+        Ok(Self::new(service, Arc::new(ClientCredentials::new(ticket_source(options, module)?))))
     }
 
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<(), ClientError> {
         let (credentials, service) = (self.credentials.clone(), self.service.clone());
         let host = exchange.connection.host().to_owned();
-        let (mut client, mut message) = call(exchange, move || credentials.begin(&service, &host)).await?;
+        let (mut client, mut message) =
+            call(exchange, &self.threads, move || credentials.begin(&service, &host)).await?;
         let principal = client.principal().to_owned();
         exchange.handshake(&principal).await?;
         for _ in 0..MAX_MESSAGES {
             let response = exchange.send(message).await?;
             let (same, step) =
-                call(exchange, move || client.step(&response).map(|step| (client, step))).await?;
+                call(exchange, &self.threads, move || client.step(&response).map(|step| (client, step)))
+                    .await?;
             match step {
                 ClientStep::Continue(next) => (client, message) = (same, next),
                 ClientStep::Last(last) => return exchange.send(last).await.map(drop),
@@ -89,11 +94,12 @@ fn ticket_source(options: &LoginOptions, module: Option<&LoginModule>) -> Result
 /// Calls the Kerberos library on a thread that may block.
 async fn call<T: Send + 'static>(
     exchange: &mut Exchange<'_>,
+    threads: &Arc<Semaphore>,
     work: impl FnOnce() -> Result<T, TicketError> + Send + 'static,
 ) -> Result<T, ClientError> {
     let limit = exchange.connection.request_limit();
     let done = timeout(limit, async {
-        let permit = THREADS.acquire().await;
+        let permit = threads.clone().acquire_owned().await;
         blocking(move || {
             let _permit = permit;
             work()

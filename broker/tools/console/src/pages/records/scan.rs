@@ -7,17 +7,14 @@ use std::time::Duration;
 
 use aquifer_kafka_client::{At, ConsumedRecord, Fetched, Topic, TopicPartition};
 use aquifer_runtime::Backoff;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep};
 
-use super::{MOST_READERS, PageContext, PageError};
+use super::{PageContext, PageError};
 
 /// How long a partition may fail with a retriable error, as it does during a move, before the scan omits it.
 const RETRY_LIMIT: Duration = Duration::from_secs(3);
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
-
-/// A blocking task outlives a request that the browser abandons, so the tasks have their own limit.
-static WORKERS: Semaphore = Semaphore::const_new(MOST_READERS);
 
 /// The offsets that remain to be read, by partition.
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
@@ -146,7 +143,8 @@ impl<'a> Scan<'a> {
             self.recover(&failed, &mut failing_since, &mut work.ranges).await?;
             // A slow fetch still leaves time for its records; they would otherwise be fetched again and again.
             let deadline = self.deadline.max(Instant::now() + RETRY_PAUSES.1);
-            let permit = WORKERS.acquire().await.expect("the semaphore is never closed");
+            let permit =
+                self.context.decoders.clone().acquire_owned().await.expect("the semaphore is never closed");
             let task = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 work.process(fetched, deadline);
