@@ -19,10 +19,13 @@ const SCALED: [&str; 5] = [
     "store.merge.min.uploads=8",
     "store.merge.object.bytes=32MiB",
     "store.merge.interval.ms=200",
-    "store.delete.delay.ms=0",
+    // Longer than the interval between restore points, as by default.
+    "store.delete.delay.ms=35000",
 ];
-/// Objects are deleted after each restore point, so the measurement covers whole intervals between them.
-const RESTORE_POINT: Duration = Duration::from_secs(30);
+/// The first objects have been deleted after this time.
+const WARM_UP: Duration = Duration::from_secs(55);
+/// Brokers delete objects every 10 s, so the measurement covers whole intervals.
+const WINDOW: Duration = Duration::from_secs(40);
 
 async fn run(words: &str) -> Output {
     let output = Command::new(aquifer()).args(words.split(' ')).kill_on_drop(true).output();
@@ -79,12 +82,12 @@ async fn bytes_requests_and_objects_are_within_15_percent_of_a_real_run() {
     let mut clients = JoinSet::new();
     clients.spawn(produce(cluster.bootstrap(), "load", 300));
     let began = Instant::now();
-    sleep(RESTORE_POINT).await;
+    sleep(WARM_UP).await;
 
     let (before, first) = (metrics(&cluster).await, Instant::now());
     let (mut objects, mut ticks) = (Vec::new(), interval(Duration::from_secs(1)));
     ticks.tick().await;
-    while first.elapsed() < 2 * RESTORE_POINT {
+    for _ in 0..WINDOW.as_secs() {
         ticks.tick().await;
         objects.push(metrics(&cluster).await["aquifer_metadata_objects"] / 3.0);
     }
@@ -97,13 +100,15 @@ async fn bytes_requests_and_objects_are_within_15_percent_of_a_real_run() {
     let of_store = |metric: &str, operations: &[&str]| -> f64 {
         operations.iter().map(|it| rate(&format!("aquifer_store_{metric}_total{{operation=\"{it}\"}}"))).sum()
     };
-    let written = rate("kafka_server_brokertopicmetrics_bytesin_total");
+    let written = rate("aquifer_server_produced_bytes_total");
     let plan = json(&format!(
         "plan --write-rate {written:.0}B/s --retention 7d --partitions {PARTITIONS} --brokers 3 --age {}s --set {}",
         age.as_secs(),
         SCALED.join(" --set ")
     ))
     .await;
+    // A multipart upload has one request at its start and one at its end.
+    let created = of_store("attempts", &["put"]) + of_store("attempts", &["upload"]) / 2.0;
     let planned = |name: &str| at(&plan, &format!("/plan/flow/{name}"));
     assert_close(&[
         (
@@ -119,7 +124,7 @@ async fn bytes_requests_and_objects_are_within_15_percent_of_a_real_run() {
         ),
         ("reads", planned("requests_per_second/read"), of_store("attempts", &["get", "head", "list"])),
         ("deletions", planned("requests_per_second/delete"), of_store("attempts", &["delete"])),
-        ("new objects", planned("new_objects_per_second"), rate("aquifer_objects_committed_total")),
+        ("new objects", planned("new_objects_per_second"), created),
         ("objects", planned("objects"), objects.iter().sum::<f64>() / objects.len() as f64),
     ]);
 }

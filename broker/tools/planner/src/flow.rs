@@ -181,7 +181,8 @@ impl Flow {
         let requests = &mut self.requests_per_second;
         let small = writers / generation.interval * (1.0 + 1.0 / RANGES_PER_SEAL);
         requests.write += small;
-        requests.read += small;
+        // They are checked and merged like any other object, and sealing reads the index of each merged object.
+        requests.read += 3.0 * small + site.load.write_bytes_per_second / generation.bytes;
         requests.delete += small;
         self.new_objects_per_second += small;
         self.objects += small * (generation.interval + deletion_seconds(site));
