@@ -15,16 +15,18 @@ LOAD_NUMBER, JUMP_IF_EQUAL, RETURN = 0x20, 0x15, 0x06
 ALLOW, FAIL_WITH = 0x7FFF0000, 0x00050000
 
 
-def instruction(code, value, if_true=0, if_false=0):
+def instruction(code: int, value: int, if_true: int = 0, if_false: int = 0) -> bytes:
     return struct.pack("=HBBI", code, if_true, if_false, value)
 
 
-program = b"".join([
-    instruction(LOAD_NUMBER, 0),
-    instruction(JUMP_IF_EQUAL, IO_URING_SETUP, 0, 1),
-    instruction(RETURN, FAIL_WITH | EPERM),
-    instruction(RETURN, ALLOW),
-])
+program = b"".join(
+    [
+        instruction(LOAD_NUMBER, 0),
+        instruction(JUMP_IF_EQUAL, IO_URING_SETUP, 0, 1),
+        instruction(RETURN, FAIL_WITH | EPERM),
+        instruction(RETURN, ALLOW),
+    ]
+)
 
 
 class Filter(ctypes.Structure):
@@ -33,6 +35,8 @@ class Filter(ctypes.Structure):
 
 libc = ctypes.CDLL(None, use_errno=True)
 wanted = Filter(len(program) // 8, program)
-if libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) or libc.prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, ctypes.byref(wanted)):
+if libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) or libc.prctl(
+    PR_SET_SECCOMP, SECCOMP_MODE_FILTER, ctypes.byref(wanted)
+):
     raise SystemExit(f"seccomp: {os.strerror(ctypes.get_errno())}")
 os.execv(sys.argv[1], sys.argv[1:])
