@@ -248,7 +248,8 @@ fn the_rpm_and_the_archive_hold_the_same_program() {
     };
     let program = extracted(".rpm", "*usr/bin/aquifer");
     assert!(program.starts_with(b"\x7fELF"), "a program");
-    assert!(program == extracted(".tar.gz", "*/aquifer"), "the same in the archive");
+    // A `*` would also match the directories named `aquifer` in the manual.
+    assert!(program == extracted(".tar.gz", "aquifer-0.1.0-linux-?????/aquifer"), "the same in the archive");
     assert!(extracted(".tar.gz", "*/manual/docs/install.md").starts_with(b"# Installation"), "the manual");
     let unit = extracted(".rpm", "*usr/lib/systemd/system/aquifer.service");
     assert!(String::from_utf8_lossy(&unit).contains("ExecStart=/usr/bin/aquifer serve"));
