@@ -32,12 +32,10 @@ use clap::Parser;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-fn main() -> ExitCode {
-    match commands::run(commands::Cli::parse().command) {
-        Ok(code) => code,
-        Err(error) => {
-            aquifer_cli::report(&*error);
-            ExitCode::FAILURE
-        }
-    }
+fn main() {
+    let code = commands::run(commands::Cli::parse().command).unwrap_or_else(|error| {
+        aquifer_cli::report(&*error);
+        ExitCode::FAILURE
+    });
+    aquifer_daemon::process::exit(code)
 }

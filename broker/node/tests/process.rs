@@ -1,4 +1,4 @@
-//! A running node: its files, its service manager, and the options that clients may set.
+//! A running node: its files, its service manager, its exit, and the options that clients may set.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -71,6 +71,18 @@ fn the_files_of_a_node_are_private() {
         |path: &&PathBuf| fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o077 != 0);
     let shared: Vec<_> = paths.iter().filter(is_shared).collect();
     assert!(paths.len() > 5 && shared.is_empty(), "{shared:?} of {paths:?}");
+}
+
+/// The destructor of the Kerberos library would abort the process if a background thread were still using the library.
+#[test]
+fn the_process_exits_without_running_the_destructors_of_libraries() {
+    for (arguments, status) in [(&["options"][..], 0), (&["check", "--set", "node.id=none"], 1)] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_aquifer"));
+        let output = command.args(arguments).env("LD_DEBUG", "libs").output().expect("the binary runs");
+        let trace = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(status), "{trace}");
+        assert!(trace.contains("calling init") && !trace.contains("calling fini"), "{trace}");
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! The life of a node's process: its runtime, the start, the signals that stop it, and the shutdown.
 
 use std::error::Error;
+use std::io::Write as _;
+use std::process::ExitCode;
 
 use aquifer_lifecycle::{Layers, Stop};
 use aquifer_settings::Settings;
@@ -20,6 +22,18 @@ const DECOMMISSION_GRACE: Duration = Duration::from_secs(1);
 /// Builds the runtime of a node or of a command.
 pub fn runtime() -> std::io::Result<Runtime> {
     aquifer_runtime::runtime_builder("aquifer").build()
+}
+
+/// Ends the process without running the destructors of C libraries.
+///
+/// Background threads are not joined, because one of them may wait for a dead disk or KDC. They can therefore still be inside the
+/// Kerberos library, which aborts the process if it finds that its destructor has destroyed its locks.
+pub fn exit(code: ExitCode) -> ! {
+    // The reader may have closed the pipe.
+    let _ = std::io::stdout().flush();
+    // An `ExitCode` can be compared, but has no accessor for its number.
+    let status = (0..=u8::MAX).find(|&status| ExitCode::from(status) == code);
+    signal_hook::low_level::exit(status.map_or(1, i32::from))
 }
 
 /// Starts a node. A stop signal during startup exits the process immediately, which loses no data.
@@ -43,7 +57,7 @@ pub async fn started(
         }
         (name, _) = stop.received() => {
             info!("{name}: exiting before startup has completed");
-            std::process::exit(0)
+            exit(ExitCode::SUCCESS)
         }
     }
 }
@@ -89,7 +103,7 @@ pub async fn stop(node: Node, how: Stop, mut signals: StopSignals) -> Result<(),
         stopped = node.layers.stop(how) => stopped.map_err(|error| error as _),
         name = signals.insists() => {
             info!("{name}: exiting before the shutdown has completed; records that are not in the object store remain in the WAL");
-            std::process::exit(0)
+            exit(ExitCode::SUCCESS)
         }
     }
 }
