@@ -46,7 +46,12 @@ const STUB: &str = r#"#!/usr/bin/env bash
 line="$(basename "$0") $*"
 echo "$line" >>commands
 failure=
-[[ -z $FAIL || $line != *"$FAIL"* ]] || failure='<failure type="test failure"/>'
+[[ -z $FAIL || $line != *"$FAIL"* ]] || failure='<failure type="test failure"/>
+<system-err>an early message
+the client has failed
+
+thread &apos;second&apos; panicked at second.rs:1:1:
+a record was lost</system-err>'
 case $line in
   *optimized.toml*) mkdir -p target/debug && cp "$0" target/debug/aquifer && cp "$0" target/debug/aquifer-sim ;;
   "cargo nextest run --profile "*)
@@ -146,9 +151,11 @@ fn a_failed_part_fails_the_run_and_the_other_parts_still_run() {
         assert!(run.summary.ends_with(&format!("FAILED: {part}")), "{}", run.summary);
         assert!(run.commands.contains("cargo check"), "lint continues after a failed check");
     }
+    let cause =
+        r#"second the client has failed thread "second" panicked at second.rs:1:1: a record was lost total"#;
     sandbox
         .run(&["unit"], &[("FAIL", "-E not")])
-        .assert_ends_with(1, &["1 tests passed, 1 failed failed: second"]);
+        .assert_ends_with(1, &["1 tests passed, 1 failed failed: second", cause]);
 }
 
 #[test]
