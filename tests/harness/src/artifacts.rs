@@ -25,7 +25,7 @@ pub fn log_configuration() -> String {
     format!("-Dlog4j2.configurationFile={}", shared_scripts().join("log4j2.properties").display())
 }
 
-/// The `aquifer` binary: `AQUIFER_BIN`, or the one that `tests/run` builds.
+/// The `aquifer` binary: `AQUIFER_BIN`, or `target/debug/aquifer`.
 ///
 /// # Panics
 /// If there is none, saying how to get it.
@@ -38,10 +38,10 @@ pub fn aquifer() -> PathBuf {
     }
     let target = env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target"), PathBuf::from);
-    let path = target.join("optimized/aquifer");
+    let path = target.join("debug/aquifer");
     assert!(
         path.is_file(),
-        "no binary to test: run `tests/run binaries` or set AQUIFER_BIN ({} does not exist)",
+        "no binary to test: run `cargo build -p aquifer-node` or set AQUIFER_BIN ({} does not exist)",
         path.display()
     );
     path

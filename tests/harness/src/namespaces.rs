@@ -3,7 +3,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aquifer_services::skip;
+use aquifer_services::{skip, test_name};
 
 /// Set, to the test's directory, inside the namespaces.
 const INSIDE: &str = "AQUIFER_TEST_INSIDE";
@@ -11,13 +11,13 @@ const INSIDE: &str = "AQUIFER_TEST_INSIDE";
 const STARTED: &str = "started";
 const NAMESPACES: &[&str] = &["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
-/// Runs the test `name` of this program again in namespaces of its own, which the kernel takes down with it however it ends:
+/// Runs the current test again in namespaces of its own, which the kernel takes down with it however it ends:
 /// its processes, mounts and network. Inside, gives a directory below `parent` for its files; outside, waits for its end
 /// and gives `None`, as it does where the machine does not allow it: then the test counts as skipped.
 ///
 /// # Panics
 /// If the test fails inside.
-pub fn in_own_namespaces(name: &str, parent: &Path) -> Option<PathBuf> {
+pub fn in_own_namespaces(parent: &Path) -> Option<PathBuf> {
     if let Some(dir) = env::var_os(INSIDE) {
         let dir = PathBuf::from(dir);
         fs::write(dir.join(STARTED), "").expect("the test's directory is writable");
@@ -34,13 +34,15 @@ pub fn in_own_namespaces(name: &str, parent: &Path) -> Option<PathBuf> {
         skip(&format!("hosts need root and namespaces: {}", refusal.trim()));
         return None;
     }
-    let dir = Directory::fresh(parent, name);
+    let name = test_name().expect("this is the thread of a test");
+    // Without the module, because a colon separates the paths in the options of an overlay mount.
+    let dir = Directory::fresh(parent, name.rsplit(':').next().unwrap_or(&name));
     // Whoever kills this process, kills unshare, and with it process 1 of the namespaces and so all in there.
     let status = Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "--", "unshare"])
         .args(NAMESPACES)
         .arg(env::current_exe().expect("a test knows its program"))
-        .args(["--exact", name, "--nocapture"])
+        .args(["--exact", &name, "--nocapture"])
         .env(INSIDE, &dir.0)
         .status()
         .expect("setpriv starts");

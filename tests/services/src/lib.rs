@@ -43,7 +43,7 @@ pub use private_ca::PrivateCa;
 pub use process::Process;
 pub use proxy::{Fault, Proxy};
 pub use ready::known_brokers;
-pub use skip::{or_skip, skip};
+pub use skip::{or_skip, skip, test_name};
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -24,7 +24,7 @@ pub fn or_skip<T>(started: Result<T, ServiceError>) -> Option<T> {
 /// `tests/run` counts the lines of that file, and fails unless `tests/allowed-skips.txt` lists each of them.
 #[expect(clippy::print_stderr, reason = "the output of a test")]
 pub fn skip(reason: &str) {
-    let test = thread::current().name().unwrap_or("a test").to_owned();
+    let test = test_name().unwrap_or_else(|| "a test".to_owned());
     let line = format!("SKIPPED: {test}: {reason}\n");
     eprint!("{line}");
     let Some(path) = env::var_os("AQUIFER_SKIP_LOG") else { return };
@@ -37,4 +37,11 @@ pub fn skip(reason: &str) {
     if let Err(error) = written {
         panic!("cannot count a skipped test in {}: {error}", path.to_string_lossy());
     }
+}
+
+/// The name of the running test, with its modules. `None` in a program that no test has started.
+pub fn test_name() -> Option<String> {
+    // `cargo test` gives the thread of each test the test's name.
+    let of_thread = || thread::current().name().filter(|name| *name != "main").map(str::to_owned);
+    env::var("NEXTEST_TEST_NAME").ok().or_else(of_thread)
 }

@@ -1,4 +1,4 @@
-//! Limits and edge cases. `tests/compat/tests/console_records.rs` decodes the output of Confluent's serializers.
+//! Limits and edge cases. `tests/compat/tests/compat/console_records.rs` decodes the output of Confluent's serializers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-"""Permissions on the topics that a group uses. The table in tests/rights has one request for each API."""
+"""Permissions on the topics that a group uses. The table of the rights test has one request for each API."""
 
 from brokers import KAFKA_4
 from clients import Consumer, ShareMember, StreamsMember

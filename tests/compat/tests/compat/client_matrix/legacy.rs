@@ -1,0 +1,103 @@
+//! Legacy clients beyond the matrix: their Kerberos logins, and the list of them that operators see.
+
+use std::fs;
+
+use aquifer_compat::{Cluster, Secured, Target, http_get};
+use aquifer_services::{Artifact, Kdc, or_skip};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpStream, UnixStream};
+
+use super::client::Client;
+
+/// Release 0.9 sends its token without a handshake, and release 0.10 sends raw tokens after SaslHandshake 0.
+#[tokio::test]
+async fn old_java_clients_log_in_with_kerberos() {
+    if Target::chosen().skip_if_kafka() {
+        return;
+    }
+    let Some(installed) = or_skip(Artifact::Matrix.find()) else { return };
+    let Some(kdc) = or_skip(Kdc::start().await) else { return };
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let login = |keytab: &std::path::Path, principal: &str| {
+        let module = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true";
+        format!("{module} keyTab=\"{}\" principal=\"{principal}\";", keytab.display())
+    };
+    let keytab = kdc.add_service("kafka").expect("the KDC takes new services");
+    let mut secured = Secured::prepare(dir.path(), "GSSAPI");
+    let service = login(&keytab, "kafka/localhost@AQUIFER.TEST");
+    secured.configure(&[
+        ("listener.name.login.gssapi.sasl.jaas.config", &service),
+        ("listener.name.tls.gssapi.sasl.jaas.config", &service),
+        ("sasl.kerberos.service.name", "kafka"),
+        ("super.users", "User:alice"),
+    ]);
+    secured.node.set_environment("KRB5_CONFIG", &kdc.config().display().to_string());
+    secured.node.start_again().await;
+
+    let jaas = dir.path().join("jaas.conf");
+    fs::write(&jaas, format!("KafkaClient {{ {} }};", login(&kdc.keytab(), Kdc::USER))).expect("written");
+    let java_options = vec![
+        format!("-Djava.security.auth.login.config={}", jaas.display()),
+        format!("-Djava.security.krb5.conf={}", kdc.config().display()),
+        // These releases read the default realm from an internal class.
+        "--add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED".to_owned(),
+        "-Dclient.security.protocol=SASL_PLAINTEXT".to_owned(),
+        "-Dclient.sasl.kerberos.service.name=kafka".to_owned(),
+    ];
+    for release in ["0.9.0.1", "0.10.0.1"] {
+        let client =
+            Client::all().into_iter().find(|client| client.release == release).expect("it is listed");
+        let client = Client { java_options: java_options.clone(), ..client };
+        let written = client.run(&installed, secured.brokers()[0], &["--write", "none"]).await;
+        assert!(written.is_ok(), "{release}: {written:?}\n{}", secured.node.log());
+    }
+    secured.node.stop().await;
+}
+
+/// Sends DeleteTopics 0 without topics, with the client id `old`.
+async fn send_legacy_request(address: &str) {
+    let mut stream = TcpStream::connect(address).await.expect("the broker listens");
+    stream.write_all(b"\0\0\0\x15\0\x14\0\0\0\0\0\x01\0\x03old\0\0\0\0\0\0\0\0").await.expect("sent");
+    assert_eq!(stream.read_u32().await.expect("a response"), 8);
+}
+
+async fn legacy_clients(cluster: &Cluster, via: u16) -> Value {
+    let socket = cluster.directory(via).join("metadata/admin.sock");
+    let mut stream = UnixStream::connect(socket).await.expect("the node listens");
+    let request = b"GET /v1/legacy-clients HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    stream.write_all(request).await.expect("sent");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("a response");
+    serde_json::from_str(response.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
+}
+
+#[tokio::test]
+async fn any_node_lists_the_legacy_clients_of_the_whole_cluster() {
+    if Target::chosen().skip_if_kafka() {
+        return;
+    }
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::start(dir.path(), 3).await;
+    for address in cluster.bootstrap().split(',').skip(1) {
+        send_legacy_request(address).await;
+    }
+    let mut listed = legacy_clients(&cluster, 1).await;
+    assert!(listed["clients"][0]["last_seen_ms"].take().is_i64(), "{listed}");
+    let client = json!({
+        "client_id": "old", "principal": "User:ANONYMOUS", "address": "127.0.0.1", "versions": { "DeleteTopics": [0] },
+        "brokers": [2, 3], "requests": 2, "last_seen_ms": null,
+    });
+    assert_eq!(listed, json!({ "clients": [client], "missing": {} }));
+    let page = http_get(cluster.http_port(1), "/console/legacy-clients").await.expect("a page");
+    assert!(page.contains("DeleteTopics 0"), "{page}");
+    let metrics = http_get(cluster.http_port(2), "/metrics").await.expect("metrics");
+    assert!(metrics.contains(r#"aquifer_server_legacy_requests_total{api="DeleteTopics",version="0"} 1"#));
+    assert!(cluster.node_log(2).contains("a client uses a legacy protocol version"));
+
+    let restart = cluster.kill(3);
+    let listed = legacy_clients(&cluster, 1).await;
+    assert!(listed["missing"]["3"].is_string() && listed["clients"][0]["brokers"] == json!([2]), "{listed}");
+    cluster.start_again(3, &restart).await;
+    cluster.stop().await;
+}

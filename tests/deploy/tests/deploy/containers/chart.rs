@@ -1,0 +1,85 @@
+//! The chart's templates: the values that they accept, and the objects that they render.
+
+use std::fs;
+use std::process::Command;
+
+use aquifer_harness::aquifer;
+use aquifer_services::{Artifact, or_skip};
+
+use super::api::{ApiServer, NAMESPACE, helm};
+use super::{Directories, assert_fails_with, helm_path, isolated, run};
+
+/// Changes to the example `secured`, and a part of the error that each change causes.
+const INVALID: &[(&str, &str)] = &[
+    ("store.url=", "set store.url to the object store"),
+    ("store.url=memory://", "set store.url to the object store"),
+    ("store.url=hdfs://site/a", "store.s3 has no effect"),
+    ("store.url=file:///srv/a,store.s3.endpoint=,store.s3.existingSecret=", "a volume that all pods share"),
+    ("replica=4", "replica"),
+    ("controllers=2", "controllers"),
+    ("replicas=2", "replicas (2) must be at least controllers (3)"),
+    ("replicas=1,controllers=1", "wal.mode=mirror needs at least 2 replicas"),
+    ("decommissioned={2}", "node 2 is listed in decommissioned"),
+    ("fullnameOverride=1st", "must start with a letter"),
+    ("tls.existingSecret=,tls.http=true", "need tls.existingSecret"),
+    ("sasl.existingSecret=", "the external listener would accept every client"),
+    ("external.enabled=false,external.host=a", "set external.enabled=true"),
+    ("external.type=LoadBalancer,external.host=a", "every load balancer needs its own address"),
+    ("external.hosts={a,b}", "external.hosts has 2 entries"),
+    ("external.sourceRanges={192.0.2.0/24}", "needs external.type=LoadBalancer"),
+    (r"config.node\.id=7", "the chart sets the option node.id itself"),
+    (r"config.wal\.dir=/a", "the chart sets the option wal.dir itself"),
+    (r"config.http\.password=a", "use secretConfig"),
+];
+
+#[test]
+fn invalid_values_fail_with_a_message() {
+    let Some(tools) = or_skip(Artifact::Containers.find()) else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let directories = Directories { tools, test: dir.path().to_owned() };
+    for (change, message) in INVALID {
+        assert_fails_with(helm(&directories, "template aquifer", "secured").args(["--set", change]), message);
+    }
+}
+
+#[test]
+fn the_chart_deploys_this_version() {
+    let version = run(Command::new(aquifer()).arg("--version"));
+    let version = version.split_whitespace().nth(1).expect("a version");
+    let chart = fs::read_to_string(helm_path("aquifer/Chart.yaml")).expect("it is there");
+    assert!(
+        chart.contains(&format!("\nappVersion: {version}\n")),
+        "set appVersion in Chart.yaml to {version}"
+    );
+}
+
+#[test]
+fn an_api_server_accepts_the_examples_under_restricted_pod_security() {
+    let Some(directories) = isolated() else { return };
+    let mut api = ApiServer::start(&directories);
+    api.prepare();
+    // For a StatefulSet, Pod Security reports violations as warnings.
+    let apply = || api.kubectl("apply --dry-run=server --validate=strict --warnings-as-errors --filename");
+    let render = |example: &str, changes: &[&str]| {
+        let mut template = helm(&directories, &format!("template --namespace={NAMESPACE} kafka"), example);
+        let rendered = run(template.args(changes.iter().map(|change| format!("--set={change}"))));
+        let path = directories.test.join("rendered.yaml");
+        fs::write(&path, rendered).expect("written");
+        path
+    };
+    for example in ["single-pod", "secured", "load-balancers"] {
+        run(&mut helm(&directories, "lint --strict", example));
+        let applied = run(apply().arg(render(example, &[])));
+        assert!(applied.contains("statefulset.apps/kafka-aquifer created"), "{applied}");
+    }
+    let remaining_values = [
+        "antiAffinity=preferred,updateStrategy=OnDelete,safeToStopSeconds=0,disruptionBudget=false",
+        "image.pullSecrets={registry},serviceAccountName=store,priorityClassName=high,nodeSelector.disk=nvme",
+        "tolerations[0].operator=Exists,podLabels.team=data,podAnnotations.owner=data",
+        "extraEnv[0].name=RUST_LOG,extraEnv[0].value=debug,store.s3.caSecret=ca,tls.caKey=,external.hosts={a,b,c}",
+    ];
+    run(apply().arg(render("secured", &remaining_values)));
+    run(apply().arg(helm_path("examples/local-volumes.yaml")));
+    let privileged = render("secured", &["securityContext.allowPrivilegeEscalation=true"]);
+    assert_fails_with(apply().arg(privileged), "would violate PodSecurity");
+}

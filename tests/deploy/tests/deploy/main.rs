@@ -1,0 +1,6 @@
+//! The packages, the Ansible collection, the container image and the Helm chart.
+
+mod bare_metal;
+mod containers;
+mod older_systems;
+mod packages;

@@ -1,0 +1,16 @@
+//! Real nodes under faults of processes, disks, networks, clocks and stores.
+
+mod balancing;
+mod clients;
+mod clock;
+mod copies;
+mod disk;
+mod hdfs;
+mod hosts;
+mod interruptions;
+mod kills;
+mod outage;
+mod powercut;
+mod recovery;
+mod store;
+mod tiers;

@@ -1,0 +1,165 @@
+//! Restores from a directory store: from a lagging replica, beside the running old cluster, and with many partitions.
+
+use std::fs;
+use std::path::Path;
+
+use aquifer_faults::{Scale, measured};
+use aquifer_harness::http_get;
+use tokio::time::Instant;
+
+use super::cluster::{Cluster, Settings, settings, until};
+use super::records::{Records, reported_ends};
+use super::stores::{files, in_directory, objects_with};
+
+const OLD_NODES: [u32; 3] = [1, 2, 3];
+const NEW_NODE: u32 = 7;
+
+fn journalled(store: &Path) -> Settings {
+    [in_directory(store), settings(&[("store.journal.interval.ms", "1000")])].concat()
+}
+
+fn encrypted(store: &Path, secret: &str) -> Settings {
+    [journalled(store), settings(&[("store.journal.secret", secret)])].concat()
+}
+
+/// Copies a store, except for the data objects that contain a text.
+fn replicate_without(store: &Path, replica: &Path, text: &str) {
+    let omitted = objects_with(store, text);
+    assert!(!omitted.is_empty(), "no object contains {text}");
+    for file in files(store).iter().filter(|file| omitted.iter().all(|(path, _)| path != *file)) {
+        let copy = replica.join(file.strip_prefix(store).expect("the file is in the store"));
+        fs::create_dir_all(copy.parent().expect("a directory")).expect("the directory can be created");
+        fs::copy(file, copy).expect("the file can be copied");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_node_is_restored_from_a_lagging_replica() {
+    const SECRET: &str = "the passphrase of the journal";
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (store, replica) = (dir.path().join("store"), dir.path().join("replica"));
+    let mut old = Cluster::start(dir.path(), &OLD_NODES, &encrypted(&store, SECRET)).await;
+    let Some(mut records) = Records::connect(&old).await else { return };
+    records.run("create events 3").await;
+    records.run("write events early 0 100").await;
+    records.run("commit readers events 40").await;
+    old.until_restore_point().await;
+    records.run("write events late 0 50").await;
+    old.until_restore_point().await;
+    old.destroy(&OLD_NODES);
+    replicate_without(&store, &replica, "<late:");
+
+    let mut new = Cluster::prepare(dir.path(), &[NEW_NODE], &encrypted(&store, SECRET));
+    let complete = new.json(NEW_NODE, "restore --dry-run").await;
+    assert_eq!(reported_ends(&complete, "events"), [150; 3]);
+    for unusable in [journalled(&replica), encrypted(&replica, "another passphrase")] {
+        new.configure(&unusable);
+        let error = new.run(NEW_NODE, "restore --yes").await.failure();
+        assert!(error.contains("store.journal.secret"), "{error}");
+    }
+
+    new.configure(&encrypted(&replica, SECRET));
+    let before = files(&replica);
+    let report = new.json(NEW_NODE, "restore --dry-run").await;
+    assert_eq!(files(&replica), before, "a dry run changes nothing");
+    assert_eq!(reported_ends(&report, "events"), [100; 3]);
+    let skipped = report["skipped"].as_array().expect("a list");
+    assert_eq!(skipped.first().map(|newest| &newest["point"]), Some(&complete["point"]), "{report}");
+    assert_eq!(report["point"], report["points"][skipped.len()], "the newest complete point is chosen");
+    let error = new.run(NEW_NODE, &format!("restore --point {} --yes", complete["point"])).await.failure();
+    assert!(error.contains("--accept-missing"), "{error}");
+
+    assert_eq!(new.json(NEW_NODE, "restore --offset-gap 1000 --yes").await["point"], report["point"]);
+    new.start_nodes(&[NEW_NODE]).await;
+    let Some(mut records) = Records::connect(&new).await else { return };
+    assert_eq!(records.ends("events").await, [1_100; 3]);
+    records.run("write events new 0 10").await;
+    assert_eq!(records.run("read events").await, "0=early:0..100 1100=new:0..10");
+    assert_eq!(records.run("committed readers events").await, "40");
+    new.run(NEW_NODE, "store verify --checksums").await.success();
+}
+
+/// Waits until the nodes have exited with an error. The last node may only become unready: without a quorum, it cannot distinguish a
+/// newer generation of another cluster from one that it has missed.
+async fn until_fenced(old: &mut Cluster) {
+    let mut running = OLD_NODES.to_vec();
+    let has_lost_majority = async || {
+        running.retain(|&id| {
+            let Some(status) = old.exit_status(id) else { return true };
+            assert!(status.code().is_some_and(|code| code != 0), "node {id} exited with {status}");
+            assert!(
+                old.node(id).log().contains("which this cluster did not write"),
+                "node {id} gives no reason"
+            );
+            false
+        });
+        (running.len() <= 1).then_some(())
+    };
+    until("a majority of the old nodes exits", has_lost_majority).await;
+    for id in running {
+        let is_unready = async || {
+            let answer = http_get(old.node(id).http_port(), "/readyz").await;
+            (!answer.is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))).then_some(())
+        };
+        until("the last old node is not ready", is_unready).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_fences_the_running_old_cluster() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let settings = journalled(&dir.path().join("store"));
+    let mut old = Cluster::start(dir.path(), &OLD_NODES, &settings).await;
+    let Some(mut records) = Records::connect(&old).await else { return };
+    records.run("create events 3").await;
+    records.run("write events old 0 100").await;
+    old.until_restore_point().await;
+
+    let mut new = Cluster::prepare(dir.path(), &[NEW_NODE], &settings);
+    let point = new.json(NEW_NODE, "restore --dry-run").await["point"].clone();
+    records.run("write events abandoned 0 50").await;
+    old.until_restore_point().await;
+    let report = new.json(NEW_NODE, &format!("restore --point {point} --yes")).await;
+    let start = Instant::now();
+    assert_eq!(reported_ends(&report, "events"), [100; 3]);
+    new.start_nodes(&[NEW_NODE]).await;
+    let Some(mut records) = Records::connect(&new).await else { return };
+    records.run("write events new 0 10").await;
+
+    until_fenced(&mut old).await;
+    measured(&format!("the old cluster had stopped serving {:.1?} after a restore", start.elapsed()));
+
+    // The points that the old cluster wrote until it exited must not hide those of the restored cluster.
+    new.until_restore_point().await;
+    new.destroy(&[NEW_NODE]);
+    assert_eq!(reported_ends(&new.json(NEW_NODE, "restore --yes").await, "events"), [110; 3]);
+    new.start_nodes(&[NEW_NODE]).await;
+    assert_eq!(records.run("read events").await, "0=old:0..100 100=new:0..10");
+    new.run(NEW_NODE, "store verify --checksums").await.success();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_partitions_are_restored() {
+    let partitions = Scale::chosen().of(300, 10_000);
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::start(dir.path(), &OLD_NODES, &journalled(&dir.path().join("store"))).await;
+    let Some(mut records) = Records::connect(&cluster).await else { return };
+    records.run(&format!("create wide {partitions}")).await;
+    records.run("write wide old 0 2").await;
+    cluster.until_restore_point().await;
+    cluster.destroy(&OLD_NODES);
+
+    let start = Instant::now();
+    let report = cluster.json(1, "restore --brokers 1,2,3 --yes").await;
+    let restored = start.elapsed();
+    cluster.start_nodes(&OLD_NODES).await;
+    assert_eq!(records.ends("wide").await, vec![2; partitions]);
+    measured(&format!(
+        "restore of {partitions} partitions: the command took {restored:.1?}, and all partitions had a leader after {:.1?}",
+        start.elapsed()
+    ));
+    assert_eq!(reported_ends(&report, "wide"), vec![2; partitions]);
+    records.run("write wide new 0 1").await;
+    assert_eq!(records.ends("wide").await, vec![3; partitions]);
+    assert_eq!(records.run("read wide").await, "0=old:0..2 2=new:0..1");
+}

@@ -1,0 +1,54 @@
+//! `aquifer store verify` names the records of a missing or damaged object.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::json;
+
+use super::cluster::{Cluster, settings};
+use super::records::Records;
+use super::stores::{in_directory, objects_with};
+
+/// Checks that the command reports only this object, which contains only offset 100.
+async fn expect_damage(cluster: &Cluster, command: &str, object: &Path) {
+    let report = cluster.run(1, &format!("{command} --json")).await.json(1);
+    assert_eq!(report["totals"]["bad_objects"], 1, "{report}");
+    assert!(object.ends_with(report["bad_objects"][0]["key"].as_str().expect("a key")), "{report}");
+    let affected = report["affected"].as_array().expect("a list");
+    let ranges = affected.iter().filter(|range| !range["offsets"].is_null());
+    let ranges: Vec<_> = ranges.map(|it| json!([it["topic"], it["partition"], it["offsets"]])).collect();
+    assert_eq!(ranges, [json!(["events", 0, [100, 100]])]);
+    let text = cluster.run(1, command).await.failure();
+    assert!(text.contains("events") && text.contains("100"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = dir.path().join("store");
+    let settings = [in_directory(&store), settings(&[("store.journal.interval.ms", "1000")])].concat();
+    let cluster = Cluster::start(dir.path(), &[1], &settings).await;
+    let Some(mut records) = Records::connect(&cluster).await else { return };
+    records.run("create events 1").await;
+    for write in ["before 0 100", "victim 0 1", "after 0 100"] {
+        records.run(&format!("write events {write}")).await;
+        cluster.until_restore_point().await;
+    }
+    let totals = cluster.json(1, "store verify --checksums --rate 10MiB").await["totals"].clone();
+    assert!(totals["objects"].as_u64() >= Some(3), "{totals}");
+    assert_eq!(totals["checked_objects"], totals["objects"]);
+
+    let (object, position) = objects_with(&store, "<victim:").pop().expect("the record is in the store");
+    let intact = fs::read(&object).expect("the object can be read");
+    fs::remove_file(&object).expect("the object can be deleted");
+    expect_damage(&cluster, "store verify", &object).await;
+
+    let mut damaged = intact.clone();
+    damaged[position] ^= 1;
+    fs::write(&object, damaged).expect("the object can be written");
+    cluster.run(1, "store verify").await.success();
+    expect_damage(&cluster, "store verify --checksums", &object).await;
+
+    fs::write(&object, intact).expect("the object can be written");
+    cluster.run(1, "store verify --checksums").await.success();
+}
