@@ -1,6 +1,8 @@
 """Starts Apache Kafka or Aquifer as a single node with the options that the scenarios expect."""
 
 import contextlib
+import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -102,6 +104,10 @@ def running(
     command: list[str], directory: Path, broker: Broker, ready_url: str | None = None
 ) -> Iterator[None]:
     log = directory / "node.log"
+    if evidence := os.environ.get("AQUIFER_BROKER_LOGS"):
+        log = Path(evidence, directory.name, log.name)
+        log.parent.mkdir(parents=True)
+        shutil.copy(directory / "node.properties", log.parent)
     with (
         log.open("w") as output,
         subprocess.Popen(command, cwd=directory, stdout=output, stderr=output) as process,

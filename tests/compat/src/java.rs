@@ -4,6 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use aquifer_harness::{LIMIT, java_program, kafka_classes, log_configuration};
+use aquifer_services::{QUICK_JVM, evidence};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -70,6 +71,7 @@ impl JavaTools {
             .args(&words[1..])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
+            .stderr(evidence::create("Tools.java.stderr"))
             .kill_on_drop(true)
             .spawn()
             .expect("java starts");
@@ -99,6 +101,7 @@ impl JavaTools {
         self.runs += 1;
         let out = self.dir.path().join(format!("{}.out", self.runs));
         let err = self.dir.path().join(format!("{}.err", self.runs));
+        evidence::redirect(&err);
         let input = input.map_or("-".to_owned(), |path| path.display().to_string());
         let mut fields = vec![out.display().to_string(), err.display().to_string(), input, class.to_owned()];
         fields.extend(arguments.iter().map(|argument| (*argument).to_owned()));
@@ -122,7 +125,8 @@ impl JavaTools {
         let classes = kafka_classes().expect("this JVM runs from them");
         let mut command = Command::new("java");
         command
-            .args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &classes])
+            .args(QUICK_JVM)
+            .args(["-Xmx256m", "-cp", &classes])
             .arg(log_configuration())
             .arg(class)
             .args(arguments)
@@ -133,6 +137,7 @@ impl JavaTools {
         let output =
             output.unwrap_or_else(|_| panic!("{what} has not ended after {LIMIT:?}")).expect("java starts");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        evidence::write(&format!("{class}.stderr"), &text(&output.stderr));
         let code = output.status.code().unwrap_or(-1);
         ToolOutput { code, out: text(&output.stdout), err: text(&output.stderr), what }
     }

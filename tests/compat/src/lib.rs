@@ -14,7 +14,7 @@ mod secured;
 
 pub use application::Application;
 pub use aquifer_harness::{
-    Cluster, LIMIT, Node, NodeFailed, Script, Target, aquifer, http_get, java_program, kcat, python,
+    LIMIT, Node, NodeFailed, QuickstartCluster, Script, Target, aquifer, java_program, kcat, python,
     released, run_script, script,
 };
 pub use java::{JavaTools, ToolOutput};

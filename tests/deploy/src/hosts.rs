@@ -45,6 +45,8 @@ pub struct Host {
     /// The root file system below its overlay.
     system: PathBuf,
     process: Option<Process>,
+    /// Copies the host's journal, which has the node's log, into the test's evidence.
+    journal: Option<Process>,
 }
 
 impl Hosts {
@@ -83,6 +85,7 @@ impl Hosts {
                 key: key.clone(),
                 system: system.to_owned(),
                 process: None,
+                journal: None,
             };
             host.start();
             hosts.push(host);
@@ -275,6 +278,9 @@ impl Host {
             );
             tokio::time::sleep(ASK_EVERY).await;
         }
+        let follow = self.ssh("journalctl --follow --no-tail --output=short-precise");
+        self.journal =
+            Some(Process::start("journal", &follow, &self.dir.join("journal")).expect("ssh starts"));
     }
 
     fn console(&self) -> PathBuf {

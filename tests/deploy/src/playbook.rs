@@ -3,7 +3,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aquifer_services::Artifact;
+use aquifer_services::{Artifact, evidence};
 
 /// What Ansible says of one host at the end of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,8 @@ pub fn play(inventory: &Path, name: &str, arguments: &[&str]) -> Result<String, 
         .expect("ansible-playbook starts");
     let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    evidence::copy(inventory);
+    evidence::write(&format!("playbook-{name}.log"), &text);
     if output.status.success() { Ok(text) } else { Err(text) }
 }
 

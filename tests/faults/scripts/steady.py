@@ -91,6 +91,8 @@ while (word := told_already()) != "enough":
         for partition in WATCHED:
             send(partition, b"steady")
         sent += 1
-    producer.poll(max(0.0, start + sent / PER_SECOND - time.monotonic()))
+    # The client truncates the timeout to milliseconds, so the loop would spin during the last one.
+    remaining = start + sent / PER_SECOND - time.monotonic()
+    producer.poll(remaining + 0.001 if remaining > 0 else 0)
 check(producer.flush(LIMIT_S) == 0, "not all records were acknowledged")
 say("ended", sum(acknowledged))

@@ -1,8 +1,8 @@
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use aquifer_harness::Node;
+use aquifer_harness::{Node, until_metric};
 use aquifer_services::{Artifact, Fault, Proxy, or_skip};
 use tokio::time::{Instant, sleep};
 
@@ -49,21 +49,6 @@ pub async fn settled(node: &Node, limit: Duration) -> Duration {
     start.elapsed()
 }
 
-/// Waits until a metric without labels is as `wanted`; its value.
-///
-/// # Panics
-/// If it does not come so far within `limit`.
-pub async fn until_metric(node: &Node, name: &str, limit: Duration, wanted: impl Fn(u64) -> bool) -> u64 {
-    let start = Instant::now();
-    loop {
-        match node.metric(name).await {
-            Some(value) if wanted(value) => return value,
-            value => assert!(start.elapsed() < limit, "{name} is {value:?} after {limit:?}:\n{}", node.log()),
-        }
-        sleep(LOOK_EVERY).await;
-    }
-}
-
 /// Has the node believe that so many hours more have passed, from its next start on; `None`, and a note that the test
 /// was skipped, if libfaketime is not installed. `hours` may be written anew while the node runs: see [`Self::set`].
 #[derive(Debug)]
@@ -92,20 +77,4 @@ impl FalseClock {
         let written = fs::write(&new, format!("{hours:+}h\n")).and_then(|()| fs::rename(&new, &self.0));
         written.expect("the clock's file can be written");
     }
-}
-
-/// What a process holds in memory now, and at most so far, in MiB.
-///
-/// # Panics
-/// If it does not run.
-#[must_use]
-pub fn memory_mib(process: u32) -> (u64, u64) {
-    let status = fs::read_to_string(Path::new("/proc").join(process.to_string()).join("status"));
-    let status = status.expect("the process runs");
-    let field = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name));
-        let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-        kib.expect("the kernel tells it") / 1024
-    };
-    (field("VmRSS:"), field("VmHWM:"))
 }

@@ -1,52 +1,38 @@
-use std::fs;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+//! Puts the nodes of a cluster on hosts and disks that can fail, and restarts nodes that exit, as systemd does.
+
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_harness::{aquifer, http_get_from};
-use aquifer_services::{Minio, Process, or_skip, skip};
-use tokio::time::{Instant, sleep, timeout};
+use aquifer_harness::{Cluster, ClusterBuilder, Role, aquifer};
+use aquifer_services::{Minio, or_skip, skip};
+use tokio::time::{Instant, sleep};
 
 use crate::disk::SmallDisk;
 use crate::network::{Network, Place};
-
-/// What a node is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// Broker and controller.
-    Both,
-    /// Broker only.
-    Broker,
-    /// Controller only.
-    Controller,
-}
 
 /// Several nodes, each a real process on a host and a disk of its own, with mutual TLS between them and MinIO as their store.
 #[derive(Debug)]
 pub struct HostCluster {
     network: Network,
-    minio: Minio,
-    dir: PathBuf,
-    nodes: Vec<Node>,
-}
-
-/// One of them.
-#[derive(Debug)]
-struct Node {
-    role: Role,
-    /// Before the disk: it ends first.
-    process: Option<Process>,
-    disk: SmallDisk,
-    started: Instant,
-    /// How often it ended by itself and was started again.
+    _minio: Minio,
+    /// The processes are dropped before their disks.
+    cluster: Cluster,
+    hosts: Vec<Host>,
+    /// How often nodes exited by themselves and were started again.
     returns: u32,
 }
 
-impl Drop for Node {
+#[derive(Debug)]
+struct Host {
+    disk: SmallDisk,
+    started: Instant,
+}
+
+impl Drop for HostCluster {
     fn drop(&mut self) {
-        // A test that failed may have left it silent, and a process that waits for it never ends.
-        self.disk.let_go();
+        // A failed test may have left a disk suspended, and a process that waits for that disk cannot be killed.
+        self.hosts.iter().for_each(|host| host.disk.let_go());
     }
 }
 
@@ -66,7 +52,6 @@ const ANSWER: Duration = Duration::from_secs(1);
 const STOP: Duration = Duration::from_secs(200);
 
 const SETTINGS: &[(&str, &str)] = &[
-    ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"),
     ("wal.size", "128MiB"),
     ("wal.mirror.size", "128MiB"),
     ("store.url", "s3://aquifer/cluster"),
@@ -89,80 +74,35 @@ impl HostCluster {
         let network = Network::build(u16::try_from(roles.len()).expect("some nodes"));
         let minio = or_skip(Minio::start_at(Place::Outside.address()).await)?;
         minio.create_bucket(BUCKET);
-        let mut nodes = Vec::new();
-        for &role in roles {
-            match SmallDisk::mount(DISK_BYTES) {
-                Ok(disk) => {
-                    nodes.push(Node { role, process: None, disk, started: Instant::now(), returns: 0 });
-                }
-                Err(error) => {
-                    skip(&format!("hosts' disks need root and loop devices: {error}"));
-                    return None;
-                }
-            }
+        let builder = ClusterBuilder::with_product_defaults(dir).settings(SETTINGS);
+        let mut builder = builder.settings(&[("store.s3.endpoint", &minio.endpoint())]);
+        let mut hosts = Vec::new();
+        for (id, &role) in network.hosts().zip(roles) {
+            let disk = SmallDisk::mount(DISK_BYTES);
+            let disk = disk
+                .inspect_err(|error| skip(&format!("hosts' disks need root and loop devices: {error}")))
+                .ok()?;
+            let node = builder.add(id, role);
+            node.ip = Place::Host(id).address();
+            (node.port, node.internal_port, node.http_port) = (KAFKA, INTERNAL, HTTP);
+            node.set("broker.rack", format!("rack-{id}"));
+            node.set("metadata.dir", disk.path().join("metadata").display());
+            node.set("wal.dir", disk.path().join("wal").display());
+            hosts.push(Host { disk, started: Instant::now() });
         }
-        let mut cluster = Self { network, minio, dir: dir.to_owned(), nodes };
-        cluster.configure();
-        cluster.network.hosts().for_each(|node| cluster.launch(node));
-        cluster.until_ready().await;
-        Some(cluster)
-    }
-
-    fn configure(&self) {
-        let ids: Vec<String> = self.network.hosts().map(|node| node.to_string()).collect();
-        let certificates = self.dir.join("certificates");
-        let made = Command::new(aquifer())
-            .args(["certs", "--nodes", &ids.join(","), "--dir"])
-            .arg(&certificates)
-            .output()
-            .expect("the binary runs");
-        assert!(made.status.success(), "no certificates: {}", String::from_utf8_lossy(&made.stderr));
-        let controllers = self.network.hosts().filter(|node| self.node(*node).role != Role::Broker);
-        let controllers: Vec<String> = controllers.map(|node| at(node, INTERNAL).to_string()).collect();
-        for node in self.network.hosts() {
-            let Node { role, disk, .. } = self.node(node);
-            let (roles, clients) = match role {
-                Role::Both => ("broker,controller", true),
-                Role::Broker => ("broker", true),
-                Role::Controller => ("controller", false),
-            };
-            let clients = if clients { format!("PLAINTEXT://{},", at(node, KAFKA)) } else { String::new() };
-            let store = |name: &str| {
-                certificates.join(format!("node-{node}")).join(format!("{name}.pem")).display().to_string()
-            };
-            let own = [
-                ("node.id", node.to_string()),
-                ("process.roles", roles.to_owned()),
-                ("broker.rack", format!("rack-{node}")),
-                ("listeners", format!("{clients}CONTROLLER://{}", at(node, INTERNAL))),
-                ("http.listen", at(node, HTTP).to_string()),
-                ("controller.quorum.bootstrap.servers", controllers.join(",")),
-                ("listener.name.controller.ssl.keystore.location", store("keystore")),
-                ("listener.name.controller.ssl.truststore.location", store("truststore")),
-                ("metadata.dir", disk.path().join("metadata").display().to_string()),
-                ("wal.dir", disk.path().join("wal").display().to_string()),
-                ("store.s3.endpoint", self.minio.endpoint()),
-            ];
-            let all = own.iter().map(|(name, value)| (*name, value.as_str())).chain(SETTINGS.iter().copied());
-            let text: String = all.map(|(name, value)| format!("{name}={value}\n")).collect();
-            fs::write(self.properties(node), text).expect("the properties file can be written");
+        let cluster = builder.internal_tls(&aquifer()).expect("the certificates can be created").build();
+        let mut started = Self { network, _minio: minio, cluster, hosts, returns: 0 };
+        for id in started.nodes() {
+            let wrapper = started.network.wrapper(id);
+            started.cluster.node_mut(id).start_through(&wrapper.each_ref().map(String::as_str));
+            started.launch(id);
         }
+        started.until_ready().await;
+        Some(started)
     }
 
-    fn properties(&self, node: u16) -> PathBuf {
-        self.dir.join(format!("node-{node}.properties"))
-    }
-
-    fn log_file(&self, node: u16) -> PathBuf {
-        self.dir.join(format!("node-{node}.log"))
-    }
-
-    fn node(&self, node: u16) -> &Node {
-        &self.nodes[usize::from(node) - 1]
-    }
-
-    fn node_mut(&mut self, node: u16) -> &mut Node {
-        &mut self.nodes[usize::from(node) - 1]
+    fn host(&self, node: u16) -> &Host {
+        &self.hosts[usize::from(node) - 1]
     }
 
     /// The network between the nodes.
@@ -179,8 +119,7 @@ impl HostCluster {
     /// The addresses that clients begin with.
     #[must_use]
     pub fn bootstrap(&self) -> String {
-        let brokers = self.nodes().filter(|node| self.node(*node).role != Role::Controller);
-        brokers.map(|node| at(node, KAFKA).to_string()).collect::<Vec<_>>().join(",")
+        self.cluster.bootstrap()
     }
 
     /// kill -9. It is down until [`Self::launch`].
@@ -188,7 +127,7 @@ impl HostCluster {
     /// # Panics
     /// If it is down already.
     pub fn kill(&mut self, node: u16) {
-        self.node_mut(node).process.take().expect("the node is up").kill();
+        self.cluster.node_mut(node).kill();
     }
 
     /// Starts a node that is down.
@@ -196,14 +135,8 @@ impl HostCluster {
     /// # Panics
     /// If it cannot be started.
     pub fn launch(&mut self, node: u16) {
-        let mut serve = Command::new(aquifer());
-        serve.args(["serve", "--config"]).arg(self.properties(node));
-        let command = self.network.on(node, &serve);
-        let process = Process::start("node", &command, &self.log_file(node));
-        let process = process.unwrap_or_else(|error| panic!("{error}"));
-        let node = self.node_mut(node);
-        assert!(node.process.is_none(), "it is down");
-        (node.process, node.started) = (Some(process), Instant::now());
+        self.cluster.node_mut(node).launch();
+        self.hosts[usize::from(node) - 1].started = Instant::now();
     }
 
     /// `SIGSTOP`: its connections stay and say nothing.
@@ -218,29 +151,32 @@ impl HostCluster {
 
     fn signal(&self, node: u16, signal: &str) {
         // It may have ended by itself; what has ended is there until somebody looks, and takes signals.
-        let Some(process) = &self.node(node).process else { return };
+        let process = self.cluster.node(node);
+        if !process.is_running() {
+            return;
+        }
         let sent = Command::new("kill").args([signal, &process.id().to_string()]).status();
         assert!(sent.is_ok_and(|status| status.success()), "{signal} to node {node}");
     }
 
     /// Fills a node's disk up to the last block.
     pub fn fill_disk(&self, node: u16) {
-        self.node(node).disk.fill();
+        self.host(node).disk.fill();
     }
 
     /// Gives it room again.
     pub fn free_disk(&self, node: u16) {
-        self.node(node).disk.free();
+        self.host(node).disk.free();
     }
 
     /// A node's disk answers no more, without an error.
     pub fn silence_disk(&self, node: u16) {
-        self.node(node).disk.fall_silent();
+        self.host(node).disk.fall_silent();
     }
 
     /// It answers again.
     pub fn wake_disk(&self, node: u16) {
-        self.node(node).disk.speak_again();
+        self.host(node).disk.speak_again();
     }
 
     /// For so long, starts nodes again that end by themselves, as one does that finds itself fenced.
@@ -254,11 +190,10 @@ impl HostCluster {
 
     fn look_after(&mut self) {
         for node in self.nodes() {
-            let own = self.node_mut(node);
-            let ended = own.process.as_mut().is_some_and(|process| process.ended().is_some());
-            if ended && own.started.elapsed() >= RESTART_AFTER {
-                own.process = None;
-                own.returns += 1;
+            if self.host(node).started.elapsed() >= RESTART_AFTER
+                && self.cluster.node_mut(node).ended().is_some()
+            {
+                self.returns += 1;
                 self.launch(node);
             }
         }
@@ -267,7 +202,7 @@ impl HostCluster {
     /// How often nodes ended by themselves and were started again.
     #[must_use]
     pub fn returns(&self) -> u32 {
-        self.nodes.iter().map(|node| node.returns).sum()
+        self.returns
     }
 
     /// Waits until every node is ready.
@@ -284,7 +219,7 @@ impl HostCluster {
     /// As [`Self::until_ready`].
     pub async fn until_copies(&mut self, copies: u64) {
         let enough = async |cluster: &Self, node| {
-            let controls = cluster.node(node).role == Role::Controller;
+            let controls = cluster.cluster.spec(node).role == Role::Controller;
             controls || cluster.metric(node, "aquifer_wal_copies").await == Some(copies)
         };
         self.until("mirrored", enough).await;
@@ -302,17 +237,12 @@ impl HostCluster {
     }
 
     async fn is_ready(&self, node: u16) -> bool {
-        self.get(node, "/readyz").await.is_some_and(|answer| answer.starts_with("HTTP/1.1 200"))
-    }
-
-    async fn get(&self, node: u16, path: &str) -> Option<String> {
-        timeout(ANSWER, http_get_from(at(node, HTTP), path)).await.ok()?.ok()
+        self.cluster.node(node).get("/readyz", ANSWER).await.is_some_and(|response| response.status == 200)
     }
 
     /// A metric without labels; `None` while the node does not answer.
     pub async fn metric(&self, node: u16, name: &str) -> Option<u64> {
-        let page = self.get(node, "/metrics").await?;
-        page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
+        self.cluster.node(node).get("/metrics", ANSWER).await?.metric(name)
     }
 
     /// Who leads the metadata quorum.
@@ -336,8 +266,7 @@ impl HostCluster {
     #[must_use]
     pub fn logs(&self) -> String {
         let tail = |node| {
-            let log = fs::read(self.log_file(node)).unwrap_or_default();
-            let log = String::from_utf8_lossy(&log).into_owned();
+            let log = self.cluster.node(node).log();
             let lines: Vec<&str> = log.lines().collect();
             format!("node {node}:\n{}\n", lines[lines.len().saturating_sub(15)..].join("\n"))
         };
@@ -352,13 +281,8 @@ impl HostCluster {
         // All at once: what is left of a quorum one by one decides nothing any more.
         self.nodes().for_each(|node| self.signal(node, "-TERM"));
         for node in self.nodes() {
-            if let Some(mut process) = self.node_mut(node).process.take() {
-                assert!(process.stop(STOP).await, "node {node} does not stop:\n{}", self.logs());
-            }
+            let has_exited = self.cluster.node_mut(node).terminate(STOP).await;
+            assert!(has_exited, "node {node} does not stop:\n{}", self.logs());
         }
     }
-}
-
-fn at(node: u16, port: u16) -> SocketAddr {
-    SocketAddr::from((Place::Host(node).address(), port))
 }

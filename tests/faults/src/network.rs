@@ -1,6 +1,5 @@
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::process::Command;
 
 /// Hosts on one bridge: a network namespace each, with one link. Clients and the store are outside, on the bridge itself.
@@ -83,11 +82,17 @@ impl Network {
         1..=self.hosts
     }
 
+    /// The words that precede a command to run it on a host.
+    pub(crate) fn wrapper(&self, host: u16) -> [String; 3] {
+        ["nsenter".to_owned(), format!("--net={NAMES}/{}", name(host)), "--".to_owned()]
+    }
+
     /// A command that becomes this one on a host.
     #[must_use]
     pub fn on(&self, host: u16, command: &Command) -> Command {
-        let mut there = Command::new("nsenter");
-        there.arg(format!("--net={}", Path::new(NAMES).join(name(host)).display())).arg("--");
+        let [program, arguments @ ..] = self.wrapper(host);
+        let mut there = Command::new(program);
+        there.args(arguments);
         there.arg(command.get_program()).args(command.get_args());
         there
     }

@@ -3,6 +3,9 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::time::Duration;
 
+use aquifer_runtime::Random;
+use aquifer_services::evidence;
+
 /// How much of a fault test is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
@@ -51,6 +54,14 @@ pub fn asked(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
     let number = text.parse().unwrap_or_else(|_| panic!("{variable} is '{text}', expected a number"));
     Some(number)
+}
+
+/// A random seed, or the value of `AQUIFER_FAULTS_SEED`. The seed is kept in the test's evidence.
+#[must_use]
+pub fn seed() -> u64 {
+    let seed = asked("AQUIFER_FAULTS_SEED").unwrap_or_else(|| Random::from_os().next_u64());
+    evidence::write("seed", &format!("AQUIFER_FAULTS_SEED={seed}\n"));
+    seed
 }
 
 /// How many rounds: `AQUIFER_FAULTS_ROUNDS` asks for another number than the scale's.

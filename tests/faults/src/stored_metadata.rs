@@ -1,8 +1,6 @@
 //! Reads the metadata of a stopped cluster.
 
-use std::path::PathBuf;
-
-use aquifer_harness::LIMIT;
+use aquifer_harness::{Cluster, LIMIT};
 use aquifer_image::Image;
 use aquifer_quorum::{Formation, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Random, TaskGroup};
@@ -11,11 +9,16 @@ use tokio::time::{Instant, sleep};
 
 use crate::faulty::LOOK_EVERY;
 
-/// Returns the image with all committed entries. `directories` are the `metadata.dir` of the stopped controllers 1, 2 and so on.
+/// Returns the image with all committed entries. The nodes must be the stopped controllers 1, 2 and so on.
 ///
 /// One controller's log may lack committed entries, so all of them form a quorum in this process. No controller logic runs, so
 /// the metadata does not change.
-pub(crate) async fn read(directories: impl IntoIterator<Item = PathBuf>) -> Image {
+///
+/// # Panics
+/// If a node is running, or the metadata cannot be read.
+pub async fn stored_metadata(cluster: &Cluster) -> Image {
+    assert_eq!(cluster.running().count(), 0, "a running node locks its metadata");
+    let directories = cluster.nodes().map(|node| node.dir().join("metadata"));
     let (random, tasks) = (Random::from_os(), TaskGroup::new());
     let router = Router::new(random.clone());
     let mut members = Vec::new();

@@ -1,7 +1,9 @@
-use std::env;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
 
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::{Artifact, QUICK_JVM, or_skip, target_directory};
 
 /// A script of the crate whose test is running, as cargo tells every test where its crate lies; else one that all share.
 ///
@@ -36,9 +38,7 @@ pub fn aquifer() -> PathBuf {
         assert!(path.is_file(), "AQUIFER_BIN names {}, which is not a file", path.display());
         return path;
     }
-    let target = env::var_os("CARGO_TARGET_DIR")
-        .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target"), PathBuf::from);
-    let path = target.join("debug/aquifer");
+    let path = target_directory().join("debug/aquifer");
     assert!(
         path.is_file(),
         "no binary to test: run `cargo build -p aquifer-node` or set AQUIFER_BIN ({} does not exist)",
@@ -56,24 +56,51 @@ pub fn kafka_classes() -> Option<String> {
 /// The words of a command that runs a [`script`] in Java with Kafka's jars; `None` if the test is to be skipped for want of them.
 #[must_use]
 pub fn java_program(name: &str) -> Option<Vec<String>> {
-    Some(java(&kafka_classes()?, &script(name).display().to_string()))
+    Some(java(&kafka_classes()?, name))
 }
 
 /// The same for Kafka's own applications: a script that uses Kafka Streams, or a main class of Connect or MirrorMaker.
 #[must_use]
 pub fn java_application(program: &str) -> Option<Vec<String>> {
-    let (jars, program) = match program.ends_with(".java") {
-        true => (Artifact::Streams, script(program).display().to_string()),
-        false => (Artifact::Applications, program.to_owned()),
-    };
+    let jars = if program.ends_with(".java") { Artifact::Streams } else { Artifact::Applications };
     let classes = or_skip(jars.find()).map(|lib| format!("{}/*", lib.display()))?;
-    Some(java(&classes, &program))
+    Some(java(&classes, program))
 }
 
-fn java(classes: &str, program: &str) -> Vec<String> {
-    let options = ["java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", "-cp"];
-    let words = options.into_iter().chain([classes]).map(str::to_owned);
-    words.chain([log_configuration(), program.to_owned()]).collect()
+/// `program` is a main class, or the name of a [`script`].
+fn java(jars: &str, program: &str) -> Vec<String> {
+    let (classes, main) = match program.strip_suffix(".java") {
+        Some(main) => (format!("{}:{jars}", compile(jars, &script(program)).display()), main),
+        None => (jars.to_owned(), program),
+    };
+    let logging = log_configuration();
+    let words = ["java", "-Xmx384m"].into_iter().chain(QUICK_JVM).chain(["-cp", &classes, &logging, main]);
+    words.map(str::to_owned).collect()
+}
+
+/// Returns the directory with the classes of a source file. All tests share it, because compiling costs more than most runs.
+fn compile(jars: &str, source: &Path) -> PathBuf {
+    let mut hasher = DefaultHasher::new();
+    (jars, fs::read(source).expect("the source is readable")).hash(&mut hasher);
+    let cache = target_directory().join("java");
+    let classes = cache.join(format!("{:016x}", hasher.finish()));
+    if classes.exists() {
+        return classes;
+    }
+    let staged = fs::create_dir_all(&cache).and_then(|()| tempfile::tempdir_in(&cache));
+    let staged = staged.expect("the build directory is writable");
+    // Debian's Java runtime has the compiler's module, but no `javac`.
+    let mut javac = Command::new("java");
+    javac.args(QUICK_JVM).args(["com.sun.tools.javac.Main", "-proc:none", "-encoding", "UTF-8"]);
+    // Only the launchers expand the wildcard in a class path.
+    let entries = fs::read_dir(jars.trim_end_matches('*')).expect("the jars are installed").flatten();
+    javac.arg("-cp").arg(env::join_paths(entries.map(|entry| entry.path())).expect("no path has a colon"));
+    let output = javac.arg("-d").arg(staged.path()).arg(source).output().expect("java starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    // The rename fails if a concurrent test was faster.
+    let renamed = fs::rename(staged.path(), &classes);
+    assert!(classes.exists(), "cannot create {}: {renamed:?}", classes.display());
+    classes
 }
 
 /// The `aquifer` binary of the newest release. Returns `None` and reports a skip if it is not installed.

@@ -5,25 +5,31 @@
 //!
 //! ```text
 //!  tests/*.rs ──> Node ──────> aquifer serve --config … (or, AQUIFER_COMPAT_TARGET=kafka, Apache Kafka)
-//!      ├───────> Cluster ──> aquifer quickstart --nodes …
+//!      ├───────> ClusterBuilder ──> Cluster ──> several Nodes
+//!      ├───────> QuickstartCluster ──> aquifer quickstart --nodes …
 //!      │                            ▲ Kafka protocol, /readyz, /metrics, signals
 //!      └───────> Script ───> scripts/*.py of the test's own crate (confluent-kafka), and kcat
 //! ```
 //!
-//! The way in is [`Node::start`].
+//! The way in is [`Node::start`] or [`ClusterBuilder`]. HTTP requests use [`aquifer_services::http`], and logs are kept by
+//! [`aquifer_services::evidence`].
 
 mod artifacts;
 mod cluster;
 mod namespaces;
 mod node;
+mod observe;
+mod quickstart;
 mod script;
 mod target;
 
 pub use artifacts::{
     aquifer, java_application, java_program, kafka_classes, log_configuration, released, script,
 };
-pub use cluster::Cluster;
+pub use cluster::{Cluster, ClusterBuilder, NodeSpec, Output, Role};
 pub use namespaces::in_own_namespaces;
-pub use node::{LIMIT, Node, NodeFailed, http_get, http_get_from};
+pub use node::{LIMIT, Node, NodeFailed};
+pub use observe::{memory_mib, until, until_metric};
+pub use quickstart::{QuickstartCluster, follow_quickstart};
 pub use script::{Script, kcat, python, run_script};
 pub use target::Target;

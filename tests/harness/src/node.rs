@@ -4,18 +4,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use aquifer_services::{Process, free_ports};
+use aquifer_services::{Process, QUICK_JVM, free_ports, http};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::artifacts;
+use crate::cluster::NodeSpec;
 use crate::target::Target;
 
 /// How long anything may take that should be quick, on a machine that is busy.
 pub const LIMIT: Duration = Duration::from_secs(120);
 
 /// What every node of these tests is set to, so that nothing waits for a production's comfort.
-const QUICK: &[(&str, &str)] = &[
+pub(crate) const QUICK: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.replication.factor", "1"),
     ("offsets.topic.num.partitions", "5"),
@@ -23,13 +24,17 @@ const QUICK: &[(&str, &str)] = &[
     ("store.offload.interval.ms", "500"),
 ];
 
+pub(crate) const PROPERTIES: &str = "node.properties";
+
 /// How often a starting node is asked whether it is ready.
-pub(crate) const ASK_EVERY: Duration = Duration::from_millis(20);
+const ASK_EVERY: Duration = Duration::from_millis(20);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// One broker process with its directories; restarting keeps directories and ports.
 #[derive(Debug)]
 pub struct Node {
     dir: PathBuf,
+    ip: Ipv4Addr,
     port: u16,
     http_port: u16,
     target: Target,
@@ -99,10 +104,19 @@ impl Node {
     fn prepared(target: Target, dir: &Path, settings: &[(&str, &str)]) -> Self {
         fs::create_dir_all(dir).expect("the node's directory can be made");
         let [port, http_port] = free_ports();
-        let (wrapper, environment) = (Vec::new(), Vec::new());
-        let node = Self { dir: dir.to_owned(), port, http_port, target, wrapper, environment, process: None };
+        let node = Self::new(target, dir, Ipv4Addr::LOCALHOST, port, http_port);
         node.configure(settings);
         node
+    }
+
+    /// A node whose configuration the cluster writes.
+    pub(crate) fn in_cluster(spec: &NodeSpec) -> Self {
+        Self::new(Target::Aquifer, &spec.dir, spec.ip, spec.port, spec.http_port)
+    }
+
+    fn new(target: Target, dir: &Path, ip: Ipv4Addr, port: u16, http_port: u16) -> Self {
+        let (wrapper, environment) = (Vec::new(), Vec::new());
+        Self { dir: dir.to_owned(), ip, port, http_port, target, wrapper, environment, process: None }
     }
 
     /// Writes its properties anew; they count from its next start on.
@@ -115,15 +129,10 @@ impl Node {
             Target::Kafka => self.kafka_settings(),
         };
         let ours = |name: &str| ["store.", "wal.", "cache."].iter().any(|prefix| name.starts_with(prefix));
-        let mut lines: Vec<(String, String)> = own;
-        for (name, value) in QUICK.iter().chain(settings) {
-            if self.target.is_kafka() && ours(name) {
-                continue;
-            }
-            lines.retain(|(given, _)| given != name);
-            lines.push(((*name).to_owned(), (*value).to_owned()));
-        }
-        let text: String = lines.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
+        let explicit =
+            QUICK.iter().chain(settings).filter(|(name, _)| !(self.target.is_kafka() && ours(name)));
+        let own = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let text = properties_text(own.chain(explicit.copied()));
         fs::write(self.properties(), text).expect("the properties file can be written");
     }
 
@@ -163,7 +172,7 @@ impl Node {
     /// The path of its configuration file.
     #[must_use]
     pub fn properties(&self) -> PathBuf {
-        self.dir.join("node.properties")
+        self.dir.join(PROPERTIES)
     }
 
     fn log_file(&self) -> PathBuf {
@@ -181,7 +190,7 @@ impl Node {
     /// The address that clients begin with.
     #[must_use]
     pub fn bootstrap(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        format!("{}:{}", self.ip, self.port)
     }
 
     /// The port of that address.
@@ -256,6 +265,27 @@ impl Node {
         Ok(())
     }
 
+    /// Starts the process, and does not wait until it is ready.
+    ///
+    /// # Panics
+    /// If it runs already.
+    pub fn launch(&mut self) {
+        assert!(self.process.is_none(), "the node runs already");
+        self.process = Some(started("node", &self.wrapped(), &self.log_file()));
+    }
+
+    /// True from its start until it is stopped or killed, or until [`Node::ended`] has reported its exit.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
+    /// Sends `SIGTERM` if the node runs, and returns whether it has exited within `limit`, with any status.
+    pub async fn terminate(&mut self, limit: Duration) -> bool {
+        let Some(mut process) = self.process.take() else { return true };
+        process.stop(limit).await
+    }
+
     /// Asks it to stop and waits until it has.
     ///
     /// # Panics
@@ -309,10 +339,14 @@ impl Node {
         Some(status)
     }
 
+    /// Sends a GET request to its HTTP port. Returns `None` if there is no response within `limit`.
+    pub async fn get(&self, path: &str, limit: Duration) -> Option<http::Response> {
+        tokio::time::timeout(limit, http::get_from((self.ip, self.http_port).into(), path)).await.ok()?.ok()
+    }
+
     /// Its metrics page; `None` while nobody answers.
     pub async fn metrics(&self) -> Option<String> {
-        let page = tokio::time::timeout(Duration::from_secs(5), http_get(self.http_port, "/metrics")).await;
-        page.ok()?.ok()
+        Some(self.get("/metrics", RESPONSE_LIMIT).await?.body)
     }
 
     /// One metric without labels; `None` while nobody answers.
@@ -320,10 +354,8 @@ impl Node {
     /// # Panics
     /// If the page has no such metric.
     pub async fn metric(&self, name: &str) -> Option<u64> {
-        let page = self.metrics().await?;
-        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        let value = value.unwrap_or_else(|| panic!("no metric {name} in:\n{page}"));
-        Some(value.trim().parse().unwrap_or_else(|_| panic!("{name} is {value}")))
+        let page = self.get("/metrics", RESPONSE_LIMIT).await?;
+        Some(page.metric(name).unwrap_or_else(|| panic!("no integer metric {name} in:\n{}", page.body)))
     }
 
     fn wrapped(&self) -> Command {
@@ -361,7 +393,7 @@ impl Node {
     fn java(&self) -> Command {
         let classes = artifacts::kafka_classes().expect("Kafka's jars are installed");
         let mut command = Command::new("java");
-        command.args(["-Xmx768m", "-XX:+UseSerialGC", "-cp", &classes]).current_dir(&self.dir);
+        command.args(QUICK_JVM).args(["-Xmx768m", "-cp", &classes]).current_dir(&self.dir);
         command.arg(artifacts::log_configuration());
         command
     }
@@ -385,40 +417,28 @@ impl Node {
     async fn answers(&self) -> bool {
         let ready = async {
             if self.target == Target::Aquifer {
-                let answer = http_get(self.http_port, "/readyz").await.ok()?;
-                answer.starts_with("HTTP/1.1 200").then_some(())?;
+                self.get("/readyz", RESPONSE_LIMIT).await.filter(|response| response.status == 200)?;
             }
-            api_versions(self.port).await.ok()
+            api_versions((self.ip, self.port).into()).await.ok()
         };
-        tokio::time::timeout(Duration::from_secs(5), ready).await.is_ok_and(|ready| ready.is_some())
+        tokio::time::timeout(RESPONSE_LIMIT, ready).await.is_ok_and(|ready| ready.is_some())
     }
 }
 
-/// The whole answer of the operator's HTTP port, head and body.
-///
-/// # Errors
-/// If nobody listens there.
-pub async fn http_get(port: u16, path: &str) -> std::io::Result<String> {
-    http_get_from(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), path).await
-}
-
-/// As [`http_get`], from a node on another host.
-///
-/// # Errors
-/// If nobody listens there.
-pub async fn http_get_from(address: SocketAddr, path: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+/// A properties file with the last value of each option.
+pub(crate) fn properties_text<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let mut lines = Vec::new();
+    for (name, value) in settings {
+        lines.retain(|(earlier, _)| *earlier != name);
+        lines.push((name, value));
+    }
+    lines.iter().map(|(name, value)| format!("{name}={value}\n")).collect()
 }
 
 /// ApiVersions 0: the smallest request that any broker answers.
-async fn api_versions(port: u16) -> std::io::Result<()> {
+async fn api_versions(address: SocketAddr) -> std::io::Result<()> {
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+    let mut stream = TcpStream::connect(address).await?;
     stream.write_all(&REQUEST).await?;
     stream.read_u32().await?;
     Ok(())

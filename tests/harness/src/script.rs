@@ -1,12 +1,15 @@
-use std::path::Path;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::{Artifact, evidence, or_skip};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use crate::artifacts;
+use crate::node::tail;
 
 /// A Python script that talks in lines: it reports what it has done, and waits for words to go on.
 #[derive(Debug)]
@@ -16,6 +19,9 @@ pub struct Script {
     output: Lines<BufReader<ChildStdout>>,
     name: String,
     said: Vec<String>,
+    /// The command, and the lines in both directions.
+    transcript: File,
+    stderr: PathBuf,
 }
 
 impl Script {
@@ -50,11 +56,22 @@ impl Script {
     }
 
     fn spawn(mut command: Command, name: &str, arguments: &[&str]) -> Self {
+        let transcript = evidence::create(&format!("{name}.log"));
+        let stderr = evidence::new_path(&format!("{name}.stderr"));
+        command.stderr(File::create(&stderr).expect("the evidence directory is writable"));
         let child = command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.unwrap_or_else(|error| panic!("{name} does not start: {error}"));
         let input = child.stdin.take().expect("standard input is piped");
         let output = BufReader::new(child.stdout.take().expect("standard output is piped")).lines();
-        Self { child, input, output, name: name.to_owned(), said: Vec::new() }
+        let script =
+            Self { child, input, output, name: name.to_owned(), said: Vec::new(), transcript, stderr };
+        script.record('$', &format!("{:?}", command.as_std()));
+        script
+    }
+
+    fn record(&self, prefix: char, line: &str) {
+        let written = (&self.transcript).write_all(format!("{prefix} {line}\n").as_bytes());
+        written.expect("the evidence directory is writable");
     }
 
     /// Its process id.
@@ -81,6 +98,7 @@ impl Script {
                     None => panic!("{} ended before it said '{word}', it said:\n{}", self.name, self.story()),
                     Some(line) => {
                         let rest = line.strip_prefix(word).map(|rest| rest.trim().to_owned());
+                        self.record('<', &line);
                         self.said.push(line);
                         if let Some(rest) = rest {
                             return rest;
@@ -96,6 +114,7 @@ impl Script {
     /// # Panics
     /// If it has ended.
     pub async fn tell(&mut self, word: &str) {
+        self.record('>', word);
         let sent = self.input.write_all(format!("{word}\n").as_bytes()).await;
         assert!(
             sent.is_ok(),
@@ -112,6 +131,7 @@ impl Script {
     pub async fn finish(mut self, limit: Duration) -> Vec<String> {
         let end = async {
             while let Some(line) = self.output.next_line().await.expect("a script's output can be read") {
+                self.record('<', &line);
                 self.said.push(line);
             }
             self.child.wait().await.expect("a child can be waited for")
@@ -124,7 +144,9 @@ impl Script {
     }
 
     fn story(&self) -> String {
-        self.said[self.said.len().saturating_sub(40)..].join("\n")
+        let stdout = self.said[self.said.len().saturating_sub(40)..].join("\n");
+        let stderr = fs::read(&self.stderr).unwrap_or_default();
+        format!("{stdout}\nstandard error:\n{}", tail(&String::from_utf8_lossy(&stderr)))
     }
 }
 

@@ -307,6 +307,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "client",
             "controller",
             "stream",
+            "harness",
             "services",
         ],
     ),

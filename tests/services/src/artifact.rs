@@ -19,6 +19,15 @@ const FAKETIME: [&str; 2] = [
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
 ];
 
+/// Options that minimize the CPU time of a short-lived JVM. A JVM whose speed is measured must not use them.
+pub const QUICK_JVM: [&str; 5] = [
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:-UsePerfData",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
+];
+
 /// What `install.sh` installs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Artifact {
@@ -194,6 +203,12 @@ pub fn python() -> Result<PathBuf, ServiceError> {
 /// [`ServiceError::Missing`].
 pub fn kcat() -> Result<PathBuf, ServiceError> {
     Artifact::Kcat.find()
+}
+
+/// Cargo's build directory.
+pub fn target_directory() -> PathBuf {
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    workspace.join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
 fn cache() -> PathBuf {

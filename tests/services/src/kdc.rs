@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::artifact::Artifact;
 use crate::process::Process;
-use crate::{ServiceError, free_port, ready};
+use crate::{ServiceError, evidence, free_port, ready};
 
 const READY: Duration = Duration::from_secs(30);
 const REALM: &str = "AQUIFER.TEST";
@@ -243,6 +243,7 @@ fn configure(directory: &Path, port: u16) -> std::io::Result<()> {
 }
 
 fn serve(directory: &Path) -> Result<Process, ServiceError> {
+    ["krb5.conf", "kdc.conf"].iter().for_each(|name| evidence::copy(&directory.join(name)));
     Process::start("krb5kdc", &command(directory, "krb5kdc", &["-n"]), &directory.join("log"))
 }
 

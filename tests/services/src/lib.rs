@@ -20,8 +20,9 @@
 //! ```
 
 mod artifact;
+pub mod evidence;
 mod hdfs;
-mod http;
+pub mod http;
 mod kafka;
 mod kdc;
 mod minio;
@@ -32,13 +33,12 @@ mod proxy;
 mod ready;
 mod skip;
 
-pub use artifact::{Artifact, kcat, python};
+pub use artifact::{Artifact, QUICK_JVM, kcat, python, target_directory};
 pub use hdfs::{HaHdfs, Hdfs};
-pub use http::get as http_get;
 pub use kafka::{Kafka, KafkaConfig};
 pub use kdc::{Kdc, Protection};
 pub use minio::Minio;
-pub use ports::{free_port, free_ports, many_free_ports};
+pub use ports::{PORT_BLOCK, free_port, free_ports, many_free_ports};
 pub use private_ca::PrivateCa;
 pub use process::Process;
 pub use proxy::{Fault, Proxy};

@@ -222,8 +222,8 @@ async fn start(
     }
     let mut process = Process::start("minio", &command, &directory.join("minio.log"))?;
     // `/minio/health/ready` answers 200 while MinIO is still initializing and rejects requests with 503.
-    let ready = async || match http::get_from(address, port, "/minio/health/cluster").await {
-        Ok((status, _)) => status == 200 || (tls && status == SPEAKS_TLS),
+    let ready = async || match http::get_from((address, port).into(), "/minio/health/cluster").await {
+        Ok(http::Response { status, .. }) => status == 200 || (tls && status == SPEAKS_TLS),
         Err(_) => false,
     };
     ready::wait(&mut process, READY, ready).await?;

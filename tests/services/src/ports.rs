@@ -1,19 +1,21 @@
-use std::env;
+//! Loopback ports that no concurrent test uses, even while their service is starting or restarting.
+
+use std::collections::VecDeque;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use aquifer_runtime::Random;
+use parking_lot::Mutex;
 
 /// Below the ephemeral ports, so that an outgoing connection cannot take a port before the service binds it.
 const PORTS: Range<u16> = 15_000..31_000;
-/// Tests that nextest runs concurrently use separate shares of [`PORTS`]. Otherwise one test could take the port of another
-/// test's node while that node restarts.
-const SHARES: u16 = 8;
-/// The distance between two candidates. It leaves room for a program that also binds the following ports, as
-/// `aquifer quickstart` does. It has no common divisor with the size of a share, so every port is tried before one repeats.
-const STRIDE: u64 = 21;
+/// Each free port is the first of this many reserved ports, because `aquifer quickstart` also binds the following ones.
+pub const PORT_BLOCK: u16 = 16;
+const BLOCKS: u16 = (PORTS.end - PORTS.start) / PORT_BLOCK;
+/// A process that starts many services, such as a benchmark, releases its oldest reservations.
+const MAX_RESERVATIONS: usize = 256;
 
 /// A loopback port on which nothing listens.
 pub fn free_port() -> u16 {
@@ -33,24 +35,31 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
 /// # Panics
 /// If too few ports are free.
 pub fn many_free_ports(count: usize) -> Vec<u16> {
-    // Shared by all calls, so that a port is not returned again while a slow service has not bound it yet.
-    static NEXT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(Random::from_os().below(1 << 32)));
-    let slot = env::var("NEXTEST_TEST_GLOBAL_SLOT").ok().and_then(|slot| slot.parse().ok());
-    let range = share(slot);
-    let size = range.len() as u64;
-    let candidates =
-        (0..size).map(|_| range.start + (NEXT.fetch_add(STRIDE, Ordering::Relaxed) % size) as u16);
-    let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
-    let ports: Vec<u16> = candidates.filter(is_free).take(count).collect();
-    assert_eq!(ports.len(), count, "too few free ports in {range:?}");
+    static RESERVATIONS: Mutex<VecDeque<(u16, UnixDatagram)>> = Mutex::new(VecDeque::new());
+    let mut reservations = RESERVATIONS.lock();
+    let start = match reservations.back() {
+        Some((port, _)) => (port - PORTS.start) / PORT_BLOCK,
+        None => Random::from_os().below(BLOCKS.into()) as u16,
+    };
+    let candidates = (start..start + BLOCKS).map(|block| PORTS.start + block % BLOCKS * PORT_BLOCK);
+    let mut ports = Vec::new();
+    for (port, reservation) in candidates.filter_map(|port| Some((port, reserve(port)?))).take(count) {
+        if reservations.len() == MAX_RESERVATIONS {
+            reservations.pop_front();
+        }
+        reservations.push_back((port, reservation));
+        ports.push(port);
+    }
+    assert_eq!(ports.len(), count, "too few free ports in {PORTS:?}");
     ports
 }
 
-fn share(slot: Option<u16>) -> Range<u16> {
-    let Some(slot) = slot else { return PORTS };
-    let size = (PORTS.end - PORTS.start) / SHARES;
-    let start = PORTS.start + slot % SHARES * size;
-    start..start + size
+/// An abstract socket is the lock: like a port, it belongs to the network namespace, and the kernel releases it with the process.
+fn reserve(first: u16) -> Option<UnixDatagram> {
+    let name = SocketAddr::from_abstract_name(format!("aquifer-test-ports-{first}")).ok()?;
+    let reservation = UnixDatagram::bind_addr(&name).ok()?;
+    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    (first..first + PORT_BLOCK).all(is_free).then_some(reservation)
 }
 
 #[cfg(test)]
@@ -68,7 +77,6 @@ mod tests {
 
     #[test]
     fn concurrent_tests_have_separate_ports() {
-        assert_eq!([share(Some(0)), share(Some(1))], [15_000..17_000, 17_000..19_000]);
-        assert_eq!(share(Some(SHARES - 1)).end, PORTS.end);
+        assert!(reserve(free_port()).is_none());
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use crate::ServiceError;
+use crate::{ServiceError, evidence};
 
 /// Lines of the log that an error shows.
 const SHOWN_LINES: usize = 20;
@@ -19,11 +19,16 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command`, with its output appended to `log`.
+    /// Starts `command`, with its output appended to `log`. In a test, the log and the configuration are kept as [`evidence`].
     ///
     /// # Errors
     /// If it cannot be started.
     pub fn start(name: &str, command: &Command, log: &Path) -> Result<Self, ServiceError> {
+        evidence::record_start(command, log);
+        Self::spawn(name, command, log)
+    }
+
+    pub(crate) fn spawn(name: &str, command: &Command, log: &Path) -> Result<Self, ServiceError> {
         let output = OpenOptions::new()
             .create(true)
             .append(true)

@@ -43,5 +43,5 @@ pub fn skip(reason: &str) {
 pub fn test_name() -> Option<String> {
     // `cargo test` gives the thread of each test the test's name.
     let of_thread = || thread::current().name().filter(|name| *name != "main").map(str::to_owned);
-    env::var("NEXTEST_TEST_NAME").ok().or_else(of_thread)
+    env::var("NEXTEST_TEST_NAME").ok().filter(|name| !name.is_empty()).or_else(of_thread)
 }

@@ -6,23 +6,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_services::{Minio, Process, ServiceError, http_get, known_brokers};
+use aquifer_harness::NodeSpec;
+use aquifer_services::{Minio, Process, http, known_brokers, target_directory};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::configuration::{Place, make_certificates, places};
+use self::configuration::configure;
 use crate::BenchError;
 
 /// The variable that names a binary.
 const NAMED: &str = "AQUIFER_BIN";
 /// The directories under `target` that contain optimized builds.
-const PROFILES: [&str; 2] = ["release", "optimized"];
+const PROFILES: [&str; 2] = ["dist", "release"];
 /// For a start or a stop on a machine that is busy.
 const LIMIT: Duration = Duration::from_secs(120);
 /// Between two looks at a starting node: start times are tenths of seconds.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// For an answer of a node that may have died.
 const ANSWER: Duration = Duration::from_secs(2);
-const STARTS: usize = 3;
 const BUCKET: &str = "aquifer";
 
 /// A MinIO for nodes to keep their objects in.
@@ -37,7 +37,7 @@ pub(super) async fn store() -> Result<Minio, BenchError> {
 pub(super) struct Aquifer {
     process: Process,
     binary: PathBuf,
-    place: Place,
+    spec: NodeSpec,
     launched: Instant,
     start_took: Duration,
 }
@@ -52,39 +52,14 @@ impl Aquifer {
         minio: Option<&Minio>,
     ) -> Result<Vec<Self>, BenchError> {
         let binary = find_binary()?;
-        if roles.len() > 1 {
-            make_certificates(&binary, directory, roles.len())?;
-        }
-        let mut starts = 1;
-        loop {
-            match Self::start_once(&binary, roles, directory, wal_size, set, minio).await {
-                // Another process may have taken a port meanwhile.
-                Err(BenchError::Service(ServiceError::Ended { .. })) if starts < STARTS => starts += 1,
-                started => return started,
-            }
-        }
-    }
-
-    async fn start_once(
-        binary: &Path,
-        roles: &[&str],
-        directory: &Path,
-        wal_size: Option<&str>,
-        set: &[String],
-        minio: Option<&Minio>,
-    ) -> Result<Vec<Self>, BenchError> {
-        let places = places(directory, roles);
-        for place in &places {
-            place
-                .configure(&places, directory, wal_size, set, minio)
-                .map_err(BenchError::io(format!("configure a node in {}", directory.display())))?;
-        }
-        let brokers = places.iter().filter(|place| place.is_broker()).count();
+        let specs = configure(&binary, roles, directory, wal_size, set, minio)
+            .map_err(BenchError::io(format!("configure the nodes in {}", directory.display())))?;
+        let brokers = specs.iter().filter(|spec| spec.is_broker()).count();
         let mut nodes = Vec::new();
-        for place in places {
-            let (launched, process) = (Instant::now(), launch(binary, &place)?);
-            let binary = binary.to_owned();
-            nodes.push(Self { process, binary, place, launched, start_took: Duration::ZERO });
+        for spec in specs {
+            let (launched, process) = (Instant::now(), launch(&binary, &spec)?);
+            let binary = binary.clone();
+            nodes.push(Self { process, binary, spec, launched, start_took: Duration::ZERO });
         }
         for node in &mut nodes {
             node.until_it_knows(brokers).await?;
@@ -93,15 +68,15 @@ impl Aquifer {
     }
 
     pub(super) fn port(&self) -> u16 {
-        self.place.port
+        self.spec.port
     }
 
     pub(super) fn tls_port(&self) -> u16 {
-        self.place.tls_port
+        self.spec.second_port
     }
 
     pub(super) fn is_broker(&self) -> bool {
-        self.place.is_broker()
+        self.spec.is_broker()
     }
 
     pub(super) fn process_id(&self) -> u32 {
@@ -113,7 +88,7 @@ impl Aquifer {
     }
 
     pub(super) fn configuration(&self) -> Result<String, BenchError> {
-        let path = self.place.properties();
+        let path = self.spec.properties();
         fs::read_to_string(&path).map_err(BenchError::io(format!("read {}", path.display())))
     }
 
@@ -132,7 +107,7 @@ impl Aquifer {
 
     pub(super) fn launch(&mut self) -> Result<(), BenchError> {
         self.launched = Instant::now();
-        self.process = launch(&self.binary, &self.place)?;
+        self.process = launch(&self.binary, &self.spec)?;
         Ok(())
     }
 
@@ -157,16 +132,15 @@ impl Aquifer {
     /// Whether it answers and knows so many brokers; whether it is ready, if it is only a controller.
     pub(super) async fn knows(&self, brokers: usize) -> bool {
         if self.is_broker() {
-            known_brokers(self.place.port).await.is_ok_and(|known| known as usize >= brokers)
+            known_brokers(self.spec.port).await.is_ok_and(|known| known as usize >= brokers)
         } else {
-            http_get(self.place.http, "/readyz").await.is_ok_and(|(status, _)| status == 200)
+            http::is_ok(self.spec.http_port, "/readyz").await
         }
     }
 
     /// A metric without labels; None while the node does not answer.
     pub(super) async fn metric(&self, name: &str) -> Option<u64> {
-        let (_, page) = timeout(ANSWER, http_get(self.place.http, "/metrics")).await.ok()?.ok()?;
-        page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
+        timeout(ANSWER, http::get(self.spec.http_port, "/metrics")).await.ok()?.ok()?.metric(name)
     }
 }
 
@@ -181,9 +155,7 @@ pub(super) fn find_binary() -> Result<PathBuf, BenchError> {
         let path = PathBuf::from(path);
         return if path.is_file() { Ok(path) } else { Err(BenchError::NoBinary(path.display().to_string())) };
     }
-    let target = env::var_os("CARGO_TARGET_DIR")
-        .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target"), PathBuf::from);
-    let built = PROFILES.map(|profile| target.join(profile).join("aquifer"));
+    let built = PROFILES.map(|profile| target_directory().join(profile).join("aquifer"));
     let newest = built
         .iter()
         .filter(|path| path.is_file())
@@ -193,8 +165,8 @@ pub(super) fn find_binary() -> Result<PathBuf, BenchError> {
         .ok_or_else(|| BenchError::NoBinary(built.map(|path| path.display().to_string()).join(" and ")))
 }
 
-fn launch(binary: &Path, place: &Place) -> Result<Process, BenchError> {
+fn launch(binary: &Path, spec: &NodeSpec) -> Result<Process, BenchError> {
     let mut command = Command::new(binary);
-    command.args(["serve", "--config"]).arg(place.properties());
-    Ok(Process::start("aquifer", &command, &place.directory.join("node.log"))?)
+    command.args(["serve", "--config"]).arg(spec.properties());
+    Ok(Process::start("aquifer", &command, &spec.dir.join("node.log"))?)
 }

@@ -23,6 +23,7 @@ const FETCHED: [Metric; 4] = [Metric::Throughput, Metric::Records, Metric::PeakM
 fn bench(directory: &Path, arguments: &[&str]) -> (Outcome, String) {
     let (json, page) = (directory.join("results.json"), directory.join("page.md"));
     let output = Command::new(env!("CARGO_BIN_EXE_aquifer-bench"))
+        .env("AQUIFER_BIN", aquifer_harness::aquifer())
         .arg("run")
         .args(arguments)
         .arg("--json")

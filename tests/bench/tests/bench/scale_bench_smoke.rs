@@ -10,6 +10,7 @@ fn scale(title: &str, arguments: &str) -> Value {
     let directory = tempfile::tempdir().expect("a directory");
     let json = directory.path().join("results.json");
     let mut command = Command::new(env!("CARGO_BIN_EXE_aquifer-bench"));
+    command.env("AQUIFER_BIN", aquifer_harness::aquifer());
     command.arg("scale").args(arguments.split_whitespace());
     let output = command.arg("--json").arg(&json).arg("--dir").arg(directory.path()).output();
     let output = output.expect("the benchmark starts");

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, JavaTools, LIMIT, Node, Target, aquifer, http_get};
+use aquifer_compat::{JavaTools, LIMIT, Node, QuickstartCluster, Target, aquifer};
+use aquifer_services::http;
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
@@ -11,12 +12,12 @@ const TOPIC_COMMAND: &str = "org.apache.kafka.tools.TopicCommand";
 const POLL: Duration = Duration::from_millis(200);
 
 /// Runs `aquifer balance` through node `via`, and returns its exit code and its output.
-async fn balance(cluster: &Cluster, via: u16, words: &[&str]) -> (i32, String) {
+async fn balance(cluster: &QuickstartCluster, via: u16, words: &[&str]) -> (i32, String) {
     cluster.admin_command(via, &[&["balance"], words].concat()).await
 }
 
 /// The JSON output of a command that must succeed.
-async fn balance_json(cluster: &Cluster, via: u16, words: &[&str]) -> Value {
+async fn balance_json(cluster: &QuickstartCluster, via: u16, words: &[&str]) -> Value {
     let (code, output) = balance(cluster, via, &[words, &["--format", "json"]].concat()).await;
     assert_eq!(code, 0, "{words:?}: {output}");
     serde_json::from_str(&output).unwrap_or_else(|error| panic!("{error}: {output}"))
@@ -40,15 +41,15 @@ async fn output(command: &mut Command) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-async fn metrics_of_all_nodes(cluster: &Cluster) -> String {
+async fn metrics_of_all_nodes(cluster: &QuickstartCluster) -> String {
     let mut pages = String::new();
     for node in 1..=3 {
-        pages += &http_get(cluster.http_port(node), "/metrics").await.expect("a page");
+        pages += &http::get(cluster.http_port(node), "/metrics").await.expect("a page").body;
     }
     pages
 }
 
-async fn pause_is_visible_everywhere(cluster: &Cluster) {
+async fn pause_is_visible_everywhere(cluster: &QuickstartCluster) {
     assert_eq!(balance_json(cluster, 1, &["pause"]).await, json!({ "paused": true, "changed": true }));
     assert_eq!(balance_json(cluster, 2, &["pause"]).await, json!({ "paused": true, "changed": false }));
     for via in 1..=3 {
@@ -65,13 +66,13 @@ async fn pause_is_visible_everywhere(cluster: &Cluster) {
     ] {
         until_shown(series, async || metrics_of_all_nodes(cluster).await).await;
     }
-    let page = async || http_get(cluster.http_port(2), "/console/balance").await.expect("a page");
+    let page = async || http::get(cluster.http_port(2), "/console/balance").await.expect("a page").body;
     let page = until_shown("<strong>Paused.</strong>", page).await;
     assert!(page.contains("Broker 3") && !page.contains("<form"), "{page}");
 }
 
 /// The topic `pinned` has six partitions, all of which are assigned to broker 1.
-async fn pins_are_removed(cluster: &Cluster) {
+async fn pins_are_removed(cluster: &QuickstartCluster) {
     for (words, exit_code, expected) in [
         (&["unpin", "missing"][..], 1, "there is no topic 'missing'"),
         (&["unpin", "pinned", "--partition", "0,6"], 1, "has no partition 6"),
@@ -98,7 +99,8 @@ async fn an_operator_pauses_unpins_previews_and_resumes() {
     let Some(mut tools) = JavaTools::start().await else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
     let audit = dir.path().join("audit.log");
-    let mut cluster = Cluster::start_with(dir.path(), 3, &[&format!("audit.log={}", audit.display())]).await;
+    let mut cluster =
+        QuickstartCluster::start_with(dir.path(), 3, &[&format!("audit.log={}", audit.display())]).await;
     let bootstrap = cluster.bootstrap();
     let create = ["--create", "--topic", "pinned", "--replica-assignment", "1,1,1,1,1,1"];
     tools.run(TOPIC_COMMAND, &[&["--bootstrap-server", &bootstrap][..], &create].concat()).await.ok();

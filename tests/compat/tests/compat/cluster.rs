@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, JavaTools, LatencyControl, Script, Target, run_script};
+use aquifer_compat::{JavaTools, LatencyControl, QuickstartCluster, Script, Target, run_script};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
@@ -35,7 +35,7 @@ async fn partitions_move_by_kafkas_tools_and_no_client_notices() {
     let Some(mut tools) = JavaTools::start().await else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
     // The preferred leaders are to be elected by the tool, not before it.
-    let cluster = Cluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
+    let cluster = QuickstartCluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
     let bootstrap = cluster.bootstrap();
     let Some(mut script) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
     else {
@@ -91,7 +91,11 @@ async fn until_reassigned(tools: &mut JavaTools, bootstrap: &str, plan_file: &st
 }
 
 /// To a node that is drained no partition goes: it waits until it is cancelled.
-async fn a_cancelled_reassignment_leaves_no_trace(cluster: &Cluster, tools: &mut JavaTools, file: &Path) {
+async fn a_cancelled_reassignment_leaves_no_trace(
+    cluster: &QuickstartCluster,
+    tools: &mut JavaTools,
+    file: &Path,
+) {
     let (code, said) = cluster.node_command(1, &["drain", "3"]).await;
     assert_eq!(code, 0, "{said}");
     let bootstrap = cluster.bootstrap();
@@ -136,7 +140,7 @@ async fn kafkas_tools_query_a_follower_change_a_log_level_and_unregister_a_broke
     }
     let Some(mut tools) = JavaTools::start().await else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(dir.path(), 4).await;
+    let cluster = QuickstartCluster::start(dir.path(), 4).await;
     let bootstrap = cluster.bootstrap();
     let at = ["--bootstrap-server", bootstrap.as_str()];
     let words = |line: &'static str| at.into_iter().chain(line.split(' ')).collect::<Vec<_>>();
@@ -177,7 +181,7 @@ async fn a_producer_at_full_speed_keeps_its_order_without_idempotence() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(dir.path(), 3).await;
+    let cluster = QuickstartCluster::start(dir.path(), 3).await;
     if let Some(said) = run_script("in_order.py", &[&cluster.bootstrap(), "600"], "in order", LIMIT).await {
         assert_eq!(said.len(), 1);
     }

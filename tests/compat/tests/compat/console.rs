@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use aquifer_compat::{LIMIT, Node, Script, Target, aquifer, http_get, script};
-use aquifer_services::{Artifact, free_port, or_skip};
+use aquifer_compat::{LIMIT, Node, Script, Target, aquifer, script};
+use aquifer_services::{Artifact, free_port, http, or_skip};
 
 /// What a careless page would run.
 const ATTACK: &str = "<img src=x onerror=\"window.attacked=1\"></td><script>window.attacked=2</script>";
@@ -85,13 +85,14 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
         assert!(seen.iter().any(|seen| seen == page), "{page} is not linked: {seen:?}");
     }
     assert!(!seen.iter().any(|page| page.contains("new")), "nothing can be changed: {seen:?}");
-    let acls = http_get(node.http_port(), "/console/acls").await.expect("a page");
+    let acls = http::get(node.http_port(), "/console/acls").await.expect("a page").body;
     assert!(acls.contains("This cluster has no authorizer"), "{acls}");
     // The node itself keeps how far groups are behind, whoever looks.
     let deadline = tokio::time::Instant::now() + LIMIT;
     let group: String = ATTACK.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let page =
-        async || http_get(node.http_port(), &format!("/console/group?id={group}")).await.expect("a page");
+    let page = async || {
+        http::get(node.http_port(), &format!("/console/group?id={group}")).await.expect("a page").body
+    };
     while !page().await.contains("Lag; records: current 81, maximum 81") {
         assert!(tokio::time::Instant::now() < deadline, "{}", page().await);
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, LIMIT, Script, Target, aquifer, http_get, released, script};
-use aquifer_services::{Artifact, or_skip};
+use aquifer_compat::{LIMIT, QuickstartCluster, Script, Target, aquifer, released, script};
+use aquifer_services::{Artifact, http, or_skip};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -15,14 +15,14 @@ const OPTIONS: [&str; 3] =
     ["broker.session.timeout.ms=9000", "quota.window.num=1", "group.initial.rebalance.delay.ms=0"];
 const TOPIC_CHARTS: &str = "topic/charts?name=orders";
 
-async fn run(cluster: &Cluster, command: &mut Command) {
+async fn run(cluster: &QuickstartCluster, command: &mut Command) {
     let output =
         timeout(LIMIT * 2, command.kill_on_drop(true).output()).await.expect("it ends").expect("it starts");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {stderr}\n{}", cluster.logged("ERROR"));
 }
 
-async fn cli(cluster: &Cluster, words: &str) {
+async fn cli(cluster: &QuickstartCluster, words: &str) {
     run(
         cluster,
         Command::new(aquifer()).args(words.split(' ')).args(["--bootstrap-server", &cluster.bootstrap()]),
@@ -31,10 +31,10 @@ async fn cli(cluster: &Cluster, words: &str) {
 }
 
 /// Waits until a page of node 1 contains all these texts, and returns the page.
-async fn until_shown(cluster: &Cluster, page: &str, texts: &[&str]) -> String {
+async fn until_shown(cluster: &QuickstartCluster, page: &str, texts: &[&str]) -> String {
     let deadline = Instant::now() + LIMIT;
     loop {
-        let html = http_get(cluster.http_port(1), &format!("/console/{page}")).await.expect("a page");
+        let html = http::get(cluster.http_port(1), &format!("/console/{page}")).await.expect("a page").body;
         if texts.iter().all(|text| html.contains(text)) {
             return html;
         }
@@ -48,7 +48,7 @@ fn diagnosis(group: &str) -> String {
 }
 
 /// The screenshots are kept if `AQUIFER_PICTURES` names a directory.
-async fn check_in_browser(cluster: &Cluster, modules: &Path, dir: &Path) {
+async fn check_in_browser(cluster: &QuickstartCluster, modules: &Path, dir: &Path) {
     let pictures = std::env::var_os("AQUIFER_PICTURES").map_or(dir.to_owned(), PathBuf::from);
     let mut node = Command::new("node");
     node.arg(script("console_diagnosis.js")).arg(modules);
@@ -61,7 +61,7 @@ async fn check_in_browser(cluster: &Cluster, modules: &Path, dir: &Path) {
     .await;
 }
 
-async fn assert_diagnoses(cluster: &Cluster) {
+async fn assert_diagnoses(cluster: &QuickstartCluster) {
     let throttled =
         ["1. A quota throttles the consumers", "client id reports", "consumer_byte_rate of 4 KiB/s"];
     until_shown(cluster, &diagnosis("throttled"), &throttled).await;
@@ -85,7 +85,7 @@ async fn the_console_explains_why_each_group_is_behind() {
     }
     let Some(modules) = or_skip(Artifact::Browser.find()) else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start_with(dir.path(), 3, &OPTIONS).await;
+    let mut cluster = QuickstartCluster::start_with(dir.path(), 3, &OPTIONS).await;
     cli(&cluster, "topic create orders --partitions 6").await;
     cli(&cluster, "quota alter --client-id reports --set consumer_byte_rate=4096").await;
     let Some(mut clients) = Script::start("lagging_groups.py", &[&cluster.bootstrap(), "orders", "6"]).await
@@ -120,7 +120,7 @@ async fn brokers_of_the_previous_release_are_charted_or_reported_as_missing() {
     }
     let Some(released) = released() else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start_from(&released, dir.path(), 3, &[]).await;
+    let mut cluster = QuickstartCluster::start_from(&released, dir.path(), 3, &[]).await;
     cli(&cluster, "topic create orders --partitions 3").await;
     let previous = cluster.terminate(1).await;
     let mut upgraded = std::process::Command::new(aquifer());

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use aquifer_compat::{Target, aquifer, python};
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::{Artifact, evidence, or_skip};
 
 #[tokio::test]
 async fn advertised_versions_and_scripted_responses_equal_kafkas() {
@@ -14,6 +14,7 @@ async fn advertised_versions_and_scripted_responses_equal_kafkas() {
         return;
     }
     let Some(mut python) = python() else { return };
+    python.env("AQUIFER_BROKER_LOGS", evidence::new_path("brokers"));
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("exchanges/run.py");
     let output = python.arg(script).arg("replay").arg(aquifer()).output().await;
     let output = output.expect("Python starts");

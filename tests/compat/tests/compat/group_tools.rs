@@ -3,9 +3,10 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use aquifer_compat::{JavaTools, LIMIT, Node, Script, Target, aquifer, http_get};
+use aquifer_compat::{JavaTools, LIMIT, Node, Script, Target, aquifer};
 use aquifer_messages::apis::streams_group_heartbeat_request::{Subtopology, Topology};
 use aquifer_messages::apis::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use aquifer_services::http;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, Request};
@@ -51,7 +52,7 @@ async fn produce(node: &Node, records: usize) {
 async fn page_with(node: &Node, path: &str, texts: &[&str]) -> String {
     let deadline = Instant::now() + LIMIT;
     loop {
-        let page = http_get(node.http_port(), path).await.expect("the node responds");
+        let page = http::get(node.http_port(), path).await.expect("the node responds").body;
         let Some(missing) = texts.iter().find(|text| !page.contains(**text)) else { return page };
         assert!(Instant::now() < deadline, "{path} lacks {missing}:\n{page}");
         sleep(Duration::from_millis(200)).await;

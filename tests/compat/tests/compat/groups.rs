@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, JavaTools, Node, Script, Target, run_script};
+use aquifer_compat::{JavaTools, Node, QuickstartCluster, Script, Target, run_script};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const CONSUMER_GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
@@ -58,7 +58,7 @@ async fn who_says_to_any_broker_that_it_leaves_has_left() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(dir.path(), 3).await;
+    let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let arguments = [&cluster.bootstrap(), "events", "leavers"];
     let Some(said) = run_script("leaves_elsewhere.py", &arguments, "left", LIMIT).await else { return };
     assert_eq!(said, ["left"]);

@@ -3,14 +3,8 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use aquifer_compat::{LIMIT, Node, Target, aquifer, http_get, run_script};
-use aquifer_services::{Artifact, Process, free_port, or_skip};
-
-/// Status line and body of an answer.
-fn parts(answer: &str) -> (&str, &str) {
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
-    (head.lines().next().unwrap_or_default(), body)
-}
+use aquifer_compat::{LIMIT, Node, Target, aquifer, run_script};
+use aquifer_services::{Artifact, Process, free_port, http, or_skip};
 
 #[tokio::test]
 async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() {
@@ -19,20 +13,19 @@ async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() 
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[("store.offload.interval.ms", "200")]).await;
-    let get = async |path: &str| http_get(node.http_port(), path).await.expect("it answers");
+    let get = async |path: &str| http::get(node.http_port(), path).await.expect("it answers");
     for path in ["/livez", "/readyz"] {
-        assert_eq!(parts(&get(path).await).0, "HTTP/1.1 200 OK", "{path}");
+        assert_eq!(get(path).await.status, 200, "{path}");
     }
-    assert_eq!(parts(&get("/other").await).0, "HTTP/1.1 404 Not Found");
-    assert!(get("/").await.contains("location: /console/"), "a browser finds the console");
+    assert_eq!(get("/other").await.status, 404);
+    assert_eq!(get("/").await.header("location"), Some("/console/"), "a browser finds the console");
 
     // Records, so that every family has samples: of labels too.
     let write = ["write", &node.bootstrap(), "measured", "1000", "2000"];
     if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
         return;
     }
-    let page = get("/metrics").await;
-    let (_, text) = parts(&page);
+    let text = get("/metrics").await.body;
     for name in [
         "aquifer_wal_unoffloaded_bytes",
         "aquifer_wal_write_seconds_count{durable=\"copies\"}",
@@ -67,13 +60,11 @@ async fn the_port_asks_for_a_password_over_tls_where_it_is_told_to() {
     let port = free_port();
     // The node's own port stays as the tests expect it: they ask it whether it is ready.
     let node = Node::start(dir.path(), &[("http.password", "hush")]).await;
-    let get = async |path: &str| http_get(node.http_port(), path).await.expect("it answers");
-    assert_eq!(parts(&get("/readyz").await).0, "HTTP/1.1 200 OK", "probes bring no password");
+    let get = async |path: &str| http::get(node.http_port(), path).await.expect("it answers");
+    assert_eq!(get("/readyz").await.status, 200, "probes bring no password");
     let refused = get("/metrics").await;
-    assert!(
-        parts(&refused).0.contains("401") && refused.to_lowercase().contains("www-authenticate: basic"),
-        "{refused}"
-    );
+    let challenge = refused.header("www-authenticate").unwrap_or_default().to_lowercase();
+    assert!(refused.status == 401 && challenge.starts_with("basic"), "{refused:?}");
 
     let below = |name: &str| dir.path().join(name).display().to_string();
     let options = [

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, LIMIT, Node, Target, aquifer, http_get};
+use aquifer_compat::{LIMIT, Node, QuickstartCluster, Target, aquifer};
+use aquifer_services::http;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -47,7 +48,7 @@ async fn every_tool_reports_a_lost_quorum_first() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(dir.path(), 3).await;
+    let mut cluster = QuickstartCluster::start(dir.path(), 3).await;
     let bootstrap = cluster.bootstrap();
     let healthy = until_well(&bootstrap).await;
     assert_eq!((&healthy["stale"], &healthy["not_checked"]), (&json!(false), &json!([])), "{healthy}");
@@ -58,7 +59,8 @@ async fn every_tool_reports_a_lost_quorum_first() {
     cluster.kill(2);
     let config = cluster.directory(3).join("server.properties");
     let ask = async |words: &[&str]| run(&[words, &["--config", text_of(&config)]].concat()).await;
-    let console = async |page: &str| http_get(cluster.http_port(3), page).await.expect("the console answers");
+    let console =
+        async |page: &str| http::get(cluster.http_port(3), page).await.expect("the console answers").body;
     let (node, recover, accept_loss, safe, doctor, (code, status), overview) = tokio::join!(
         ask(&["node", "status", "1"]),
         ask(&["recover", "2"]),

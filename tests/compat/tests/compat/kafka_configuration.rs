@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::fs;
 use std::process::Command;
 
-use aquifer_compat::{JavaTools, LIMIT, Target, aquifer, http_get, run_script};
-use aquifer_services::{Process, free_ports};
+use aquifer_compat::{JavaTools, LIMIT, Target, aquifer, run_script};
+use aquifer_services::{Process, free_ports, http};
 
 /// What `config/server.properties` of Apache Kafka 4.3's distribution sets.
 const STOCK: &str = "\
@@ -59,7 +59,7 @@ async fn kafkas_own_file_and_four_lines_make_a_node() {
     let mut process = Process::start("node", &command, &dir.path().join("log")).expect("it starts");
     let log = || fs::read_to_string(dir.path().join("log")).unwrap_or_default();
     let deadline = tokio::time::Instant::now() + LIMIT;
-    while !http_get(http, "/readyz").await.is_ok_and(|answer| answer.starts_with("HTTP/1.1 200")) {
+    while !http::is_ok(http, "/readyz").await {
         assert!(process.ended().is_none(), "{}", log());
         assert!(tokio::time::Instant::now() < deadline, "{}", log());
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;

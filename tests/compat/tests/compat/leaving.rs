@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, LatencyControl, Script, Target, aquifer, java_program, kcat};
+use aquifer_compat::{LatencyControl, QuickstartCluster, Script, Target, aquifer, java_program, kcat};
 use aquifer_services::free_ports;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -18,7 +18,7 @@ struct Clients {
 }
 
 impl Clients {
-    async fn going(cluster: &Cluster) -> Option<Self> {
+    async fn going(cluster: &QuickstartCluster) -> Option<Self> {
         kcat()?;
         let java = java_program("Client.java")?;
         let (bootstrap, partitions) = (cluster.bootstrap(), PARTITIONS.to_string());
@@ -57,7 +57,7 @@ impl Clients {
 
     /// Checks that no group was rebalanced, no record was delayed for long, and every record was read once.
     /// Returns the connections that were lost.
-    async fn well(mut self, cluster: &Cluster) -> Vec<String> {
+    async fn well(mut self, cluster: &QuickstartCluster) -> Vec<String> {
         self.tell("rebalances").await;
         let rebalances = self.hear("rebalances").await;
         assert_eq!(rebalances, ["0", "0"], "{}", cluster.logged("rebalance"));
@@ -73,7 +73,7 @@ impl Clients {
 }
 
 /// Waits until `node` may be stopped, as an operator's tool does.
-async fn until_safe(cluster: &Cluster, via: u16, node: u16) {
+async fn until_safe(cluster: &QuickstartCluster, via: u16, node: u16) {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
         let (code, said) = cluster.node_command(via, &["safe-to-stop", &node.to_string()]).await;
@@ -87,7 +87,7 @@ async fn until_safe(cluster: &Cluster, via: u16, node: u16) {
 }
 
 /// Waits until `aquifer cluster status` finds no problem, and returns its last report.
-async fn settled_status(cluster: &Cluster) -> serde_json::Value {
+async fn settled_status(cluster: &QuickstartCluster) -> serde_json::Value {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
         let report = status(cluster).await;
@@ -99,7 +99,7 @@ async fn settled_status(cluster: &Cluster) -> serde_json::Value {
 }
 
 /// The output of `aquifer cluster status`.
-async fn status(cluster: &Cluster) -> serde_json::Value {
+async fn status(cluster: &QuickstartCluster) -> serde_json::Value {
     let mut command = tokio::process::Command::new(aquifer());
     command.args(["cluster", "status", "--format", "json", "--bootstrap-server", &cluster.bootstrap()]);
     let output = tokio::time::timeout(LIMIT, command.kill_on_drop(true).output()).await;
@@ -114,7 +114,7 @@ async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(dir.path(), 3).await;
+    let mut cluster = QuickstartCluster::start(dir.path(), 3).await;
     let Some(mut clients) = Clients::going(&cluster).await else { return };
     for node in 1..=3 {
         until_safe(&cluster, node % 3 + 1, node).await;
@@ -135,7 +135,7 @@ async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices(
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(dir.path(), 3).await;
+    let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let Some(mut clients) = Clients::going(&cluster).await else { return };
 
     let (code, said) = cluster.node_command(1, &["drain", "2"]).await;
@@ -189,7 +189,7 @@ async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(dir.path(), 4).await;
+    let cluster = QuickstartCluster::start(dir.path(), 4).await;
     let Some(mut clients) = Clients::going(&cluster).await else { return };
     let command = cluster.command(3);
     // Through itself, so that it must tell the end before it ends.
@@ -229,7 +229,7 @@ async fn a_controller_that_is_no_broker_ends_when_it_is_decommissioned_and_is_ba
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(dir.path(), 3).await;
+    let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let [port, http] = free_ports();
     let mut command = cluster.command(1);
     let metadata = dir.path().join("fourth").display().to_string();

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, LIMIT, Node, Target, aquifer, run_script};
-use aquifer_services::{Artifact, Process, free_port, http_get, or_skip};
+use aquifer_compat::{LIMIT, Node, QuickstartCluster, Target, aquifer, run_script};
+use aquifer_services::{Artifact, Process, free_port, http, or_skip};
 use serde_json::Value;
 
 fn monitoring(file: &str) -> PathBuf {
@@ -41,7 +41,9 @@ fn queries() -> Vec<(String, String)> {
 /// How many series Prometheus answers with.
 async fn series(prometheus: u16, query: &str) -> usize {
     let encoded: String = query.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let Ok((_, body)) = http_get(prometheus, &format!("/api/v1/query?query={encoded}")).await else {
+    let Ok(http::Response { body, .. }) =
+        http::get(prometheus, &format!("/api/v1/query?query={encoded}")).await
+    else {
         return 0;
     };
     let answer: Value = serde_json::from_str(&body).expect("Prometheus answers in JSON");
@@ -88,7 +90,7 @@ async fn metrics_have_the_names_of_exporters_for_kafka() {
     let mut page = String::new();
     let all_there = tokio::time::timeout(LIMIT, async {
         loop {
-            page = http_get(node.http_port(), "/metrics").await.expect("it answers").1;
+            page = http::get(node.http_port(), "/metrics").await.expect("it answers").body;
             if expected.iter().all(|line| page.lines().any(|told| told == *line)) {
                 return;
             }
@@ -108,7 +110,7 @@ async fn lag_counts_partitions_of_all_nodes() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(dir.path(), 3).await;
+    let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let bootstrap = cluster.bootstrap();
     let run = |words: &[&str], input: &str| {
         let file = dir.path().join("input");
@@ -126,7 +128,7 @@ async fn lag_counts_partitions_of_all_nodes() {
     let told = tokio::time::timeout(LIMIT, async {
         loop {
             for node in 1..=3 {
-                let page = http_get(cluster.http_port(node), "/metrics").await.expect("it answers").1;
+                let page = http::get(cluster.http_port(node), "/metrics").await.expect("it answers").body;
                 if page.lines().any(|line| line == expected) {
                     return;
                 }

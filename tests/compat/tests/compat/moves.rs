@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, Target, run_script};
+use aquifer_compat::{QuickstartCluster, Target, run_script};
 use aquifer_services::{Artifact, or_skip};
 
 /// One move to each broker.
@@ -24,7 +24,7 @@ async fn moves_cause_no_loss_no_failed_write_and_no_rebalance_with_default_clien
     let dir = tempfile::tempdir().expect("a temporary directory");
     // One broker leads all partitions at a time. On a busy machine the balancer could mark that broker as degraded and move its
     // group coordinators, which is not the subject of this test.
-    let cluster = Cluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
+    let cluster = QuickstartCluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
     cluster.until_copies(3).await;
     let arguments = [installed.display().to_string(), cluster.bootstrap(), moves.to_string()];
     let arguments = arguments.each_ref().map(String::as_str);

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::process::Output;
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, LIMIT, Node, Target, aquifer, http_get};
-use aquifer_services::{Artifact, or_skip};
+use aquifer_compat::{LIMIT, Node, QuickstartCluster, Target, aquifer};
+use aquifer_harness::until;
+use aquifer_services::{Artifact, http, or_skip};
 use serde_json::Value;
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -51,10 +52,10 @@ async fn produce(bootstrap: String, topic: &str, records_per_second: usize) {
 }
 
 /// The sum of each series over all nodes.
-async fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
+async fn metrics(cluster: &QuickstartCluster) -> BTreeMap<String, f64> {
     let mut sums = BTreeMap::new();
     for node in 1..=3 {
-        let text = http_get(cluster.http_port(node), "/metrics").await.expect("the node responds");
+        let text = http::get(cluster.http_port(node), "/metrics").await.expect("the node responds").body;
         for (series, value) in text.lines().filter_map(|line| line.rsplit_once(' ')) {
             *sums.entry(series.to_owned()).or_default() += value.parse::<f64>().unwrap_or_default();
         }
@@ -77,7 +78,7 @@ fn assert_close(figures: &[(&str, f64, f64)]) {
 #[tokio::test]
 async fn bytes_requests_and_objects_are_within_15_percent_of_a_real_run() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start_with(dir.path(), 3, &SCALED).await;
+    let cluster = QuickstartCluster::start_with(dir.path(), 3, &SCALED).await;
     json(&format!("topic create load --partitions {PARTITIONS} -b {}", cluster.bootstrap())).await;
     let mut clients = JoinSet::new();
     clients.spawn(produce(cluster.bootstrap(), "load", 300));
@@ -147,7 +148,13 @@ async fn measures(target: Target) {
     clients.spawn(produce(bootstrap.clone(), "day", 30));
     clients.spawn(produce(bootstrap.clone(), "week", 10));
     let consume = format!("consume day --group billing --from-beginning --until-end -b {bootstrap}");
-    sleep(Duration::from_secs(2)).await;
+    for topic in ["day", "week"] {
+        let has_records = async || {
+            let offsets = json(&format!("topic offsets {topic} -b {bootstrap}")).await;
+            offsets.as_array()?.iter().all(|partition| at(partition, "/latest") > 0.0).then_some(())
+        };
+        until("every partition has records", has_records).await;
+    }
     assert!(run(&consume).await.status.success());
     let measure = format!("plan --from {bootstrap} --sample 15s");
     let (plan, consumed) = tokio::join!(json(&measure), async {

@@ -7,6 +7,8 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use aquifer_compat::{JavaTools, LIMIT, Target, aquifer, kcat};
+use aquifer_harness::follow_quickstart;
+use aquifer_services::evidence::Follower;
 use aquifer_services::{Minio, Process, free_port, or_skip};
 
 /// Runs `aquifer quickstart` to its end.
@@ -25,6 +27,7 @@ struct Quickstart {
     process: Process,
     /// Where clients connect.
     address: String,
+    _evidence: Vec<Follower>,
 }
 
 impl Quickstart {
@@ -40,7 +43,9 @@ impl Quickstart {
         let mut command = Command::new(aquifer());
         command.args(["quickstart", "--listen", &address, "--dir"]).arg(dir).args(arguments);
         let process = Process::start("quickstart", &command, &log).expect("it starts");
-        let mut quickstart = Self { process, address };
+        let nodes = arguments.iter().skip_while(|word| **word != "--nodes").nth(1);
+        let nodes = nodes.map_or(0, |count| count.parse().expect("a number of nodes"));
+        let mut quickstart = Self { process, address, _evidence: follow_quickstart(dir, nodes) };
         let deadline = tokio::time::Instant::now() + LIMIT;
         while !quickstart.said().contains("Aquifer is ready.") {
             assert!(quickstart.process.ended().is_none(), "{}", quickstart.said());

@@ -6,6 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use aquifer_compat::{LIMIT, Node, Target, aquifer};
+use aquifer_harness::follow_quickstart;
+use aquifer_services::evidence::Follower;
 use aquifer_services::{Artifact, or_skip};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
@@ -50,6 +52,7 @@ async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
 struct SecuredCluster {
     dir: PathBuf,
     process: Child,
+    _evidence: Vec<Follower>,
 }
 
 impl Drop for SecuredCluster {
@@ -77,7 +80,8 @@ impl SecuredCluster {
         // Only the nodes know this secret, which the test also uses as a topic's name.
         command.env("AQUIFER_CONFIG_DELEGATION_TOKEN_SECRET_KEY", "token-SECRET");
         let process = command.stdout(Stdio::null()).spawn().expect("the binary runs");
-        let mut cluster = Self { dir: dir.to_owned(), process };
+        let mut cluster =
+            Self { dir: dir.to_owned(), process, _evidence: follow_quickstart(&dir.join("c"), 3) };
         let settings = dir.join("c/security/client.properties");
         until("the cluster is ready", async || {
             assert_eq!(cluster.process.try_wait().expect("a status"), None, "the quickstart has exited");

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_compat::archive::{pack, release_to_store, releases, unpack};
-use aquifer_compat::{Cluster, Node, Target, run_script};
+use aquifer_compat::{Node, QuickstartCluster, Target, run_script};
 use serde_json::Value;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -120,7 +120,7 @@ async fn a_cluster_that_an_earlier_release_left_goes_on() {
     }
     if let Some(release) = release_to_store() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut cluster = Cluster::start_with(dir.path(), NODES, &SMALL_CLUSTER).await;
+        let mut cluster = QuickstartCluster::start_with(dir.path(), NODES, &SMALL_CLUSTER).await;
         cluster.until_copies(NODES).await;
         write("fill", &cluster.bootstrap()).await.expect("a client is installed");
         write("more", &cluster.bootstrap()).await.expect("a client is installed");
@@ -135,7 +135,7 @@ async fn a_cluster_that_an_earlier_release_left_goes_on() {
         let place = dir.path().join("cluster");
         fs::create_dir(&place).expect("a directory");
         unpack(&archive, &place);
-        let cluster = Cluster::start_with(dir.path(), NODES, &SMALL_CLUSTER).await;
+        let cluster = QuickstartCluster::start_with(dir.path(), NODES, &SMALL_CLUSTER).await;
         let Some(found) = seen(&cluster.bootstrap()).await else { return };
         compare(&release, "at the first start", &found, &expected);
         write("more", &cluster.bootstrap()).await;

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, Script, Target, aquifer, run_script};
+use aquifer_compat::{QuickstartCluster, Script, Target, aquifer, run_script};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
@@ -22,7 +22,7 @@ async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_l
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(dir.path(), NODES).await;
+    let mut cluster = QuickstartCluster::start(dir.path(), NODES).await;
     let bootstrap = cluster.bootstrap();
     let Some(mut script) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
     else {
@@ -62,7 +62,7 @@ async fn a_killed_node_without_a_durable_disk_leaves_nothing_acknowledged_behind
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start_with(dir.path(), NODES, &["wal.mode=object"]).await;
+    let mut cluster = QuickstartCluster::start_with(dir.path(), NODES, &["wal.mode=object"]).await;
     let bootstrap = cluster.bootstrap();
     let Some(mut script) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
     else {
@@ -83,7 +83,7 @@ async fn a_killed_node_without_a_durable_disk_leaves_nothing_acknowledged_behind
 }
 
 /// `aquifer recover`, asked of one node about another.
-async fn recover(cluster: &Cluster, asked: u16, about: u16, accept_loss: bool) -> Output {
+async fn recover(cluster: &QuickstartCluster, asked: u16, about: u16, accept_loss: bool) -> Output {
     let mut command = Command::new(aquifer());
     command.args(["recover", &about.to_string(), "--socket"]);
     command.arg(cluster.directory(asked).join("metadata/admin.sock"));
@@ -92,7 +92,7 @@ async fn recover(cluster: &Cluster, asked: u16, about: u16, accept_loss: bool) -
 }
 
 /// Asks again until the answer has this word.
-async fn until_told(cluster: &Cluster, asked: u16, about: u16, word: &str) -> String {
+async fn until_told(cluster: &QuickstartCluster, asked: u16, about: u16, word: &str) -> String {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
         let output = recover(cluster, asked, about, false).await;
@@ -108,7 +108,7 @@ async fn until_told(cluster: &Cluster, asked: u16, about: u16, word: &str) -> St
 }
 
 /// Kills all three nodes, and starts two of them without their disks.
-async fn lose_two_disks(cluster: &mut Cluster) -> Command {
+async fn lose_two_disks(cluster: &mut QuickstartCluster) -> Command {
     let [one, two, three] = [1, 2, 3].map(|node| cluster.kill(node));
     for (node, command) in [(1, one), (3, three)] {
         fs::remove_dir_all(cluster.directory(node).join("wal")).expect("removed");
@@ -124,7 +124,7 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(dir.path(), NODES).await;
+    let mut cluster = QuickstartCluster::start(dir.path(), NODES).await;
     cluster.until_copies(3).await;
     let bootstrap = cluster.bootstrap();
     let fill = ["write", &bootstrap, "kept", "3000", "100"];

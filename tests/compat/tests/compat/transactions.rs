@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use aquifer_compat::{JavaTools, Node, Script, Target, java_program, run_script};
+use aquifer_services::evidence;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -85,6 +86,7 @@ async fn a_topic_is_copied_exactly_once_while_its_node_is_killed() {
         .args(&words[1..])
         .args(arguments)
         .stdout(Stdio::piped())
+        .stderr(evidence::create("Copy.java.stderr"))
         .kill_on_drop(true)
         .spawn()
         .expect("java starts");

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, JavaTools, Script, Target, aquifer, http_get, released, run_script};
+use aquifer_compat::{JavaTools, QuickstartCluster, Script, Target, aquifer, released, run_script};
+use aquifer_services::http;
 
 const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
@@ -47,10 +48,10 @@ fn large_objects(store: &Path) -> Vec<PathBuf> {
 }
 
 /// The highest number of manifests that a node reports.
-async fn manifests(cluster: &Cluster) -> u64 {
+async fn manifests(cluster: &QuickstartCluster) -> u64 {
     let mut highest = 0;
     for node in 1..=NODES {
-        let page = http_get(cluster.http_port(node), "/metrics").await.expect("the node responds");
+        let page = http::get(cluster.http_port(node), "/metrics").await.expect("the node responds").body;
         let count =
             page.lines().find_map(|line| line.strip_prefix("aquifer_metadata_manifests ")?.parse().ok());
         highest = highest.max(count.expect("a broker exports the metric"));
@@ -59,7 +60,7 @@ async fn manifests(cluster: &Cluster) -> u64 {
 }
 
 /// Waits until most of the old release's objects have been replaced by merged ones, and merged ranges have been sealed.
-async fn until_migrated(cluster: &Cluster, old_objects: &[PathBuf]) {
+async fn until_migrated(cluster: &QuickstartCluster, old_objects: &[PathBuf]) {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
         let left = old_objects.iter().filter(|object| object.exists()).count();
@@ -78,7 +79,7 @@ async fn until_migrated(cluster: &Cluster, old_objects: &[PathBuf]) {
 }
 
 /// Stops a node and starts it with another binary, while clients go on.
-async fn replace(cluster: &mut Cluster, node: u16, binary: &Path, clients: &mut Script) {
+async fn replace(cluster: &mut QuickstartCluster, node: u16, binary: &Path, clients: &mut Script) {
     let command = cluster.terminate(node).await;
     more(clients).await;
     cluster.start_again(node, &with(binary, &command)).await;
@@ -127,7 +128,7 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     let (Some(old), Some(mut tools)) = (released(), JavaTools::start().await) else { return };
     let new = aquifer();
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start_from(&old, dir.path(), NODES, &OPTIONS).await;
+    let mut cluster = QuickstartCluster::start_from(&old, dir.path(), NODES, &OPTIONS).await;
     let bootstrap = cluster.bootstrap();
     let history = async |action, result| {
         run_script("history.py", &[action, &bootstrap, "history"], result, LIMIT).await.is_some()

@@ -3,10 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_faults::{
-    Cgroup, Hostile, Kept, Latency, Load, Scale, fetch, framed, measured, memory_mib, read,
-};
-use aquifer_harness::{LIMIT, Node};
+use aquifer_faults::{Cgroup, Hostile, Kept, Latency, Load, Scale, fetch, framed, measured, read};
+use aquifer_harness::{LIMIT, Node, memory_mib};
 use aquifer_services::skip;
 use tokio::time::sleep;
 

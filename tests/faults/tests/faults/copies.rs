@@ -4,7 +4,8 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use aquifer_harness::{Cluster, Script, java_program, run_script};
+use aquifer_harness::{QuickstartCluster, Script, java_program, run_script};
+use aquifer_services::evidence;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{ChildStdout, Command};
 use tokio::time::timeout;
@@ -36,7 +37,7 @@ async fn fill(bootstrap: &str, round: u32) {
     run_script("copied.py", &arguments, "done", LIMIT).await.expect("it ran before");
 }
 
-async fn ask(cluster: &Cluster, words: &[&str]) {
+async fn ask(cluster: &QuickstartCluster, words: &[&str]) {
     let (code, said) = cluster.node_command(3, words).await;
     assert_eq!(code, 0, "{words:?}: {said}");
 }
@@ -45,7 +46,7 @@ async fn ask(cluster: &Cluster, words: &[&str]) {
 async fn a_copy_has_each_record_once_though_nodes_are_killed_drained_and_frozen() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let Some(words) = java_program("Copy.java") else { return };
-    let mut cluster = Cluster::start(dir.path(), NODES).await;
+    let mut cluster = QuickstartCluster::start(dir.path(), NODES).await;
     cluster.until_copies(NODES).await;
     let (bootstrap, first, all) = (cluster.bootstrap(), ROUND.to_string(), (ROUNDS * ROUND).to_string());
     let Some(_) =
@@ -57,6 +58,7 @@ async fn a_copy_has_each_record_once_though_nodes_are_killed_drained_and_frozen(
         .args(&words[1..])
         .args([&bootstrap, "source", "copy", &all])
         .stdout(Stdio::piped())
+        .stderr(evidence::create("Copy.java.stderr"))
         .kill_on_drop(true)
         .spawn()
         .expect("java starts");

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_faults::{Cgroup, Failing, FailingDisk, Kept, Load, NO_SPOOL, SmallDisk, measured, settled};
-use aquifer_harness::{LIMIT, Node, http_get, run_script};
-use aquifer_services::skip;
+use aquifer_harness::{LIMIT, Node, run_script};
+use aquifer_services::{http, skip};
 use tokio::time::{Instant, sleep};
 
 const MIB: u64 = 1 << 20;
@@ -133,12 +133,12 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
         sleep(Duration::from_millis(200)).await;
     };
     let said = loop {
-        let answer = http_get(node.http_port(), "/readyz").await.expect("the node runs");
+        let answer = http::get(node.http_port(), "/readyz").await.expect("the node runs");
         // Before it is full it is slow, and producers may wait for that too.
-        if answer.starts_with("HTTP/1.1 503") && answer.contains("the store is full") {
-            break answer;
+        if answer.status == 503 && answer.body.contains("the store is full") {
+            break answer.body;
         }
-        assert!(start.elapsed() < LIMIT, "a full store looks healthy: {answer}");
+        assert!(start.elapsed() < LIMIT, "a full store looks healthy: {answer:?}");
         sleep(Duration::from_millis(200)).await;
     };
     assert!(said.contains("producers are blocked"), "{said}");
@@ -150,8 +150,8 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
     load.rest().await;
     disk.free();
     let took = settled(&node, LIMIT).await;
-    let answer = http_get(node.http_port(), "/readyz").await.expect("the node runs");
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let answer = http::get(node.http_port(), "/readyz").await.expect("the node runs");
+    assert_eq!(answer.status, 200, "{answer:?}");
     load.go().await;
     load.run(500).await;
     load.stop().await;

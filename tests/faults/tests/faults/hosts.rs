@@ -7,11 +7,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_faults::{
-    ClusterFault, Faults, HostCluster, Kept, Load, Network, Place, Role, Times, asked, measured,
-};
-use aquifer_harness::{Script, in_own_namespaces};
-use aquifer_runtime::Random;
+use aquifer_faults::{ClusterFault, Faults, HostCluster, Kept, Load, Network, Place, Times, measured, seed};
+use aquifer_harness::{Role, Script, in_own_namespaces};
 use tokio::time::Instant;
 
 /// After each so many rounds everything is read and compared, and new topics begin.
@@ -24,11 +21,6 @@ const SERVES_AGAIN: Duration = Duration::from_secs(120);
 
 fn rounds() -> u32 {
     aquifer_faults::rounds(9, 300)
-}
-
-/// `AQUIFER_FAULTS_SEED` asks for one that was printed.
-fn seed() -> u64 {
-    asked("AQUIFER_FAULTS_SEED").unwrap_or_else(|| Random::from_os().next_u64())
 }
 
 /// Producers of both kinds on topics of their own, and a group that commits.

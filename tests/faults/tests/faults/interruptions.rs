@@ -5,8 +5,8 @@
 use std::env;
 use std::time::Duration;
 
-use aquifer_faults::{Flow, HostCluster, Role, Scale, Steady, Times, measured};
-use aquifer_harness::{Script, in_own_namespaces};
+use aquifer_faults::{Flow, HostCluster, Scale, Steady, Times, measured};
+use aquifer_harness::{Role, Script, in_own_namespaces};
 use aquifer_services::Artifact;
 use tokio::time::sleep;
 

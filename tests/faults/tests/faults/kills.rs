@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use aquifer_faults::{Kept, Load, NO_SPOOL, Scale, away, measured, memory_mib};
-use aquifer_harness::{Node, Script};
+use aquifer_faults::{Kept, Load, NO_SPOOL, Scale, away, measured, seed};
+use aquifer_harness::{Node, Script, memory_mib};
 use aquifer_runtime::Random;
 use aquifer_services::{Minio, Proxy, or_skip};
 use tokio::time::{Instant, sleep};
@@ -45,7 +45,7 @@ async fn nothing_acknowledged_is_lost_by_kills_at_random_moments() {
     let mut topics = Script::start("churn.py", &[&bootstrap]).await.expect("as above");
     idempotent.run(100).await;
 
-    let seed = Random::from_os().next_u64();
+    let seed = seed();
     let random = Random::seeded(seed);
     let mut restarts = Vec::new();
     for _ in 0..rounds() {

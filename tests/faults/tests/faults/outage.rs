@@ -10,8 +10,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_faults::{Flow, Kept, Load, Scale, Steady, Trio, asked, measured, settled, until_metric};
-use aquifer_harness::{LIMIT, Node, Script, run_script};
+use aquifer_faults::{Flow, Kept, Load, Scale, Steady, asked, measured, settled};
+use aquifer_harness::{Cluster, ClusterBuilder, LIMIT, Node, Script, run_script, until_metric};
 use aquifer_services::{Hdfs, Minio, or_skip, skip};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -198,12 +198,12 @@ enum Event {
 }
 
 /// Each node loses what it leads at least once, and the one that is killed has the only spool that was never closed.
-const EVENTS: [(Event, usize); 4] =
+const EVENTS: [(Event, u16); 4] =
     [(Event::Restart, 1), (Event::Drain, 2), (Event::NewDisk, 3), (Event::Kill, 2)];
 
 /// Three nodes with their clients.
 struct Site {
-    trio: Trio,
+    cluster: Cluster,
     plan: Plan,
     load: Load,
     steady: Steady,
@@ -212,14 +212,18 @@ struct Site {
 
 impl Site {
     async fn start(dir: &Path, store: &Store, plan: Plan) -> Option<Self> {
-        let trio = Trio::start(dir, &joined(&store.settings(), plan.sizes)).await;
-        let bootstrap = trio.bootstrap();
+        let cluster = ClusterBuilder::new(dir)
+            .nodes(&[1, 2, 3])
+            .settings(&joined(&store.settings(), plan.sizes))
+            .start()
+            .await;
+        let bootstrap = cluster.bootstrap();
         let load = producer(dir, &bootstrap, "events", plan.mb_per_s).await?;
         let steady = Steady::start(&bootstrap, "steady", STEADY).await?;
         let words = [&bootstrap, "events", &PARTITIONS.to_string(), &SIZE.to_string()];
         let mut group = Script::start("tail.py", &words).await?;
         group.expect("following", LIMIT).await;
-        Some(Self { trio, plan, load, steady, group })
+        Some(Self { cluster, plan, load, steady, group })
     }
 
     /// Waits until producers and the group get on in every partition; the longest gap since the mark, in ms.
@@ -233,32 +237,33 @@ impl Site {
     }
 
     /// Lets it happen, and tells the longest gap.
-    async fn meets(&mut self, (event, id): (Event, usize)) -> String {
+    async fn meets(&mut self, (event, id): (Event, u16)) -> String {
         // The contract is for one disk at a time: what the last event left with one copy gets its second one first.
-        self.trio.until_safe(id, self.plan.limit()).await;
-        let led = self.steady.leaders().await.into_iter().filter(|leader| usize::from(*leader) == id).count();
+        self.cluster.until_safe(id, self.plan.limit()).await;
+        let led = self.steady.leaders().await.into_iter().filter(|leader| *leader == id).count();
         self.steady.mark().await;
         match event {
-            Event::Restart => self.trio.stop(id).await,
+            Event::Restart => self.cluster.stop(id).await,
             Event::Drain => self.ask("drain", id, "is drained: it leads no partitions").await,
-            Event::NewDisk | Event::Kill => self.trio.kill(id),
+            Event::NewDisk | Event::Kill => self.cluster.kill(&[id]),
         }
         self.goes_on().await;
         match event {
-            Event::Restart => self.trio.start_again(id).await,
+            Event::Restart => self.cluster.start_nodes(&[id]).await,
             Event::Drain => self.ask("resume", id, "in service").await,
             Event::NewDisk => {
-                fs::remove_dir_all(self.trio.node(id).dir().join("wal")).expect("the WAL can be removed");
-                self.trio.start_again(id).await;
+                fs::remove_dir_all(self.cluster.node(id).dir().join("wal")).expect("the WAL can be removed");
+                self.cluster.start_nodes(&[id]).await;
             }
             Event::Kill => {}
         }
         format!("{event:?} {} ms (led {led} of {})", self.goes_on().await, STEADY.partitions)
     }
 
-    async fn ask(&self, command: &str, id: usize, wanted: &str) {
-        let said = timeout(LIMIT, self.trio.node(1).node_command(&[command, &id.to_string()])).await;
-        let said = said.unwrap_or_else(|_| panic!("{command} does not end:\n{}", self.trio.node(id).log()));
+    async fn ask(&self, command: &str, id: u16, wanted: &str) {
+        let said = timeout(LIMIT, self.cluster.node(1).node_command(&[command, &id.to_string()])).await;
+        let said =
+            said.unwrap_or_else(|_| panic!("{command} does not end:\n{}", self.cluster.node(id).log()));
         assert!(said.contains(wanted), "{command}: {said}");
     }
 
@@ -269,17 +274,18 @@ impl Site {
         for event in EVENTS {
             gaps.push(self.meets(event).await);
         }
-        self.trio.start_again(EVENTS[3].1).await;
+        self.cluster.start_nodes(&[EVENTS[3].1]).await;
         gaps.join(", ")
     }
 
     /// A topic whose producer rests, and whose records only the store has; the offset that each partition has reached.
     async fn idle_topic(&self, dir: &Path) -> (Load, u64) {
-        let mut idle = producer(dir, &self.trio.bootstrap(), "idle", 4).await.expect("the clients are there");
+        let mut idle =
+            producer(dir, &self.cluster.bootstrap(), "idle", 4).await.expect("the clients are there");
         idle.run_everywhere(10).await;
         let end = idle.rest_acknowledged().await / PARTITIONS;
         // Uploads go in order, and a few at a time.
-        for node in self.trio.running() {
+        for node in self.cluster.running() {
             let committed = "aquifer_objects_committed_total";
             let before = until_metric(node, committed, LIMIT, |_| true).await;
             let start = Instant::now();
@@ -291,13 +297,13 @@ impl Site {
             }
         }
         sleep(Duration::from_secs(1)).await;
-        until_metric(self.trio.node(1), WAITING_OBJECTS, LIMIT, |objects| objects == 0).await;
+        until_metric(self.cluster.node(1), WAITING_OBJECTS, LIMIT, |objects| objects == 0).await;
         (idle, end)
     }
 
     /// Brings the store back under load, and waits until it has what was parked; the figures.
     async fn catches_up(&mut self, store: &mut Store) -> String {
-        let node = self.trio.node(1);
+        let node = self.cluster.node(1);
         let objects = until_metric(node, WAITING_OBJECTS, LIMIT, |objects| objects > 0).await;
         let bytes = until_metric(node, WAITING_BYTES, LIMIT, |bytes| bytes > 0).await;
         let status = node.node_command(&["status", "1"]).await;
@@ -317,25 +323,25 @@ impl Site {
     }
 
     /// Ends the clients. Nothing waits any more, and nodes that begin anew have all from the store alone; how many records.
-    async fn all_is_in_the_store(self, dir: &Path, mut idle: Load) -> (usize, [u64; 3]) {
-        let Self { mut trio, plan, mut load, steady, mut group } = self;
+    async fn all_is_in_the_store(self, dir: &Path, mut idle: Load) -> (usize, Vec<u64>) {
+        let Self { mut cluster, plan, mut load, steady, mut group } = self;
         group.tell("stop").await;
         group.finish(LIMIT).await;
         tokio::join!(load.stop(), idle.stop(), steady.end());
-        for node in trio.running() {
+        for node in cluster.running() {
             settled(node, plan.limit()).await;
             spool_empties(node).await;
         }
-        let peaks = trio.peaks_mib();
-        trio.restart_without_spools().await;
+        let peaks = cluster.peaks_mib();
+        cluster.restart_without_spools().await;
         let (events, idle) = tokio::join!(load.check(dir, Kept::All), idle.check(dir, Kept::All));
         assert_eq!((events.failed(), idle.failed()), (0, 0), "records have failed");
-        let (there, fetched) = (events.acknowledged(), trio.sum("aquifer_cold_fetched_bytes_total").await);
+        let (there, fetched) = (events.acknowledged(), cluster.sum("aquifer_cold_fetched_bytes_total").await);
         assert!(
             fetched >= there as u64 * SIZE / 3,
             "{there} records were read, {fetched} bytes from the store"
         );
-        trio.stop_all().await;
+        cluster.stop_all().await;
         (there, peaks)
     }
 }
@@ -360,7 +366,7 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
     let (dir, name) = (temporary.path(), store.name());
     let Some(plan) = plan.fitted_to_disk(dir) else { return };
     let Some(mut site) = Site::start(dir, &store, plan).await else { return };
-    let bootstrap = site.trio.bootstrap();
+    let bootstrap = site.cluster.bootstrap();
     if plan.compares {
         measured(&format!(
             "outage, for comparison with the store there, longest gaps: {}",
@@ -372,7 +378,7 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
     site.steady.mark().await;
     store.goes();
     let (began, first) = (Instant::now(), not_sent_yet(&mut site.load).await);
-    until_metric(site.trio.node(1), WAITING_OBJECTS, LIMIT, |objects| objects >= 2).await;
+    until_metric(site.cluster.node(1), WAITING_OBJECTS, LIMIT, |objects| objects >= 2).await;
     let mut gaps = vec![format!("the store goes {} ms", site.goes_on().await)];
     for (fifths, event) in (1..).zip(EVENTS) {
         sleep_until(began + plan.lasts * fifths / 5).await;

@@ -8,9 +8,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_faults::{Expected, History, Kept, Scale, SmallDisk, WriteLog, measured, read};
+use aquifer_faults::{Expected, History, Kept, Scale, SmallDisk, WriteLog, measured, read, seed};
 use aquifer_harness::{Node, aquifer, script};
 use aquifer_runtime::Random;
+use aquifer_services::evidence::Follower;
 use aquifer_services::{Artifact, Process, or_skip, skip};
 use tokio::time::{Instant, sleep};
 
@@ -60,6 +61,7 @@ async fn run_in_uml(dir: &Path, kernel: &Path, python: &Path, marks: u32) {
         command.arg(format!("{name}={}", path.display()));
     }
     command.arg(format!("marks={marks}"));
+    let _evidence = ["uml.properties", "uml.log", "node.log"].map(|name| Follower::start(dir.join(name)));
     let mut process = Process::start("uml", &command, &dir.join("kernel.log")).expect("it starts");
     let start = Instant::now();
     while process.ended().is_none() {
@@ -106,7 +108,7 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
 
     let log = WriteLog::open(&dir.join("log.image")).expect("a log of writes");
     let first = log.first_mark().expect("something was acknowledged");
-    let seed = Random::from_os().next_u64();
+    let seed = seed();
     let random = Random::seeded(seed);
     let count = scale.of(10, 200);
     let mut cuts: Vec<usize> = (0..count - 1)

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aquifer_faults::{Scale, Trio, measured, rounds, settled, until_metric};
-use aquifer_harness::Script;
+use aquifer_faults::{Scale, measured, rounds, settled, stored_metadata};
+use aquifer_harness::{Cluster, ClusterBuilder, Script, until_metric};
 use aquifer_image::{Image, ObjectState};
 use aquifer_services::{Artifact, Hdfs, Minio, or_skip};
 use aquifer_types::ObjectId;
@@ -68,7 +68,7 @@ struct Work {
 }
 
 struct Run {
-    trio: Trio,
+    cluster: Cluster,
     store: Store,
     clients: Script,
     /// The work of the processes that have ended.
@@ -84,9 +84,9 @@ impl Run {
     }
 
     /// Adds the counters of a node that is about to end.
-    async fn collect(&mut self, id: usize) {
-        let counter = async |name| until_metric(self.trio.node(id), name, LIMIT, |_| true).await;
-        assert_eq!(counter("aquifer_objects_damaged_total").await, 0, "{}", self.trio.node(id).log());
+    async fn collect(&mut self, id: u16) {
+        let counter = async |name| until_metric(self.cluster.node(id), name, LIMIT, |_| true).await;
+        assert_eq!(counter("aquifer_objects_damaged_total").await, 0, "{}", self.cluster.node(id).log());
         self.work.merged += counter("aquifer_ranges_merged_total").await;
         self.work.sealed += counter("aquifer_ranges_sealed_total").await;
         self.work.deleted += counter("aquifer_objects_deleted_total").await;
@@ -96,17 +96,18 @@ impl Run {
     async fn produce(&mut self) {
         let start = Instant::now();
         for name in ["aquifer_ranges_merged_total", "aquifer_ranges_sealed_total"] {
-            let before = self.trio.sum(name).await;
-            while self.trio.sum(name).await == before {
-                assert!(start.elapsed() < LIMIT, "{name} stays at {before}:\n{}", self.trio.node(1).log());
+            let before = self.cluster.sum(name).await;
+            while self.cluster.sum(name).await == before {
+                assert!(start.elapsed() < LIMIT, "{name} stays at {before}:\n{}", self.cluster.node(1).log());
                 self.command(&format!("run {}", RECORDS / 2)).await;
             }
         }
     }
 
     /// Moves one partition of each topic to a node. The choice varies, so the partitions of one object get different leaders.
-    async fn move_partitions(&self, id: usize, round: usize) {
-        let reassign = Script::start_with(Artifact::Clients, "reassign.py", &[&self.trio.bootstrap()]).await;
+    async fn move_partitions(&self, id: u16, round: usize) {
+        let reassign =
+            Script::start_with(Artifact::Clients, "reassign.py", &[&self.cluster.bootstrap()]).await;
         let Some(mut reassign) = reassign else { return };
         reassign
             .tell(&format!("kept,trimmed,timed,sized,compacted {id} {}", (round + round / 3 + 1) % 3))
@@ -117,17 +118,17 @@ impl Run {
     }
 
     async fn round(&mut self, round: usize) {
-        let id = round % 3 + 1;
+        let id = (round % 3) as u16 + 1;
         self.produce().await;
         self.command("trim").await;
         self.collect(id).await;
-        self.trio.kill(id);
+        self.cluster.kill(&[id]);
         self.kills += 1;
         if round.is_multiple_of(2) {
             // The other nodes take over. Otherwise the node usually returns in time to recover its own WAL.
             self.command(&format!("run {RECORDS}")).await;
         }
-        self.trio.start_again(id).await;
+        self.cluster.start_nodes(&[id]).await;
         self.move_partitions(id, round).await;
         self.command("sample").await;
     }
@@ -140,18 +141,18 @@ impl Run {
         loop {
             sleep(SWEEP_INTERVAL.saturating_sub(idle_since.elapsed())).await;
             for id in 1..=3 {
-                let node = self.trio.node(id);
+                let node = self.cluster.node(id);
                 until_metric(node, "aquifer_metadata_unreferenced_objects", LIMIT, |count| count == 0).await;
                 self.collect(id).await;
             }
-            self.trio.stop_all().await;
-            let image = self.trio.stored_metadata().await;
+            self.cluster.stop_all().await;
+            let image = stored_metadata(&self.cluster).await;
             let unreleased: Vec<_> = image.releasable().collect();
             if unreleased.is_empty() {
                 return image;
             }
             assert!(start.elapsed() < LIMIT, "the deleted ranges of {unreleased:?} are not released");
-            self.trio.start_all().await;
+            self.cluster.start_all().await;
             idle_since = Instant::now();
         }
     }
@@ -182,10 +183,14 @@ impl Run {
 
 async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&str, &str)]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let trio = Trio::start(dir.path(), &[settings, &SETTINGS].concat()).await;
-    let Some(mut clients) = Script::start("tiers.py", &[&trio.bootstrap()]).await else { return };
+    let cluster = ClusterBuilder::new(dir.path())
+        .nodes(&[1, 2, 3])
+        .settings(&[settings, &SETTINGS].concat())
+        .start()
+        .await;
+    let Some(mut clients) = Script::start("tiers.py", &[&cluster.bootstrap()]).await else { return };
     clients.expect("begins", LIMIT).await;
-    let mut run = Run { trio, store, clients, work: Work::default(), kills: 0 };
+    let mut run = Run { cluster, store, clients, work: Work::default(), kills: 0 };
 
     let rounds = rounds(2, 30) as usize;
     for round in 0..rounds {
@@ -196,7 +201,7 @@ async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&
     }
     run.command("finish").await;
     let idle_since = Instant::now();
-    for node in run.trio.running() {
+    for node in run.cluster.running() {
         settled(node, LIMIT).await;
     }
     let image = run.stop_when_clean(idle_since).await;
@@ -206,14 +211,14 @@ async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&
     assert!(run.work.deleted > objects as u64, "few objects were deleted: {:?}", run.work);
 
     // The caches are empty after a restart, so all records come from the objects that remain.
-    run.trio.start_all().await;
+    run.cluster.start_all().await;
     let records = run.command("verify").await;
     if Scale::chosen() == Scale::Full {
         run.command("delete all").await;
         let image = run.stop_when_clean(Instant::now()).await;
         assert_eq!(run.compare(&image).await, 0, "objects remain after all topics were deleted");
     } else {
-        run.trio.stop_all().await;
+        run.cluster.stop_all().await;
     }
     let Work { merged, sealed: all_sealed, deleted } = run.work;
     measured(&format!(

@@ -124,7 +124,7 @@ impl HaHdfs {
     pub async fn count_files(&self, directory: &str) -> Option<u64> {
         for port in self.http_ports {
             let summary = http::get(port, &format!("/webhdfs/v1{directory}?op=GETCONTENTSUMMARY")).await;
-            if let Ok((200, summary)) = summary {
+            if let Ok(http::Response { status: 200, body: summary, .. }) = summary {
                 let (_, count) = summary.split_once("\"fileCount\":")?;
                 return count.split(',').next()?.parse().ok();
             }
@@ -211,5 +211,7 @@ async fn listens(port: u16) -> bool {
 
 async fn is_active(http_port: u16) -> bool {
     let state = http::get(http_port, "/jmx?qry=Hadoop:service=NameNode,name=NameNodeStatus").await;
-    state.is_ok_and(|(status, body)| status == 200 && body.contains("\"State\" : \"active\""))
+    state.is_ok_and(|http::Response { status, body, .. }| {
+        status == 200 && body.contains("\"State\" : \"active\"")
+    })
 }

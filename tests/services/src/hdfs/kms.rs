@@ -43,9 +43,7 @@ impl Kms {
 
     pub(super) async fn ready(&mut self) -> Result<(), ServiceError> {
         let port = self.port;
-        let lists_keys = async || {
-            http::get(port, "/kms/v1/keys/names?user.name=test").await.is_ok_and(|(status, _)| status == 200)
-        };
+        let lists_keys = async || http::is_ok(port, "/kms/v1/keys/names?user.name=test").await;
         ready::wait(&mut self.process, READY, lists_keys).await
     }
 }

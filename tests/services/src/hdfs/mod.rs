@@ -194,15 +194,14 @@ impl Hdfs {
 
     /// The replication factor of a file.
     pub async fn replication(&self, path: &str) -> Option<u32> {
-        let (_, status) =
-            http::get(self.http_port, &format!("/webhdfs/v1{path}?op=GETFILESTATUS")).await.ok()?;
-        status.split("\"replication\":").nth(1)?.split([',', '}']).next()?.parse().ok()
+        let status = http::get(self.http_port, &format!("/webhdfs/v1{path}?op=GETFILESTATUS")).await.ok()?;
+        status.body.split("\"replication\":").nth(1)?.split([',', '}']).next()?.parse().ok()
     }
 
     /// Whether there is such a file or directory.
     pub async fn has(&self, path: &str) -> bool {
         let status = http::get(self.http_port, &format!("/webhdfs/v1{path}?op=GETFILESTATUS")).await;
-        status.is_ok_and(|(status, _)| status == 200)
+        status.is_ok_and(|response| response.status == 200)
     }
 
     /// The paths of all files below a directory; `None` if a directory cannot be listed.
@@ -210,7 +209,7 @@ impl Hdfs {
         let (mut files, mut directories) = (Vec::new(), vec![directory.to_owned()]);
         while let Some(directory) = directories.pop() {
             let listing = http::get(self.http_port, &format!("/webhdfs/v1{directory}?op=LISTSTATUS")).await;
-            let (_, listing) = listing.ok().filter(|(status, _)| *status == 200)?;
+            let listing = listing.ok().filter(|response| response.status == 200)?.body;
             // The fields of an entry are sorted by name, so its type follows its name.
             for entry in listing.split("\"pathSuffix\":\"").skip(1) {
                 let path = format!("{directory}/{}", entry.split('"').next()?);
@@ -263,7 +262,7 @@ fn start_namenode(site: &Site) -> Result<Process, ServiceError> {
 /// Whether the NameNode with this HTTP port has left safe mode and counts so many live DataNodes.
 async fn serves(http_port: u16, datanodes: usize) -> bool {
     let state = http::get(http_port, "/jmx?qry=Hadoop:service=NameNode,name=FSNamesystemState").await;
-    state.is_ok_and(|(status, body)| {
+    state.is_ok_and(|http::Response { status, body, .. }| {
         status == 200
             && body.contains("\"FSState\" : \"Operational\"")
             && body.contains(&format!("\"NumLiveDataNodes\" : {datanodes},"))

@@ -7,15 +7,11 @@ use tempfile::TempDir;
 use crate::artifact::Artifact;
 use crate::kdc::Kdc;
 use crate::process::Process;
-use crate::{ServiceError, free_ports};
+use crate::{QUICK_JVM, ServiceError, evidence, free_ports};
 
 pub(super) const NAMENODE: &str = "org.apache.hadoop.hdfs.server.namenode.NameNode";
 const DATANODE: &str = "org.apache.hadoop.hdfs.server.datanode.DataNode";
-/// Small and quick to start, which is what a test wants of a JVM.
-const JVM: [&str; 5] = [
-    "-XX:+UseSerialGC",
-    "-XX:TieredStopAtLevel=1",
-    "-Xshare:auto",
+const JVM: [&str; 2] = [
     "-Djava.net.preferIPv4Stack=true",
     // For WebHDFS, whose JAXB is older than modules.
     "--add-opens=java.base/java.lang=ALL-UNNAMED",
@@ -79,8 +75,11 @@ impl Site {
             property("dfs.heartbeat.interval", 1),
             property("dfs.datanode.du.reserved", 0),
         ]);
-        fs::write(conf.join("core-site.xml"), xml(&core))?;
-        fs::write(conf.join("hdfs-site.xml"), xml(&hdfs))
+        for (name, properties) in [("core-site.xml", core), ("hdfs-site.xml", hdfs)] {
+            fs::write(conf.join(name), xml(&properties))?;
+            evidence::copy(&conf.join(name));
+        }
+        Ok(())
     }
 
     /// A JVM with this cluster's classes and configuration.
@@ -93,7 +92,7 @@ impl Site {
     /// As [`Site::java`], but without the main class, and optionally with another directory of jars.
     pub(super) fn jvm(&self, heap: &str, more_jars: Option<&Path>) -> Command {
         let mut command = Command::new("java");
-        command.args(JVM).arg(heap);
+        command.args(QUICK_JVM).args(JVM).arg(heap);
         if let Some(config) = &self.kerberos {
             command.arg(format!("-Djava.security.krb5.conf={}", config.display()));
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, Target};
+use aquifer_compat::{QuickstartCluster, Target};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -17,7 +17,8 @@ async fn partitions_move_and_a_stall_is_measured_in_a_cluster() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
+    let mut cluster =
+        QuickstartCluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
     let cli = Cli::new(&cluster.bootstrap());
     let mut roles =
         column(&cli.json("quorum status").await["nodes"], "role").as_array().cloned().expect("a list");
@@ -58,7 +59,7 @@ async fn moves_and_elections(cli: &Cli) {
 }
 
 /// A tool that waits for each response would see one slow request. With a fixed schedule, all records of the stall are late.
-async fn stall(cli: &Cli, cluster: &Cluster) {
+async fn stall(cli: &Cli, cluster: &QuickstartCluster) {
     let freeze = async {
         while cli.json("topic offsets events:1").await[0]["latest"] == 0 {}
         cluster.freeze(2);

@@ -3,7 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use aquifer_compat::{LIMIT, http_get};
+use aquifer_compat::LIMIT;
+use aquifer_services::http;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
@@ -131,7 +132,7 @@ async fn delegation_token_logins(site: &Site) {
 async fn consumers_outlive_their_credentials(site: &Site) {
     site.kdc.limit_tickets(6).expect("the KDC accepts the limit");
     let issued = async || -> usize {
-        let response = http_get(site.provider_port, "/issued").await.expect("a response");
+        let response = http::get(site.provider_port, "/issued").await.expect("a response").body;
         response.lines().last().and_then(|count| count.parse().ok()).expect("a number")
     };
     let (logins, started) = (site.kdc.logins(), Instant::now());

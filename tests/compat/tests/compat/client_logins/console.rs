@@ -4,43 +4,25 @@ use std::fs;
 use std::time::Duration;
 
 use aquifer_compat::{LIMIT, Target, script};
+use aquifer_services::http::{self, Response};
 use aquifer_services::{Artifact, or_skip};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::site::Site;
 
-#[derive(Debug)]
-struct Response(String);
-
-impl Response {
-    fn status(&self) -> &str {
-        self.0.split(' ').nth(1).unwrap_or_default()
-    }
-
-    fn header(&self, name: &str) -> &str {
-        let value = self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-        value.unwrap_or_else(|| panic!("no {name}: {self:?}"))
-    }
-
-    /// The first cookie that the response sets.
-    fn cookie(&self) -> &str {
-        self.header("set-cookie").split(';').next().unwrap_or_default()
-    }
+/// The first cookie that the response sets.
+fn cookie_of(response: &Response) -> &str {
+    let header = response.header("set-cookie").unwrap_or_else(|| panic!("no cookie: {response:?}"));
+    header.split(';').next().unwrap_or_default()
 }
 
 /// Sends a GET request, or a POST request if there is a form.
 async fn request(port: u16, path: &str, cookie: &str, form: &str) -> Response {
     let method = if form.is_empty() { "GET" } else { "POST" };
-    let head = format!("Host: 127.0.0.1:{port}\r\nCookie: {cookie}\r\nContent-Length: {}", form.len());
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).await.expect("the port is open");
-    let text = format!("{method} {path} HTTP/1.1\r\n{head}\r\nConnection: close\r\n\r\n{form}");
-    socket.write_all(text.as_bytes()).await.expect("sent");
-    let mut response = String::new();
-    timeout(LIMIT, socket.read_to_string(&mut response)).await.expect("in time").expect("a response");
-    Response(response)
+    let headers = [("Cookie", cookie)];
+    let response = http::request(([127, 0, 0, 1], port).into(), method, path, &headers, form);
+    timeout(LIMIT, response).await.expect("in time").expect("a response")
 }
 
 async fn sign_in(site: &Site, form: &str) -> Response {
@@ -48,13 +30,13 @@ async fn sign_in(site: &Site, form: &str) -> Response {
 }
 
 async fn topics(site: &Site, signed_in: &Response) -> Response {
-    request(site.node.http_port(), "/console/topics", signed_in.cookie(), "").await
+    request(site.node.http_port(), "/console/topics", cookie_of(signed_in), "").await
 }
 
 async fn assert_acls_apply(site: &Site, signed_in: &Response, user: &str) {
     let page = topics(site, signed_in).await;
-    assert!(page.0.contains(&format!(">{user}<")), "{page:?}");
-    assert!(page.0.contains("name=visible") && !page.0.contains("name=hidden"), "{page:?}");
+    assert!(page.body.contains(&format!(">{user}<")), "{page:?}");
+    assert!(page.body.contains("name=visible") && !page.body.contains("name=hidden"), "{page:?}");
 }
 
 #[tokio::test]
@@ -82,7 +64,7 @@ async fn users_sign_in_with_kerberos_or_oauth_and_their_acls_apply() {
 
     site.kdc.kill();
     let unverified = sign_in(&site, "account=kerberos&user=bob&password=bob-secret").await;
-    assert!(unverified.status() == "502" && unverified.0.contains("check the KDC"), "{unverified:?}");
+    assert!(unverified.status == 502 && unverified.body.contains("check the KDC"), "{unverified:?}");
     site.node.stop().await;
 }
 
@@ -97,7 +79,7 @@ async fn with_kerberos(site: &Site) {
     {
         let rejected = sign_in(site, form).await;
         assert!(
-            rejected.status() == "401" && rejected.0.contains("Invalid user name or password"),
+            rejected.status == 401 && rejected.body.contains("Invalid user name or password"),
             "{rejected:?}"
         );
     }
@@ -107,7 +89,7 @@ async fn the_session_ends_with_the_ticket(site: &Site) {
     let signed_in = sign_in(site, "user=carol&password=carol-secret").await;
     assert_acls_apply(site, &signed_in, "carol").await;
     let deadline = Instant::now() + LIMIT / 4;
-    while topics(site, &signed_in).await.status() != "303" {
+    while topics(site, &signed_in).await.status != 303 {
         assert!(Instant::now() < deadline, "the session outlives the ticket");
         sleep(Duration::from_millis(500)).await;
     }
@@ -120,32 +102,32 @@ async fn with_pasted_tokens(site: &Site) {
     };
     assert_acls_apply(site, &paste("token").await, "ann").await;
     for name in ["expired-token", "foreign-token"] {
-        assert_eq!(paste(name).await.status(), "401", "{name}");
+        assert_eq!(paste(name).await.status, 401, "{name}");
     }
 }
 
 async fn at_the_provider(site: &Site) {
     let port = site.node.http_port();
     let started = request(port, "/console/sign-in/provider?to=%2Fconsole%2Fgroups", "", "").await;
-    let path = started.header("location").strip_prefix(&site.provider_url("")).expect("the provider's URL");
+    let path = started
+        .header("location")
+        .expect("a redirect")
+        .strip_prefix(&site.provider_url(""))
+        .expect("the provider's URL");
     let consent = request(site.provider_port, &format!("/{path}"), "", "").await;
-    let callback = consent.0.split('"').nth(1).expect("a link").replace("&amp;", "&");
+    let callback = consent.body.split('"').nth(1).expect("a link").replace("&amp;", "&");
     let callback = callback.strip_prefix(&format!("http://127.0.0.1:{port}")).expect("the console's URL");
 
     let other = request(port, "/console/sign-in/provider", "", "").await;
-    for cookie in ["", other.cookie()] {
-        assert_eq!(
-            request(port, callback, cookie, "").await.status(),
-            "403",
-            "another browser cannot finish"
-        );
+    for cookie in ["", cookie_of(&other)] {
+        assert_eq!(request(port, callback, cookie, "").await.status, 403, "another browser cannot finish");
     }
-    let signed_in = request(port, callback, started.cookie(), "").await;
-    assert_eq!(signed_in.header("refresh"), "0; url=/console/groups");
+    let signed_in = request(port, callback, cookie_of(&started), "").await;
+    assert_eq!(signed_in.header("refresh"), Some("0; url=/console/groups"));
     assert_acls_apply(site, &signed_in, "ann").await;
-    let repeated = request(port, callback, started.cookie(), "").await;
-    assert!(repeated.status() == "502" && repeated.0.contains("invalid_grant"), "{repeated:?}");
-    assert_eq!(sign_in(site, "account=oauth&access_token=a").await.status(), "400", "pasting is disabled");
+    let repeated = request(port, callback, cookie_of(&started), "").await;
+    assert!(repeated.status == 502 && repeated.body.contains("invalid_grant"), "{repeated:?}");
+    assert_eq!(sign_in(site, "account=oauth&access_token=a").await.status, 400, "pasting is disabled");
 }
 
 async fn in_a_browser(site: &Site) {

@@ -14,18 +14,14 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use aquifer_services::{QUICK_JVM, evidence};
 use tokio::process::Command;
 
 use super::exchange::CODECS;
 
 /// A driver needs a few seconds. A client that cannot get past an offset never exits.
 const LIMIT: Duration = Duration::from_secs(180);
-const JAVA_OPTIONS: [&str; 4] = [
-    "-Xmx128m",
-    "-XX:+UseSerialGC",
-    "-XX:TieredStopAtLevel=1",
-    "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-];
+const JAVA_OPTIONS: [&str; 2] = ["-Xmx128m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];
 
 /// What a client returns from a transactional topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,7 +122,11 @@ impl Client {
                 let jars = jars.filter(|jar| self.format == 0 || !jar.starts_with("lz4-1."));
                 let entries: Vec<_> = [".".to_owned(), client].into_iter().chain(jars).collect();
                 let mut command = Command::new("java");
-                command.current_dir(installed.join("java")).args(JAVA_OPTIONS).args(&self.java_options);
+                command
+                    .current_dir(installed.join("java"))
+                    .args(QUICK_JVM)
+                    .args(JAVA_OPTIONS)
+                    .args(&self.java_options);
                 command.args([
                     "-cp",
                     &entries.join(":"),
@@ -154,7 +154,7 @@ impl Client {
     ) -> Result<String, String> {
         // Files keep the output of a driver that has to be killed.
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let paths = ["out", "err"].map(|name| dir.path().join(name));
+        let paths = [dir.path().join("out"), evidence::new_path(&format!("{}.stderr", self.name()))];
         let [out, err] = paths.each_ref().map(|path| File::create(path).expect("a file for the output"));
         let mut command = self.command(installed, arguments);
         command.arg(bootstrap).arg(self.name()).args(arguments).stdout(out).stderr(err).kill_on_drop(true);

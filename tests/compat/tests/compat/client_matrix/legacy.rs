@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use aquifer_compat::{Cluster, Secured, Target, http_get};
-use aquifer_services::{Artifact, Kdc, or_skip};
+use aquifer_compat::{QuickstartCluster, Secured, Target};
+use aquifer_services::{Artifact, Kdc, http, or_skip};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 use super::client::Client;
 
@@ -62,14 +62,10 @@ async fn send_legacy_request(address: &str) {
     assert_eq!(stream.read_u32().await.expect("a response"), 8);
 }
 
-async fn legacy_clients(cluster: &Cluster, via: u16) -> Value {
+async fn legacy_clients(cluster: &QuickstartCluster, via: u16) -> Value {
     let socket = cluster.directory(via).join("metadata/admin.sock");
-    let mut stream = UnixStream::connect(socket).await.expect("the node listens");
-    let request = b"GET /v1/legacy-clients HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).await.expect("sent");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.expect("a response");
-    serde_json::from_str(response.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
+    let response = http::get_from_socket(&socket, "/v1/legacy-clients").await.expect("a response");
+    serde_json::from_str(&response.body).expect("JSON")
 }
 
 #[tokio::test]
@@ -78,7 +74,7 @@ async fn any_node_lists_the_legacy_clients_of_the_whole_cluster() {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(dir.path(), 3).await;
+    let mut cluster = QuickstartCluster::start(dir.path(), 3).await;
     for address in cluster.bootstrap().split(',').skip(1) {
         send_legacy_request(address).await;
     }
@@ -89,9 +85,9 @@ async fn any_node_lists_the_legacy_clients_of_the_whole_cluster() {
         "brokers": [2, 3], "requests": 2, "last_seen_ms": null,
     });
     assert_eq!(listed, json!({ "clients": [client], "missing": {} }));
-    let page = http_get(cluster.http_port(1), "/console/legacy-clients").await.expect("a page");
+    let page = http::get(cluster.http_port(1), "/console/legacy-clients").await.expect("a page").body;
     assert!(page.contains("DeleteTopics 0"), "{page}");
-    let metrics = http_get(cluster.http_port(2), "/metrics").await.expect("metrics");
+    let metrics = http::get(cluster.http_port(2), "/metrics").await.expect("metrics").body;
     assert!(metrics.contains(r#"aquifer_server_legacy_requests_total{api="DeleteTopics",version="0"} 1"#));
     assert!(cluster.node_log(2).contains("a client uses a legacy protocol version"));
 

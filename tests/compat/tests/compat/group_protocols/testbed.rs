@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use aquifer_compat::{Cluster, JavaTools, Script, Target, ToolOutput, java_program};
+use aquifer_compat::{JavaTools, QuickstartCluster, Script, Target, ToolOutput, java_program};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -25,7 +25,7 @@ const OPTIONS: [&str; 4] = [
 ];
 
 pub(crate) struct Testbed {
-    cluster: Cluster,
+    cluster: QuickstartCluster,
     tools: JavaTools,
     pub(crate) bootstrap: String,
     pub(crate) dir: TempDir,
@@ -58,7 +58,7 @@ impl Testbed {
             ["min.heartbeat", "heartbeat"].map(|name| format!("group.{kind}.{name}.interval.ms=500"));
         let options = [&OPTIONS[..], &intervals.each_ref().map(String::as_str), options].concat();
         let (cluster, tools) =
-            tokio::join!(Cluster::start_with(dir.path(), NODES, &options), JavaTools::start());
+            tokio::join!(QuickstartCluster::start_with(dir.path(), NODES, &options), JavaTools::start());
         Some(Self { bootstrap: cluster.bootstrap(), cluster, tools: tools?, dir })
     }
 

@@ -7,7 +7,7 @@ use std::process::{Command, ExitStatus};
 use std::thread;
 
 use aquifer_harness::aquifer;
-use aquifer_services::Process;
+use aquifer_services::{Process, evidence};
 use serde_json::{Value, json};
 
 use super::network::Namespace;
@@ -84,6 +84,8 @@ impl Spec {
         let id = directory.file_name().expect("a name").to_string_lossy().into_owned();
         let mut command = crun();
         command.args(["run", "--no-new-keyring", "--bundle"]).arg(directory).arg(&id);
+        evidence::copy(&directory.join("config.json"));
+        evidence::redirect(&directory.join("log"));
         // A runtime gives the standard streams to the container's user, who can then open them through /proc.
         fs::write(directory.join("log"), "").expect("written");
         let user = self.0["process"]["user"]["uid"].as_u64().and_then(|user| u32::try_from(user).ok());

@@ -1,11 +1,13 @@
 //! A bridge with one network namespace for each container, and the ports that are published from it.
 
-use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::io;
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::mpsc::{self, Sender};
 use std::thread;
 use std::time::Duration;
+
+use aquifer_services::http;
 
 use super::run;
 
@@ -98,10 +100,9 @@ fn relay(from: &TcpStream, to: &TcpStream) {
 
 /// Returns the status code of a GET request, or `None` if there is no response.
 pub(crate) fn http_status(address: SocketAddr, path: &str) -> Option<u16> {
-    let mut socket = TcpStream::connect_timeout(&address, CONNECT_LIMIT).ok()?;
-    socket.set_read_timeout(Some(RESPONSE_LIMIT)).ok()?;
-    write!(socket, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").ok()?;
-    let mut line = String::new();
-    BufReader::new(socket).read_line(&mut line).ok()?;
-    line.split(' ').nth(1)?.parse().ok()
+    let request = async { tokio::time::timeout(RESPONSE_LIMIT, http::get_from(address, path)).await };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    // The caller may be blocking another runtime, and runtimes cannot be nested on one thread.
+    let response = thread::scope(|scope| scope.spawn(move || runtime.block_on(request)).join());
+    Some(response.expect("the request does not panic").ok()?.ok()?.status)
 }

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use aquifer_faults::until_metric;
-use aquifer_harness::{Node, Script};
-use aquifer_services::free_ports;
+use aquifer_harness::{Cluster, ClusterBuilder, Node, Script};
 use futures::future::join_all;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -20,8 +18,6 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const BALANCED: RangeInclusive<f64> = 0.75..=1.2;
 /// The load is measured over this time.
 const WINDOW: Duration = Duration::from_secs(5);
-/// The nodes with the lowest ids are also controllers.
-const CONTROLLERS: usize = 3;
 pub(crate) const DEFAULT_WEIGHT: u32 = 100;
 const SETTINGS: [(&str, &str); 4] = [
     ("wal.size", "64MiB"),
@@ -37,66 +33,39 @@ pub(crate) struct Counters {
     bytes: BTreeMap<u16, u64>,
 }
 
-struct Broker {
-    node: Node,
-    weight: u32,
-}
-
 pub(crate) struct Site {
     // The processes are dropped before their directory.
-    brokers: BTreeMap<u16, Broker>,
-    controllers: [String; CONTROLLERS],
-    producer: Option<Script>,
-    dir: TempDir,
+    cluster: Cluster,
+    /// The weight of each broker that is in service.
+    weights: BTreeMap<u16, u32>,
+    producer: Script,
+    _dir: TempDir,
 }
 
 impl Site {
     /// Starts brokers with the ids from 1, and creates the topic. Returns `None` if the clients are not installed.
     pub(crate) async fn start(brokers: usize, partitions: usize) -> Option<Self> {
-        let mut site = Self {
-            brokers: BTreeMap::new(),
-            controllers: free_ports().map(|port| format!("127.0.0.1:{port}")),
-            producer: None,
-            dir: tempfile::tempdir().expect("a temporary directory"),
-        };
-        site.add(&vec![DEFAULT_WEIGHT; brokers]).await;
-        let bootstrap = [1, 2, 3].map(|id| site.node(id).bootstrap()).join(",");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let ids: Vec<u16> = (1..).take(brokers).collect();
+        let cluster = ClusterBuilder::new(dir.path()).nodes(&ids).settings(&SETTINGS).start().await;
+        let bootstrap = [1, 2, 3].map(|id| cluster.node(id).bootstrap()).join(",");
         let mut producer = Script::start("skewed.py", &[&bootstrap, TOPIC, &partitions.to_string()]).await?;
         producer.expect("created", LIMIT).await;
-        site.producer = Some(producer);
-        Some(site)
+        let weights = ids.into_iter().map(|id| (id, DEFAULT_WEIGHT)).collect();
+        Some(Self { cluster, weights, producer, _dir: dir })
     }
 
     /// Starts one more broker for each weight, concurrently.
     pub(crate) async fn add(&mut self, weights: &[u32]) {
-        let first = self.brokers.keys().last().map_or(1, |last| last + 1);
-        let mut added: Vec<_> =
-            (first..).zip(weights).map(|(id, weight)| (id, self.prepare(id, *weight))).collect();
-        join_all(added.iter_mut().map(|(_, broker)| broker.node.start_again())).await;
-        self.brokers.extend(added);
-        for broker in self.brokers.values() {
-            until_metric(&broker.node, "aquifer_wal_copies", LIMIT, |copies| copies == 3).await;
+        let first = self.weights.keys().last().map_or(1, |last| last + 1);
+        let ids: Vec<u16> = (first..).take(weights.len()).collect();
+        for (&id, &weight) in ids.iter().zip(weights) {
+            let setting = (weight != DEFAULT_WEIGHT).then(|| ("broker.weight", weight.to_string()));
+            self.cluster.add_broker(id, setting.as_slice());
+            self.weights.insert(id, weight);
         }
-    }
-
-    fn prepare(&self, id: u16, weight: u32) -> Broker {
-        let node = Node::prepare(&self.dir.path().join(format!("node-{id}")), &[]);
-        let (roles, internal) = match self.controllers.get(usize::from(id) - 1) {
-            Some(address) => ("broker,controller", address.clone()),
-            None => ("broker", format!("127.0.0.1:{}", free_ports::<1>()[0])),
-        };
-        let mut own = vec![
-            ("node.id", id.to_string()),
-            ("process.roles", roles.to_owned()),
-            ("listeners", format!("PLAINTEXT://{},CONTROLLER://{internal}", node.bootstrap())),
-            ("controller.quorum.bootstrap.servers", self.controllers.join(",")),
-            ("store.url", format!("file://{}", self.dir.path().join("store").display())),
-        ];
-        own.extend((weight != DEFAULT_WEIGHT).then(|| ("broker.weight", weight.to_string())));
-        let settings: Vec<_> =
-            own.iter().map(|(name, value)| (*name, value.as_str())).chain(SETTINGS).collect();
-        node.configure(&settings);
-        Broker { node, weight }
+        self.cluster.start_nodes(&ids).await;
+        self.cluster.until_mirrored().await;
     }
 
     /// Decommissions a broker, and waits until its process has exited.
@@ -104,7 +73,8 @@ impl Site {
         let (node, seconds) = (id.to_string(), LIMIT.as_secs().to_string());
         let output = self.node(1).node_command(&["decommission", &node, "--timeout", &seconds]).await;
         assert!(output.contains("can be switched off"), "{output}");
-        let mut node = self.brokers.remove(&id).expect("the broker exists").node;
+        self.weights.remove(&id);
+        let node = self.cluster.node_mut(id);
         let deadline = Instant::now() + LIMIT;
         while node.ended().is_none() {
             assert!(Instant::now() < deadline, "broker {id} does not exit:\n{}", node.log());
@@ -113,23 +83,19 @@ impl Site {
     }
 
     pub(crate) fn node(&self, id: u16) -> &Node {
-        &self.brokers[&id].node
-    }
-
-    fn producer(&mut self) -> &mut Script {
-        self.producer.as_mut().expect("the producer was started")
+        self.cluster.node(id)
     }
 
     /// Sets the bytes per second that each partition receives.
     pub(crate) async fn produce(&mut self, rates: impl Iterator<Item = u32>) {
         let rates: Vec<_> = rates.map(|rate| rate.to_string()).collect();
-        self.producer().tell(&format!("rates {}", rates.join(" "))).await;
+        self.producer.tell(&format!("rates {}", rates.join(" "))).await;
     }
 
     /// The leader of each partition, or -1.
     pub(crate) async fn leaders(&mut self, topic: &str) -> Vec<i32> {
-        self.producer().tell(&format!("leaders {topic}")).await;
-        let leaders = self.producer().expect("leaders", LIMIT).await;
+        self.producer.tell(&format!("leaders {topic}")).await;
+        let leaders = self.producer.expect("leaders", LIMIT).await;
         leaders.split_whitespace().map(|node| node.parse().expect("a node id")).collect()
     }
 
@@ -146,7 +112,7 @@ impl Site {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        let bytes = join_all(self.brokers.keys().map(|id| read(*id))).await.into_iter().collect();
+        let bytes = join_all(self.weights.keys().map(|id| read(*id))).await.into_iter().collect();
         Counters { at: Instant::now(), bytes }
     }
 
@@ -154,10 +120,10 @@ impl Site {
     pub(crate) async fn ratios_since(&self, earlier: &Counters) -> Vec<f64> {
         let now = self.counters().await;
         let written = |id: &u16| now.bytes[id].saturating_sub(earlier.bytes[id]) as f64;
-        let total: f64 = self.brokers.keys().map(written).sum();
-        let weights: u32 = self.brokers.values().map(|broker| broker.weight).sum();
+        let total: f64 = self.weights.keys().map(written).sum();
+        let weights: u32 = self.weights.values().sum();
         let per_weight = total.max(1.0) / f64::from(weights);
-        self.brokers.iter().map(|(id, broker)| written(id) / f64::from(broker.weight) / per_weight).collect()
+        self.weights.iter().map(|(id, weight)| written(id) / f64::from(*weight) / per_weight).collect()
     }
 
     /// Measures the ratios over the next window.
@@ -211,9 +177,9 @@ impl Site {
 
     /// Verifies that the topic has each record once and in order, and stops the nodes. Returns the number of records.
     pub(crate) async fn verify(mut self) -> String {
-        self.producer().tell("enough").await;
-        let records = self.producer().expect("verified", LIMIT).await;
-        join_all(self.brokers.values_mut().map(|broker| broker.node.stop())).await;
+        self.producer.tell("enough").await;
+        let records = self.producer.expect("verified", LIMIT).await;
+        self.cluster.stop_all().await;
         records
     }
 }

@@ -2,21 +2,20 @@
 //! every transfer is applied once.
 
 use std::fs;
-use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_faults::{measured, rounds};
-use aquifer_harness::Script;
+use aquifer_faults::{measured, rounds, seed};
+use aquifer_harness::{Cluster, Output, Script};
 use aquifer_services::{Hdfs, or_skip};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{Cluster, LIMIT, Output, Settings, settings, signal};
+use super::cluster::{LIMIT, Settings, prepare_cluster, settings, signal};
 use super::records::{Records, reported_ends};
 use super::stores::{on_hdfs, on_minio, start_minio};
 
-const OLD_NODES: [u32; 3] = [1, 2, 3];
+const OLD_NODES: [u16; 3] = [1, 2, 3];
 const JOURNAL_INTERVAL_MS: u64 = 2_000;
 const PASSWORD: &str = "the-password-of-ann";
 
@@ -96,7 +95,8 @@ async fn check_metadata(cluster: &Cluster, records: &mut Records, dir: &Path) {
     let properties = dir.join("ann.properties");
     let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanisms=SCRAM-SHA-512\nsasl.username=ann";
     fs::write(&properties, format!("{login}\nsasl.password={PASSWORD}\n")).expect("the file can be written");
-    let (address, properties) = (cluster.sasl_address(2), properties.display().to_string());
+    let (address, properties) =
+        (format!("127.0.0.1:{}", cluster.spec(2).second_port), properties.display().to_string());
     let topics = Output::of("topic list", &["-b", &address, "--command-config", &properties]).await.success();
     assert!(topics.contains("archive") && !topics.contains("ledger"), "the user's ACL allows: {topics}");
     assert_eq!(records.run("read archive").await, "0=old:0..100");
@@ -108,11 +108,11 @@ async fn check_metadata(cluster: &Cluster, records: &mut Records, dir: &Path) {
 }
 
 /// Runs the dry run and the restore on node 1, and returns the report of the dry run.
-async fn restore(cluster: &Cluster, nodes: &[u32]) -> Value {
+async fn restore(cluster: &Cluster, nodes: &[u16]) -> Value {
     let report = cluster.json(1, "restore --dry-run").await;
     assert_eq!((&report["users"], &report["acls"]), (&1.into(), &1.into()), "{report}");
     assert_eq!(report["skipped"], Value::Array(Vec::new()), "the newest point must be usable");
-    let brokers = nodes.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
+    let brokers = nodes.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
     let done =
         cluster.json(1, &format!("restore --point {} --brokers {brokers} --yes", report["point"])).await;
     assert_eq!((&done["point"], &done["partitions"]), (&report["point"], &report["partitions"]));
@@ -128,14 +128,14 @@ async fn check_ends(records: &mut Records, report: &Value) {
     assert!(matches && ends.len() == reported.len(), "the ledger ends at {ends:?}, not at {reported:?}");
 }
 
-async fn transfers_survive(name: &str, store: Settings, new_nodes: &[u32], clients: Clients) {
+async fn transfers_survive(name: &str, store: Settings, new_nodes: &[u16], clients: Clients) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let own = settings(&[
         ("store.journal.interval.ms", &JOURNAL_INTERVAL_MS.to_string()),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS"),
     ]);
-    let mut cluster = Cluster::prepare(dir.path(), new_nodes, &[store, own].concat());
+    let mut cluster = prepare_cluster(dir.path(), new_nodes, &[store, own].concat());
     cluster.start_nodes(&OLD_NODES).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     let Some(mut bank) = Bank::open(&cluster.bootstrap()).await else { return };
@@ -143,7 +143,7 @@ async fn transfers_survive(name: &str, store: Settings, new_nodes: &[u32], clien
     bank.run().await;
     cluster.until_restore_point().await;
 
-    let delay_ms = RandomState::new().hash_one(name) % JOURNAL_INTERVAL_MS;
+    let delay_ms = seed() % JOURNAL_INTERVAL_MS;
     sleep(Duration::from_millis(delay_ms)).await;
     cluster.destroy(&OLD_NODES);
     let start = Instant::now();

@@ -1,20 +1,21 @@
 //! Two of three nodes are destroyed under load. The survivor becomes the only voter, and no acknowledged record is lost.
 
 use aquifer_faults::{Kept, Load, measured, rounds};
+use aquifer_harness::until;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, settings, signal, until};
+use super::cluster::{settings, signal, start_cluster};
 use super::records::Records;
 use super::stores::{in_directory, objects_with};
 
-const NODES: [u32; 3] = [1, 2, 3];
+const NODES: [u16; 3] = [1, 2, 3];
 
-async fn recover_with(survivor: u32) {
+async fn recover_with(survivor: u16) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
     // The records stay in the WALs, so only the survivor's WAL and its mirrors can provide them.
     let settings = [in_directory(&store), settings(&[("store.offload.interval.ms", "3600000")])].concat();
-    let mut cluster = Cluster::start(dir.path(), &NODES, &settings).await;
+    let mut cluster = start_cluster(dir.path(), &NODES, &settings).await;
     cluster.until_voters(&NODES).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     let options = ["partitions=6", "burst=6", "pace_ms=20", "timeout_ms=600000"];
@@ -33,7 +34,7 @@ async fn recover_with(survivor: u32) {
     assert!(error.contains("stop"), "the command must ask to stop the node: {error}");
     let start = Instant::now();
     signal("-QUIT", cluster.node(survivor).id());
-    until("the survivor exits", async || cluster.exit_status(survivor)).await;
+    until("the survivor exits", async || cluster.node_mut(survivor).ended()).await;
 
     let plan = cluster.json(survivor, "quorum force --dry-run").await;
     assert_eq!((&plan["node"], &plan["dry_run"]), (&survivor.into(), &true.into()), "{plan}");
@@ -66,6 +67,6 @@ async fn recover_with(survivor: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_majority_loses_no_acknowledged_record() {
     for round in 0..rounds(1, 21) {
-        recover_with(3 - round % 3).await;
+        recover_with(3 - (round % 3) as u16).await;
     }
 }

@@ -1,9 +1,9 @@
 //! The client of `scripts/records.py`, and the end offsets in the report of a restore.
 
-use aquifer_harness::Script;
+use aquifer_harness::{Cluster, Script};
 use serde_json::Value;
 
-use super::cluster::{Cluster, LIMIT};
+use super::cluster::LIMIT;
 
 pub(crate) struct Records(Script);
 

@@ -4,15 +4,16 @@ use std::fs;
 use std::path::Path;
 
 use aquifer_faults::{Scale, measured};
-use aquifer_harness::http_get;
+use aquifer_harness::{Cluster, until};
+use aquifer_services::http;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, Settings, settings, until};
+use super::cluster::{Settings, prepare_cluster, settings, start_cluster};
 use super::records::{Records, reported_ends};
 use super::stores::{files, in_directory, objects_with};
 
-const OLD_NODES: [u32; 3] = [1, 2, 3];
-const NEW_NODE: u32 = 7;
+const OLD_NODES: [u16; 3] = [1, 2, 3];
+const NEW_NODE: u16 = 7;
 
 fn journalled(store: &Path) -> Settings {
     [in_directory(store), settings(&[("store.journal.interval.ms", "1000")])].concat()
@@ -38,7 +39,7 @@ async fn one_node_is_restored_from_a_lagging_replica() {
     const SECRET: &str = "the passphrase of the journal";
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (store, replica) = (dir.path().join("store"), dir.path().join("replica"));
-    let mut old = Cluster::start(dir.path(), &OLD_NODES, &encrypted(&store, SECRET)).await;
+    let mut old = start_cluster(dir.path(), &OLD_NODES, &encrypted(&store, SECRET)).await;
     let Some(mut records) = Records::connect(&old).await else { return };
     records.run("create events 3").await;
     records.run("write events early 0 100").await;
@@ -49,7 +50,7 @@ async fn one_node_is_restored_from_a_lagging_replica() {
     old.destroy(&OLD_NODES);
     replicate_without(&store, &replica, "<late:");
 
-    let mut new = Cluster::prepare(dir.path(), &[NEW_NODE], &encrypted(&store, SECRET));
+    let mut new = prepare_cluster(dir.path(), &[NEW_NODE], &encrypted(&store, SECRET));
     let complete = new.json(NEW_NODE, "restore --dry-run").await;
     assert_eq!(reported_ends(&complete, "events"), [150; 3]);
     for unusable in [journalled(&replica), encrypted(&replica, "another passphrase")] {
@@ -85,7 +86,7 @@ async fn until_fenced(old: &mut Cluster) {
     let mut running = OLD_NODES.to_vec();
     let has_lost_majority = async || {
         running.retain(|&id| {
-            let Some(status) = old.exit_status(id) else { return true };
+            let Some(status) = old.node_mut(id).ended() else { return true };
             assert!(status.code().is_some_and(|code| code != 0), "node {id} exited with {status}");
             assert!(
                 old.node(id).log().contains("which this cluster did not write"),
@@ -97,10 +98,7 @@ async fn until_fenced(old: &mut Cluster) {
     };
     until("a majority of the old nodes exits", has_lost_majority).await;
     for id in running {
-        let is_unready = async || {
-            let answer = http_get(old.node(id).http_port(), "/readyz").await;
-            (!answer.is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))).then_some(())
-        };
+        let is_unready = async || (!http::is_ok(old.node(id).http_port(), "/readyz").await).then_some(());
         until("the last old node is not ready", is_unready).await;
     }
 }
@@ -109,13 +107,13 @@ async fn until_fenced(old: &mut Cluster) {
 async fn a_restore_fences_the_running_old_cluster() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = journalled(&dir.path().join("store"));
-    let mut old = Cluster::start(dir.path(), &OLD_NODES, &settings).await;
+    let mut old = start_cluster(dir.path(), &OLD_NODES, &settings).await;
     let Some(mut records) = Records::connect(&old).await else { return };
     records.run("create events 3").await;
     records.run("write events old 0 100").await;
     old.until_restore_point().await;
 
-    let mut new = Cluster::prepare(dir.path(), &[NEW_NODE], &settings);
+    let mut new = prepare_cluster(dir.path(), &[NEW_NODE], &settings);
     let point = new.json(NEW_NODE, "restore --dry-run").await["point"].clone();
     records.run("write events abandoned 0 50").await;
     old.until_restore_point().await;
@@ -142,7 +140,7 @@ async fn a_restore_fences_the_running_old_cluster() {
 async fn many_partitions_are_restored() {
     let partitions = Scale::chosen().of(300, 10_000);
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(dir.path(), &OLD_NODES, &journalled(&dir.path().join("store"))).await;
+    let mut cluster = start_cluster(dir.path(), &OLD_NODES, &journalled(&dir.path().join("store"))).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     records.run(&format!("create wide {partitions}")).await;
     records.run("write wide old 0 2").await;

@@ -3,14 +3,15 @@
 use std::path::Path;
 
 use aquifer_faults::{Kept, Load, Scale, measured, rounds};
+use aquifer_harness::{Cluster, until};
 use aquifer_services::{Hdfs, or_skip};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, Settings, settings, until};
+use super::cluster::{Settings, settings, start_cluster};
 use super::stores::{on_hdfs, on_minio, start_minio};
 
-const NODES: [u32; 3] = [1, 2, 3];
+const NODES: [u16; 3] = [1, 2, 3];
 /// How many seconds the copy would take at its first rate.
 const SLOW_COPY_S: u64 = 20;
 
@@ -49,7 +50,7 @@ impl Run<'_> {
         load.run_everywhere(Scale::chosen().of(20, 1_000)).await;
     }
 
-    async fn crash(&mut self, id: u32) {
+    async fn crash(&mut self, id: u16) {
         self.cluster.kill(&[id]);
         self.produce().await;
         self.cluster.start_nodes(&[id]).await;
@@ -69,7 +70,7 @@ impl Run<'_> {
     }
 
     /// Starts a slow copy, kills a node in the middle of it, and lets it finish at a higher rate.
-    async fn copy(&mut self, victim: u32) -> Value {
+    async fn copy(&mut self, victim: u16) -> Value {
         self.cluster.run(1, "store detach --yes").await.failure();
         let progress = async || self.cluster.json(1, "store status").await["copy"].clone();
         let rate = progress().await["bytes"].as_u64().expect("there is something to copy") / SLOW_COPY_S;
@@ -85,7 +86,7 @@ impl Run<'_> {
     }
 
     /// Moves the cluster from the store `old` to its configured second store, and detaches `old`.
-    async fn change(&mut self, old: &str, new: &str, victim: u32) {
+    async fn change(&mut self, old: &str, new: &str, victim: u16) {
         self.loads.last_mut().expect("a load runs").run_everywhere(200).await;
         let start = Instant::now();
         let status = self.cluster.json(1, "store add").await;
@@ -108,7 +109,7 @@ impl Run<'_> {
     }
 
     /// Continues with `store` alone. The restarts empty the caches, so the records of all changes are read from that store.
-    async fn check_with_only(&mut self, store: Settings, victim: u32) {
+    async fn check_with_only(&mut self, store: Settings, victim: u16) {
         self.crash(victim).await;
         self.loads.last_mut().expect("a load runs").stop().await;
         self.reconfigure(&[store]).await;
@@ -126,12 +127,12 @@ async fn the_store_changes_from_s3_to_hdfs_and_back() {
     let Some(mut hdfs) = or_skip(Hdfs::start(1).await) else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
     let first = with_stores(&[on_minio("store", &minio, "change-0")]);
-    let cluster = Cluster::start(dir.path(), &NODES, &first).await;
+    let cluster = start_cluster(dir.path(), &NODES, &first).await;
     let mut run = Run { dir: dir.path(), cluster, loads: Vec::new() };
 
     for round in 0..rounds(1, 3) {
         let (folder, next) = (format!("change-{round}"), format!("change-{}", round + 1));
-        let victim = |offset: u32| (round + offset) % 3 + 1;
+        let victim = |offset: usize| NODES[(round as usize + offset) % 3];
         let Some(()) = run.start_load().await else { return };
         run.reconfigure(&[on_minio("store", &minio, &folder), on_hdfs("store.secondary", &hdfs, &folder)])
             .await;

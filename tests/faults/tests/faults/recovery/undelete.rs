@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use aquifer_harness::{Cluster, until};
 use tokio::time::sleep;
 
-use super::cluster::{Cluster, settings, until};
+use super::cluster::{settings, start_cluster};
 use super::records::Records;
 use super::stores::{in_directory, objects_with};
 
-const NODES: [u32; 3] = [1, 2, 3];
+const NODES: [u16; 3] = [1, 2, 3];
 /// Brokers delete unreferenced objects every 10 s.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(11);
 
@@ -32,7 +33,7 @@ async fn undelete_brings_back_records_from_the_wal_and_offsets() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
     let settings = [in_directory(&store), settings(&[("store.offload.interval.ms", "3600000")])].concat();
-    let mut cluster = Cluster::start(dir.path(), &NODES, &settings).await;
+    let mut cluster = start_cluster(dir.path(), &NODES, &settings).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     for topic in ["orders", "reused"] {
         records.run(&format!("create {topic} 3")).await;
@@ -78,7 +79,7 @@ async fn a_purge_frees_the_objects_of_a_deleted_topic() {
         ("store.delete.delay.ms", "0"),
         ("delete.topic.grace.ms", "3600000"),
     ]);
-    let cluster = Cluster::start(dir.path(), &[1], &[in_directory(&store), own].concat()).await;
+    let cluster = start_cluster(dir.path(), &[1], &[in_directory(&store), own].concat()).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     records.run("create secrets 3").await;
     records.run("write secrets secret 0 100").await;

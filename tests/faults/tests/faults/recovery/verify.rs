@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use aquifer_harness::Cluster;
 use serde_json::json;
 
-use super::cluster::{Cluster, settings};
+use super::cluster::{settings, start_cluster};
 use super::records::Records;
 use super::stores::{in_directory, objects_with};
 
@@ -27,7 +28,7 @@ async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
     let settings = [in_directory(&store), settings(&[("store.journal.interval.ms", "1000")])].concat();
-    let cluster = Cluster::start(dir.path(), &[1], &settings).await;
+    let cluster = start_cluster(dir.path(), &[1], &settings).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     records.run("create events 1").await;
     for write in ["before 0 100", "victim 0 1", "after 0 100"] {
