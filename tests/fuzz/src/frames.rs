@@ -2,10 +2,9 @@
 
 use std::sync::LazyLock;
 
-use aquifer_group_apis::GROUP_APIS;
+use aquifer_group_apis::{GROUP_APIS, SHARE_APIS};
 use aquifer_guard::{DECODED_ELEMENT_BYTES, Passed, check, convert, parse_header, parse_prefix, produce};
 use aquifer_server::{ApiSpec, CORE_APIS};
-use aquifer_share_apis::SHARE_APIS;
 use bytes::{BufMut, Bytes, BytesMut};
 use rand::Rng;
 use rand::rngs::SmallRng;

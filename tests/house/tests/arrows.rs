@@ -124,6 +124,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "groups",
             "share-state",
+            "shares",
             "transactions",
             "server",
         ],
@@ -143,7 +144,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "types",
         ],
     ),
-    ("share-apis", &["access", "guard", "image", "messages", "partition", "server", "shares", "types"]),
     (
         "kafka-client",
         &[
@@ -258,7 +258,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transactions",
             "types",
             "wal",
-            "share-apis",
             "shares",
         ],
     ),
@@ -312,7 +311,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("model", &[]),
-    ("fuzz", &["guard", "record", "server", "group-apis", "messages", "share-apis"]),
+    ("fuzz", &["guard", "record", "server", "group-apis", "messages"]),
     (
         "sim",
         &[

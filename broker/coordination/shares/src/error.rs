@@ -2,7 +2,7 @@
 
 use aquifer_partition::{LookupError, ReadError};
 
-/// An error of a share partition. `aquifer-share-apis` maps each variant to a Kafka error code.
+/// An error of a share partition. `aquifer-group-apis` maps each variant to a Kafka error code.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ShareError {
     /// This broker does not serve the partition.

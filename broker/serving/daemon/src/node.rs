@@ -5,13 +5,12 @@ use std::sync::Arc;
 use aquifer_access::{AclAuthorizer, AllowAll, Authorizer};
 use aquifer_audit::Audit;
 use aquifer_client::{MetadataClient, Source};
-use aquifer_group_apis::GROUP_APIS;
+use aquifer_group_apis::{GROUP_APIS, SHARE_APIS, ShareSessions};
 use aquifer_heartbeat::Port;
 use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits, open_broker, quorum};
 use aquifer_runtime::{Clock, Pool, Random};
 use aquifer_server::{ApiTable, Server, Services};
 use aquifer_settings::{ClusterSettings, Settings};
-use aquifer_share_apis::{SHARE_APIS, ShareSessions};
 use tokio::sync::watch;
 use tracing::info;
 

@@ -1,8 +1,9 @@
-//! The Kafka APIs that need the group coordinator, with one file for each handler.
+//! The Kafka APIs that need the group coordinator or share partitions, with one file for each handler.
 //!
 //! A handler authorizes the request, converts it for [`Groups`], and converts the result to the response of the request's version.
 //! Group logic belongs in `aquifer-groups`; connections, quotas and encoding belong in `aquifer-server`, which knows neither crate.
-//! The node connects them with `ApiTable::core().with(GROUP_APIS, groups)`.
+//! The node connects them with `ApiTable::core().with(GROUP_APIS, groups)`. ShareFetch and ShareAcknowledge need share sessions
+//! instead of the coordinator, so their rows are in [`SHARE_APIS`].
 //!
 //! To add an API, write a handler as described in [`aquifer_server::handler`] and add a row to [`GROUP_APIS`].
 
@@ -20,6 +21,7 @@ mod offset_delete;
 mod offset_fetch;
 mod partition_codes;
 mod share;
+mod share_delivery;
 mod streams;
 mod sync_group;
 mod txn_offset_commit;
@@ -28,6 +30,8 @@ mod write_txn_markers;
 use aquifer_groups::Groups;
 use aquifer_guard::shapes;
 use aquifer_server::Api;
+
+pub use share_delivery::{SHARE_APIS, ShareSessions};
 
 /// The rows that this crate adds to the server's [`ApiTable`](aquifer_server::ApiTable).
 pub const GROUP_APIS: &[Api<Groups>] = &[

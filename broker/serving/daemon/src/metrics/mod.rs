@@ -17,6 +17,7 @@ use std::fmt::Result;
 use std::sync::Arc;
 
 use aquifer_client::MetadataClient;
+use aquifer_group_apis::ShareSessions;
 use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_objects::Store;
 use aquifer_partition::Partitions;
@@ -25,7 +26,6 @@ use aquifer_quorum::{Quorum, Role};
 use aquifer_rebalancing::BalancerHandle;
 use aquifer_server::Server;
 use aquifer_settings::MetricsOptions;
-use aquifer_share_apis::ShareSessions;
 use aquifer_stream::Streams;
 use aquifer_tls::Tls;
 use aquifer_transactions::Transactions;

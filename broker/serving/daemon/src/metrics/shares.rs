@@ -2,7 +2,7 @@
 
 use std::fmt::Result;
 
-use aquifer_share_apis::ShareSessions;
+use aquifer_group_apis::ShareSessions;
 use aquifer_shares::ShareStats;
 
 use super::catalog;

@@ -2,7 +2,7 @@
 //!
 //! A handler authorizes the request, updates its session, and calls the share partitions of `aquifer-shares`, which decide
 //! everything about the delivery of records. The node adds these APIs with `table.with(SHARE_APIS, ShareSessions::new(shares))`.
-//! The APIs for the members and offsets of share groups are in `aquifer-group-apis`.
+//! The APIs for the members and offsets of share groups are in the `share` module.
 
 mod acknowledgements;
 mod errors;
@@ -17,7 +17,7 @@ use aquifer_types::TopicId;
 
 pub use sessions::ShareSessions;
 
-/// The rows that this crate adds to the server's [`ApiTable`](aquifer_server::ApiTable). Version 0 was a preview of Kafka 4.0.
+/// The rows that this module adds to the server's [`ApiTable`](aquifer_server::ApiTable). Version 0 was a preview of Kafka 4.0.
 pub const SHARE_APIS: &[Api<ShareSessions>] = &[
     Api::with_state(78, 1..=2, &shapes::SHARE_FETCH, share_fetch::handle),
     Api::with_state(79, 1..=2, &shapes::SHARE_ACKNOWLEDGE, share_acknowledge::handle),

@@ -17,9 +17,9 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::PartitionKey;
-use crate::errors::{api_error, is_not_leader};
-use crate::sessions::{Member, SessionPartition};
+use crate::share_delivery::PartitionKey;
+use crate::share_delivery::errors::{api_error, is_not_leader};
+use crate::share_delivery::sessions::{Member, SessionPartition};
 
 /// Reads from the object store that one request has in flight.
 const STORE_READS: usize = 8;

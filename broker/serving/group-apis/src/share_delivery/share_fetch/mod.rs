@@ -22,10 +22,10 @@ use kafka_protocol::ResponseError as Code;
 use tokio::time::{Instant, timeout};
 
 use self::pass::{Fetch, Limits, Slot};
-use crate::acknowledgements::PendingAcks;
-use crate::errors::invalid;
-use crate::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionPartition};
-use crate::{PartitionKey, ShareSessions};
+use crate::share_delivery::acknowledgements::PendingAcks;
+use crate::share_delivery::errors::invalid;
+use crate::share_delivery::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionPartition};
+use crate::share_delivery::{PartitionKey, ShareSessions};
 
 /// The longest wait for records, whatever the client requests.
 const MAX_WAIT: Duration = Duration::from_secs(300);

@@ -7,9 +7,9 @@ use aquifer_shares::{AcquiredRange, Delivered, DeliveryRules};
 use bytes::BufMut;
 
 use super::pass::Slot;
-use crate::PartitionKey;
-use crate::acknowledgements::AckResults;
-use crate::leaders::LeaderHints;
+use crate::share_delivery::PartitionKey;
+use crate::share_delivery::acknowledgements::AckResults;
+use crate::share_delivery::leaders::LeaderHints;
 
 /// The usual size of a partition's fields, without its records.
 const PARTITION_BYTES: usize = 64;

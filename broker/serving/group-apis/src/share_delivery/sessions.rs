@@ -13,8 +13,8 @@ use aquifer_shares::{MAX_GROUP_ID_BYTES, SharePartition, Shares};
 use kafka_protocol::ResponseError as Code;
 use parking_lot::Mutex;
 
-use crate::PartitionKey;
-use crate::errors::invalid;
+use super::PartitionKey;
+use super::errors::invalid;
 
 /// The epoch of the request that opens a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;

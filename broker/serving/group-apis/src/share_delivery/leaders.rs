@@ -7,8 +7,8 @@ use aquifer_image::{Broker, Endpoint, Image};
 use aquifer_server::handler::{ApiError, Call};
 use aquifer_types::NodeId;
 
-use crate::PartitionKey;
-use crate::errors::is_not_leader;
+use super::PartitionKey;
+use super::errors::is_not_leader;
 
 /// The leaders that one response names.
 pub(crate) struct LeaderHints<'a> {

@@ -6,9 +6,9 @@ use aquifer_access::Operation;
 use aquifer_server::handler::{ApiError, Call};
 use aquifer_shares::{AckTicket, AckType, Acknowledgement, DeliveryRules, Shares};
 
-use crate::PartitionKey;
-use crate::errors::{api_error, invalid};
-use crate::sessions::Member;
+use super::PartitionKey;
+use super::errors::{api_error, invalid};
+use super::sessions::Member;
 
 /// The most ranges that a request may acknowledge in one partition. No window has this many records in flight.
 const MAX_RANGES: usize = 32 << 10;

@@ -9,10 +9,10 @@ use aquifer_shares::DeliveryRules;
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 
-use crate::ShareSessions;
-use crate::acknowledgements::{AckResults, PendingAcks};
-use crate::leaders::LeaderHints;
-use crate::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member};
+use super::ShareSessions;
+use super::acknowledgements::{AckResults, PendingAcks};
+use super::leaders::LeaderHints;
+use super::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member};
 
 pub(crate) fn handle(call: Call, sessions: ShareSessions) -> Answer {
     call.later(|call, request: ShareAcknowledgeRequest| {
