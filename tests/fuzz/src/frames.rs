@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use aquifer_admin_apis::ADMIN_APIS;
 use aquifer_group_apis::{GROUP_APIS, SHARE_APIS};
 use aquifer_guard::{DECODED_ELEMENT_BYTES, Passed, check, convert, parse_header, parse_prefix, produce};
 use aquifer_server::{ApiSpec, CORE_APIS};
@@ -24,7 +25,8 @@ const RAW_BYTES: usize = 300;
 /// Every API that a node serves, ordered by key.
 pub static APIS: LazyLock<Vec<&'static ApiSpec>> = LazyLock::new(|| {
     let (core, groups) = (CORE_APIS.iter().map(|api| &api.spec), GROUP_APIS.iter().map(|api| &api.spec));
-    let mut apis: Vec<_> = core.chain(groups).chain(SHARE_APIS.iter().map(|api| &api.spec)).collect();
+    let (admin, shares) = (ADMIN_APIS.iter().map(|api| &api.spec), SHARE_APIS.iter().map(|api| &api.spec));
+    let mut apis: Vec<_> = core.chain(admin).chain(groups).chain(shares).collect();
     apis.sort_by_key(|api| api.key);
     apis
 });

@@ -112,6 +112,27 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "admin-apis",
+        &[
+            "access",
+            "client",
+            "controller",
+            "coordinator",
+            "group-configs",
+            "guard",
+            "image",
+            "messages",
+            "options",
+            "partition",
+            "runtime",
+            "sasl",
+            "server",
+            "share-state",
+            "transactions",
+            "types",
+        ],
+    ),
+    (
         "group-apis",
         &[
             "messages",
@@ -234,6 +255,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "schemas",
             "controller",
             "disk",
+            "admin-apis",
             "group-apis",
             "groups",
             "heartbeat",
@@ -311,7 +333,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("model", &[]),
-    ("fuzz", &["guard", "record", "server", "group-apis", "messages"]),
+    ("fuzz", &["guard", "record", "server", "admin-apis", "group-apis", "messages"]),
     (
         "sim",
         &[

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aquifer_access::{AclAuthorizer, AllowAll, Authorizer};
+use aquifer_admin_apis::ADMIN_APIS;
 use aquifer_audit::Audit;
 use aquifer_client::{MetadataClient, Source};
 use aquifer_group_apis::{GROUP_APIS, SHARE_APIS, ShareSessions};
@@ -206,12 +207,13 @@ async fn start_broker(
         audit: server.audit,
         readers: server.readers,
         health: Some(Arc::new(server.check)),
-        admin: Some(Arc::new(server.remote_admin)),
         forwarder: deps.port.as_ref().map(|port| forwarding::forwarder(port, broker.forwarding.clone())),
     };
     let share_sessions = ShareSessions::new(broker.shares.clone());
-    let apis =
-        ApiTable::core().with(GROUP_APIS, broker.groups.clone()).with(SHARE_APIS, share_sessions.clone());
+    let apis = ApiTable::core()
+        .with(ADMIN_APIS, Some(Arc::new(server.remote_admin)))
+        .with(GROUP_APIS, broker.groups.clone())
+        .with(SHARE_APIS, share_sessions.clone());
     let server = Server::start(settings.server.clone(), apis, listeners, services, serving);
     if let Some(port) = &deps.port {
         forwarding::serve(port, server.clone());

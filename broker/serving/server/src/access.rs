@@ -12,7 +12,7 @@ use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use tracing::warn;
 
-use crate::dispatch::Call;
+use crate::call::Call;
 use crate::errors::{ApiError, unknown_partition, unknown_topic_id};
 use crate::view::NO_OPERATIONS;
 
@@ -125,12 +125,12 @@ impl Call {
     }
 
     /// All topics that the caller may know of.
-    pub(crate) fn topics<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a Topic> {
+    pub fn topics<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a Topic> {
         image.topics().filter(|topic| self.may(Operation::Describe, Resource::Topic(&topic.name)))
     }
 
     /// Goes on only if the caller may create a topic of that name, or any topic.
-    pub(crate) fn allow_creation(&self, name: &str) -> Result<(), ApiError> {
+    pub fn allow_creation(&self, name: &str) -> Result<(), ApiError> {
         if self.may(Operation::Create, Resource::Cluster) {
             return Ok(());
         }

@@ -1,50 +1,19 @@
 //! The table of APIs: which keys and versions the broker serves, and the handler of each.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
-use aquifer_access::Operation;
+use aquifer_access::{Operation, Resource};
 use aquifer_guard::Shape;
 
-use crate::dispatch::{Answer, Call};
+use crate::call::{Answer, Call};
 use crate::errors::ApiError;
-use crate::handlers::CORE_APIS;
-use crate::legacy::oldest_in_kafka_4;
-
-/// Everything about an API except its handler.
-#[derive(Debug)]
-pub struct ApiSpec {
-    /// Kafka's API key.
-    pub key: i16,
-    /// The versions that ApiVersions lists.
-    pub(crate) advertised: RangeInclusive<i16>,
-    /// The first version that is not a legacy version.
-    pub(crate) current_from: i16,
-    /// Whether the handler sees a request in a legacy version as a request in version `current_from`.
-    converts_legacy: bool,
-    /// Layout of the request, for the guard.
-    pub shape: &'static Shape,
-    /// The cluster permission that the API requires. Handlers of other APIs authorize each resource that the request names.
-    pub(crate) needs: Option<ClusterPermission>,
-}
-
-impl ApiSpec {
-    /// The versions that are served.
-    pub fn served(&self) -> RangeInclusive<i16> {
-        self.advertised.clone()
-    }
-
-    /// The version to which a request in `version` is converted for the handler, if it is converted.
-    pub fn converted_version(&self, version: i16) -> Option<i16> {
-        (self.converts_legacy && version < self.current_from).then_some(self.current_from)
-    }
-}
+use crate::spec::{ApiSpec, oldest_in_kafka_4};
 
 /// An operation on the cluster, and the function that responds to a client without permission for it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClusterPermission {
-    pub(crate) operation: Operation,
-    pub(crate) refuse: fn(Call, ApiError) -> Answer,
+struct ClusterPermission {
+    operation: Operation,
+    refuse: fn(Call, ApiError) -> Answer,
 }
 
 /// One row of an [`ApiTable`]. `S` is the state that its handler receives with each request, such as a coordinator.
@@ -52,6 +21,8 @@ pub(crate) struct ClusterPermission {
 pub struct Api<S = ()> {
     /// Key, versions and request layout.
     pub spec: ApiSpec,
+    /// The cluster permission that the API requires. Handlers of other APIs authorize each resource that the request names.
+    needs: Option<ClusterPermission>,
     handle: HandlerFn<S>,
 }
 
@@ -89,8 +60,8 @@ impl<S> Api<S> {
         handle: HandlerFn<S>,
     ) -> Self {
         let (current_from, converts_legacy) = (oldest_in_kafka_4(key), false);
-        let spec = ApiSpec { key, advertised, current_from, converts_legacy, shape, needs: None };
-        Self { spec, handle }
+        let spec = ApiSpec { key, advertised, current_from, converts_legacy, shape };
+        Self { spec, needs: None, handle }
     }
 
     /// Converts requests in legacy versions to the oldest version of Kafka 4, and their responses back. The handler needs no code for them.
@@ -101,70 +72,85 @@ impl<S> Api<S> {
 
     /// Requires permission for `operation` on the cluster. `refuse` responds to a client without that permission.
     pub const fn needs(mut self, operation: Operation, refuse: fn(Call, ApiError) -> Answer) -> Self {
-        self.spec.needs = Some(ClusterPermission { operation, refuse });
+        self.needs = Some(ClusterPermission { operation, refuse });
         self
     }
 }
 
 /// A handler together with its state.
-#[derive(Clone)]
-pub(crate) enum Handler {
-    /// A plain function, so that Produce and Fetch touch no shared reference count.
+enum Handler {
     Stateless(fn(Call) -> Answer),
-    Stateful(Arc<dyn Fn(Call) -> Answer + Send + Sync>),
+    Stateful(Box<dyn Fn(Call) -> Answer + Send + Sync>),
 }
 
-impl Handler {
-    pub(crate) fn run(self, call: Call) -> Answer {
-        match self {
-            Self::Stateless(handle) => handle(call),
-            Self::Stateful(handle) => handle(call),
+/// An [`Api`] whose handler is bound to its state.
+pub(crate) struct Route {
+    pub(crate) spec: &'static ApiSpec,
+    needs: Option<ClusterPermission>,
+    handler: Handler,
+}
+
+impl Route {
+    /// Runs the handler, unless the client lacks a cluster permission that the API requires.
+    pub(crate) fn run(&self, mut call: Call) -> Answer {
+        if let Some(version) = self.spec.converted_version(call.version)
+            && let Err(error) = call.convert_request(version)
+        {
+            return Answer::Ready(Err(error));
+        }
+        if let Some(need) = self.needs
+            && let Err(failure) = call.allow(need.operation, Resource::Cluster)
+        {
+            return (need.refuse)(call, failure);
+        }
+        match &self.handler {
+            Handler::Stateless(handle) => handle(call),
+            Handler::Stateful(handle) => handle(call),
         }
     }
 }
 
 /// All APIs that a server serves, ordered by key. Both dispatch and ApiVersions read it, so they cannot disagree.
-pub struct ApiTable(Vec<(&'static ApiSpec, Handler)>);
+#[derive(Default)]
+pub struct ApiTable(Vec<Route>);
 
 impl ApiTable {
-    /// A table of the APIs that this crate implements.
-    pub fn core() -> Self {
-        Self(Vec::new()).with(CORE_APIS, ())
-    }
-
     /// Adds `apis`. Their handlers receive a clone of `state` with each request, so it must be cheap to clone.
     ///
     /// # Panics
     /// If an API key is in the table already.
     #[must_use]
     pub fn with<S: Clone + Send + Sync>(mut self, apis: &'static [Api<S>], state: S) -> Self {
-        for Api { spec, handle } in apis {
+        for Api { spec, needs, handle } in apis {
             let handler = match *handle {
                 HandlerFn::Stateless(handle) => Handler::Stateless(handle),
                 HandlerFn::Stateful(handle) => {
                     let state = state.clone();
-                    Handler::Stateful(Arc::new(move |call| handle(call, state.clone())))
+                    Handler::Stateful(Box::new(move |call| handle(call, state.clone())))
                 }
             };
-            match self.position(spec.key) {
-                Ok(_) => panic!("API key {} has two handlers", spec.key),
-                Err(position) => self.0.insert(position, (spec, handler)),
-            }
+            self.insert(Route { spec, needs: *needs, handler });
         }
         self
     }
 
-    pub(crate) fn get(&self, key: i16) -> Option<(&'static ApiSpec, &Handler)> {
-        let (spec, handler) = &self.0[self.position(key).ok()?];
-        Some((spec, handler))
+    fn insert(&mut self, route: Route) {
+        match self.position(route.spec.key) {
+            Ok(_) => panic!("API key {} has two handlers", route.spec.key),
+            Err(position) => self.0.insert(position, route),
+        }
+    }
+
+    pub(crate) fn get(&self, key: i16) -> Option<&Route> {
+        Some(&self.0[self.position(key).ok()?])
     }
 
     pub(crate) fn specs(&self) -> impl Iterator<Item = &'static ApiSpec> {
-        self.0.iter().map(|(spec, _)| *spec)
+        self.0.iter().map(|route| route.spec)
     }
 
     fn position(&self, key: i16) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&key, |(spec, _)| spec.key)
+        self.0.binary_search_by_key(&key, |route| route.spec.key)
     }
 }
 
@@ -173,6 +159,7 @@ mod tests {
     use aquifer_guard::shapes;
 
     use super::*;
+    use crate::CORE_APIS;
 
     fn unused(_: Call, _: u8) -> Answer {
         unreachable!("no request is dispatched")
@@ -188,7 +175,7 @@ mod tests {
         let table = ApiTable::core().with(ADDED, 0);
         assert!(table.specs().map(|spec| spec.key).is_sorted());
         assert_eq!(table.specs().count(), CORE_APIS.len() + 2);
-        assert_eq!(table.get(12).map(|(spec, _)| spec.served()), Some(0..=4));
+        assert_eq!(table.get(12).map(|route| route.spec.served()), Some(0..=4));
     }
 
     #[test]

@@ -2,13 +2,12 @@
 
 use std::net::IpAddr;
 
-use aquifer_access::{Operation, Resource, acl};
+use aquifer_access::{Operation, Resource};
 use aquifer_audit::{Actor, Audit, Event, Kind};
-use aquifer_image::Acl;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::ApiKey;
 
-use crate::dispatch::Call;
+use crate::call::Call;
 use crate::errors::NONE;
 
 /// Errors after which a change may have taken effect all the same.
@@ -61,23 +60,6 @@ pub(crate) fn refused_login(audit: &Audit, ip: IpAddr, listener: &str, user: &st
         let (address, listener) = (ip.to_string(), listener.to_owned());
         Event::refused_login(Actor { user, address, listener, client_id: String::new() }, reason)
     });
-}
-
-/// An ACL as the audit log shows it: its resource, and its rule.
-pub fn audited_acl(acl: &Acl) -> (String, String) {
-    let kind = match acl.resource_type {
-        2 => "topic",
-        3 => "group",
-        4 => "cluster",
-        5 => "transactional-id",
-        6 => "token",
-        _ => "user",
-    };
-    let pattern = if acl.pattern_type == acl::PREFIXED { "*" } else { "" };
-    let permission = if acl.permission == acl::DENY { "deny" } else { "allow" };
-    let operation = Operation::numbered(acl.operation).map_or("All".to_owned(), |one| format!("{one:?}"));
-    let rule = format!("{permission} {} {operation} from {}", acl.principal, acl.host);
-    (format!("acl:{kind}:{}{pattern}", acl.resource_name), rule)
 }
 
 impl Call {

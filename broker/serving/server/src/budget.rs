@@ -8,7 +8,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::frame::SMALL_FRAME_BYTES;
+/// Frames up to this size go through the connection's read buffer.
+pub(crate) const SMALL_FRAME_BYTES: usize = 64 << 10;
 
 /// A claim that may be cut down to what is free is not cut below this.
 const LEAST_SHARE: usize = 1 << 20;

@@ -14,8 +14,8 @@ use aquifer_partition::config::{BrokerOptions, broker_defaults};
 use aquifer_tls::TlsOptions;
 use aquifer_types::NodeId;
 
-use crate::admin::RemoteAccess;
 use crate::quotas::QuotaWindows;
+use crate::remote_access::RemoteAccess;
 
 const KIB: i64 = 1 << 10;
 const INT: i64 = i32::MAX as i64;

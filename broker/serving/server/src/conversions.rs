@@ -5,17 +5,13 @@
 use std::collections::VecDeque;
 use std::num::NonZero;
 
-use aquifer_access::Quota;
 use aquifer_record::Decompressors;
 use aquifer_record::legacy::Magic;
-use aquifer_runtime::blocking;
 use aquifer_types::StreamId;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use crate::budget::Budget;
-use crate::dispatch::{Call, FatalRequestError};
 
 /// Uncompressed records up to this size are converted on the connection's thread, which is faster than handing them to another one.
 pub(crate) const INLINE_BYTES: usize = 64 << 10;
@@ -33,7 +29,7 @@ pub(crate) struct Conversions {
     pub(crate) remainders: RemainderCache,
     pub(crate) decompressors: Decompressors,
     /// One unit for each conversion that may run at a time.
-    threads: Budget,
+    pub(crate) threads: Budget,
 }
 
 impl Conversions {
@@ -49,23 +45,6 @@ impl Conversions {
             threads: Budget::new((processors / 2).max(2)),
         }
     }
-}
-
-/// Runs `work` on a thread that serves no connections, and charges its time to the client's request quota.
-///
-/// The work continues if the connection closes, so it must own the claims on its memory.
-pub(crate) async fn run<T: Send + 'static>(
-    call: &Call,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, FatalRequestError> {
-    let thread = call.context.conversions.threads.claim(1).await;
-    let timed = blocking(move || {
-        let (_thread, began) = (thread, Instant::now());
-        (work(), began.elapsed())
-    });
-    let (result, time) = timed.await.map_err(|error| FatalRequestError::Close(error.to_string()))?;
-    call.charge(Quota::ThreadTime, time.as_secs_f64() * 100.0);
-    Ok(result)
 }
 
 /// The position at which an old consumer continues.

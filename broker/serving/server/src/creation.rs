@@ -10,20 +10,21 @@ use aquifer_partition::config::{ConfigSources, check_topic_configs};
 use aquifer_share_state::{SHARE_STATE_TOPIC, state_topic_configs};
 use aquifer_transactions::TRANSACTIONS_TOPIC;
 use aquifer_types::{NodeId, TopicId};
+use futures::future::BoxFuture;
 use kafka_protocol::ResponseError as Code;
 
+use crate::call::Call;
 use crate::config::ServerConfig;
-use crate::dispatch::Call;
+use crate::context::Context;
 use crate::errors::{ApiError, NONE, invalid};
-use crate::handlers::join_bounded;
-use crate::server::Context;
+use crate::lists::join_bounded;
 use crate::view::{METADATA_TOPIC, is_internal};
 
 /// New partitions of one request, over all its topics. It is Kafka's limit, and keeps a mistyped count from overloading the cluster.
 const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
 /// Checks the total of the partition `counts` that one request adds. Counts below 1 are errors of their own.
-pub(crate) fn check_request_size(counts: impl IntoIterator<Item = i32>) -> Result<(), ApiError> {
+pub fn check_request_size(counts: impl IntoIterator<Item = i32>) -> Result<(), ApiError> {
     let total =
         counts.into_iter().filter_map(|count| usize::try_from(count).ok()).fold(0, usize::saturating_add);
     check_total(total)
@@ -42,18 +43,22 @@ fn check_total(total: usize) -> Result<(), ApiError> {
 
 /// A topic as its creator wants it, with the defaults filled in.
 #[derive(Clone, Debug)]
-pub(crate) struct NewTopic {
-    pub(crate) name: String,
-    pub(crate) partitions: i32,
-    pub(crate) replication_factor: i16,
+pub struct NewTopic {
+    /// The name.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The nominal replication factor.
+    pub replication_factor: i16,
     /// The replicas of each partition, the preferred leader first, where the creator assigned them.
-    pub(crate) replicas: Option<Vec<Vec<NodeId>>>,
-    pub(crate) configs: Vec<(String, String)>,
+    pub replicas: Option<Vec<Vec<NodeId>>>,
+    /// The topic's own configs.
+    pub configs: Vec<(String, String)>,
 }
 
 impl NewTopic {
     /// A topic of which only the name is given.
-    pub(crate) fn with_defaults(name: &str, config: &ServerConfig) -> Self {
+    pub fn with_defaults(name: &str, config: &ServerConfig) -> Self {
         let (partitions, factor) = match name {
             OFFSETS_TOPIC => (config.offsets_topic_partitions, config.offsets_topic_replication_factor),
             TRANSACTIONS_TOPIC => {
@@ -75,7 +80,7 @@ impl NewTopic {
 }
 
 /// The topics of one request, decided about together: each is checked against those before it, and placed beside them.
-pub(crate) struct Plan {
+pub struct Plan {
     context: Arc<Context>,
     /// The metadata as they will be with the topics so far.
     image: Image,
@@ -83,18 +88,19 @@ pub(crate) struct Plan {
 }
 
 /// A topic that can be created.
-pub(crate) struct PlannedTopic {
+pub struct PlannedTopic {
     command: CreateTopic,
     replicas: Option<Vec<Vec<NodeId>>>,
 }
 
 impl Plan {
-    pub(crate) fn new(context: &Arc<Context>) -> Self {
-        Self { context: context.clone(), image: (*context.image()).clone(), partitions: 0 }
+    /// An empty plan, based on the current metadata.
+    pub fn new(call: &Call) -> Self {
+        Self { context: call.context.clone(), image: (*call.image()).clone(), partitions: 0 }
     }
 
     /// Adds a topic, or says why it cannot be created. Everything is checked that can be before the quorum is asked.
-    pub(crate) fn add(&mut self, topic: NewTopic) -> Result<PlannedTopic, ApiError> {
+    pub fn add(&mut self, topic: NewTopic) -> Result<PlannedTopic, ApiError> {
         let NewTopic { name, partitions, replication_factor, replicas, configs } = topic;
         check_topic_name(&name)
             .map_err(|error| ApiError::new(Code::InvalidTopicException, error.to_string()))?;
@@ -132,15 +138,17 @@ impl Plan {
 
 impl PlannedTopic {
     /// Creates it; it is in this node's image when this returns.
-    pub(crate) async fn create(self, context: &Context) -> Result<TopicId, ApiError> {
-        let Self { command, replicas } = self;
-        let (id, leaders) = (command.id, command.leaders.clone());
-        // The same name and id again is a retry.
-        repeated(context, command).await?;
-        if let Some(replicas) = replicas {
-            assign(context, id, 0, leaders, replicas).await?;
-        }
-        Ok(id)
+    pub fn create(self, call: &Call) -> BoxFuture<'_, Result<TopicId, ApiError>> {
+        Box::pin(async move {
+            let Self { command, replicas } = self;
+            let (id, leaders) = (command.id, command.leaders.clone());
+            // The same name and id again is a retry.
+            repeated(call, command).await?;
+            if let Some(replicas) = replicas {
+                assign(call, id, 0, leaders, replicas).await?;
+            }
+            Ok(id)
+        })
     }
 }
 
@@ -149,12 +157,12 @@ pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), ApiE
     let topic = NewTopic::with_defaults(name, &call.context.config);
     let created = async {
         let partitions = usize::try_from(topic.partitions).unwrap_or(0);
-        let planned = Plan::new(&call.context).add(topic)?;
+        let planned = Plan::new(call).add(topic)?;
         // Internal topics are the cluster's own. Every version of a client retries a topic that does not exist yet.
         if !is_internal(name) {
             call.allow_change(partitions, 0)?;
         }
-        planned.create(&call.context).await.map(drop)
+        planned.create(call).await.map(drop)
     };
     let created = created.await;
     let code = created.as_ref().map_or_else(|failure| failure.code, |()| NONE);
@@ -181,24 +189,26 @@ pub struct RequestedTopic {
 impl Call {
     /// Creates topics with the caller's permissions and mutation quota, and returns the topics that failed. A topic that exists already is
     /// no failure. If the caller may not create one of the topics, none is created.
-    pub async fn create_topics(&self, topics: Vec<RequestedTopic>) -> Vec<(String, ApiError)> {
-        let denied =
-            |topic: &RequestedTopic| Some((topic.name.clone(), self.allow_creation(&topic.name).err()?));
-        let denied: Vec<_> = topics.iter().filter_map(denied).collect();
-        if !denied.is_empty() {
-            return denied;
-        }
-        let mut plan = Plan::new(&self.context);
-        let mut creations = Vec::with_capacity(topics.len());
-        for RequestedTopic { name, partitions, replication_factor, configs } in topics {
-            let defaults = NewTopic::with_defaults(&name, &self.context.config);
-            let replication_factor = replication_factor.unwrap_or(defaults.replication_factor);
-            let planned = plan.add(NewTopic { partitions, replication_factor, configs, ..defaults });
-            let count = usize::try_from(partitions).unwrap_or(0);
-            let planned = planned.and_then(|planned| self.allow_change(count, 0).map(|()| planned));
-            creations.push(self.create_planned(name, planned));
-        }
-        join_bounded(creations).await.into_iter().flatten().collect()
+    pub fn create_topics(&self, topics: Vec<RequestedTopic>) -> BoxFuture<'_, Vec<(String, ApiError)>> {
+        Box::pin(async move {
+            let denied =
+                |topic: &RequestedTopic| Some((topic.name.clone(), self.allow_creation(&topic.name).err()?));
+            let denied: Vec<_> = topics.iter().filter_map(denied).collect();
+            if !denied.is_empty() {
+                return denied;
+            }
+            let mut plan = Plan::new(self);
+            let mut creations = Vec::with_capacity(topics.len());
+            for RequestedTopic { name, partitions, replication_factor, configs } in topics {
+                let defaults = NewTopic::with_defaults(&name, &self.context.config);
+                let replication_factor = replication_factor.unwrap_or(defaults.replication_factor);
+                let planned = plan.add(NewTopic { partitions, replication_factor, configs, ..defaults });
+                let count = usize::try_from(partitions).unwrap_or(0);
+                let planned = planned.and_then(|planned| self.allow_change(count, 0).map(|()| planned));
+                creations.push(self.create_planned(name, planned));
+            }
+            join_bounded(creations).await.into_iter().flatten().collect()
+        })
     }
 
     async fn create_planned(
@@ -207,7 +217,7 @@ impl Call {
         planned: Result<PlannedTopic, ApiError>,
     ) -> Option<(String, ApiError)> {
         let failure = match planned {
-            Ok(planned) => planned.create(&self.context).await.err(),
+            Ok(planned) => planned.create(self).await.err(),
             Err(failure) => Some(failure),
         };
         let code = failure.as_ref().map_or(NONE, |failure| failure.code);
@@ -220,7 +230,7 @@ impl Call {
 }
 
 /// Who leads new partitions, of which `from` is the first, whose replicas a user assigned: the first that can.
-pub(crate) fn leaders(image: &Image, from: i32, replicas: &[Vec<NodeId>]) -> Result<Vec<NodeId>, ApiError> {
+pub fn leaders(image: &Image, from: i32, replicas: &[Vec<NodeId>]) -> Result<Vec<NodeId>, ApiError> {
     let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::takes_more);
     let leaders = (from..).zip(replicas).map(|(index, replicas)| {
         replicas.iter().copied().find(able).ok_or_else(|| {
@@ -234,8 +244,8 @@ pub(crate) fn leaders(image: &Image, from: i32, replicas: &[Vec<NodeId>]) -> Res
 }
 
 /// Proposes what may be proposed again: once more if its outcome is unknown.
-async fn repeated(context: &Context, command: impl Into<Command>) -> Result<(), ApiError> {
-    let (metadata, command) = (&context.services.metadata, command.into());
+async fn repeated(call: &Call, command: impl Into<Command>) -> Result<(), ApiError> {
+    let (metadata, command) = (&call.services().metadata, command.into());
     let proposed = match metadata.propose(command.clone()).await {
         Err(ProposeError::Unknown { .. }) => metadata.propose(command).await,
         proposed => proposed,
@@ -244,18 +254,20 @@ async fn repeated(context: &Context, command: impl Into<Command>) -> Result<(), 
 }
 
 /// Has clients see the replicas that a user chose for new partitions, each with the leader that it was created with.
-pub(crate) async fn assign(
-    context: &Context,
+pub fn assign(
+    call: &Call,
     topic: TopicId,
     from: i32,
     leaders: Vec<NodeId>,
     replicas: Vec<Vec<NodeId>>,
-) -> Result<(), ApiError> {
-    let moves = (from..).zip(leaders.into_iter().zip(replicas)).map(|(index, (leader, replicas))| {
-        MovePartition { topic, index, to: Some(leader), replicas: Some(replicas) }
-    });
-    for command in MovePartitions::split(moves) {
-        repeated(context, command).await?;
-    }
-    Ok(())
+) -> BoxFuture<'_, Result<(), ApiError>> {
+    Box::pin(async move {
+        let moves = (from..).zip(leaders.into_iter().zip(replicas)).map(|(index, (leader, replicas))| {
+            MovePartition { topic, index, to: Some(leader), replicas: Some(replicas) }
+        });
+        for command in MovePartitions::split(moves) {
+            repeated(call, command).await?;
+        }
+        Ok(())
+    })
 }

@@ -1,14 +1,18 @@
-//! Maps typed errors to Kafka error codes.
+//! The errors of requests, and the mapping of typed errors to Kafka error codes.
 
 use aquifer_client::ProposeError;
 use aquifer_controller::PlaceError;
+use aquifer_guard::{GuardError, HeaderError};
 use aquifer_image::Rejection;
 use aquifer_partition::config::InvalidConfig;
 use aquifer_partition::{AppendError, DeleteError, EndError, EpochError, LookupError, ReadError, Unsettled};
-use aquifer_record::BatchError;
+use aquifer_record::{BatchError, RecordError};
 use aquifer_transactions::TransactionError;
+use aquifer_types::NodeId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::StrBytes;
+
+use crate::spec::ApiSpec;
 
 /// The error code of success.
 pub const NONE: i16 = 0;
@@ -34,18 +38,18 @@ impl ApiError {
     }
 }
 
-/// A topic or a partition of it that nobody has.
-pub(crate) fn unknown_partition() -> ApiError {
+/// The error for an unknown topic or partition.
+pub fn unknown_partition() -> ApiError {
     ApiError::new(Code::UnknownTopicOrPartition, "This server does not host this topic-partition.")
 }
 
-/// A topic id that nobody has.
-pub(crate) fn unknown_topic_id() -> ApiError {
+/// The error for an unknown topic id.
+pub fn unknown_topic_id() -> ApiError {
     ApiError::new(Code::UnknownTopicId, "This server does not host this topic ID.")
 }
 
-/// A request that contradicts itself.
-pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
+/// The error for an invalid request.
+pub fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(Code::InvalidRequest, message)
 }
 
@@ -219,7 +223,7 @@ impl From<DeleteError> for ApiError {
 }
 
 /// The Kafka error code for an error of the transaction coordinator.
-pub(crate) fn transaction_code(error: TransactionError) -> i16 {
+pub fn transaction_code(error: TransactionError) -> i16 {
     let code = match error {
         TransactionError::InvalidRequest => Code::InvalidRequest,
         TransactionError::InvalidTimeout => Code::InvalidTransactionTimeout,
@@ -237,4 +241,106 @@ pub(crate) fn transaction_code(error: TransactionError) -> i16 {
         TransactionError::FromBeforeRestore => Code::UnknownProducerId,
     };
     code.code()
+}
+
+/// The error of one batch, with the details that the response carries.
+#[derive(Debug)]
+pub(crate) struct BatchFailure {
+    pub(crate) failure: ApiError,
+    pub(crate) records: Vec<RecordError>,
+    pub(crate) leader: Option<(NodeId, i32)>,
+}
+
+impl From<&AppendError> for BatchFailure {
+    fn from(error: &AppendError) -> Self {
+        let records = match error {
+            AppendError::Batch(error) => error.record_errors().to_vec(),
+            _ => Vec::new(),
+        };
+        Self { failure: error.into(), records, leader: None }
+    }
+}
+
+impl From<ApiError> for BatchFailure {
+    fn from(failure: ApiError) -> Self {
+        Self { failure, records: Vec::new(), leader: None }
+    }
+}
+
+/// An error that closes the connection, because the protocol has no response for it.
+#[derive(Debug, thiserror::Error)]
+pub enum FatalRequestError {
+    /// The header is malformed.
+    #[error(transparent)]
+    Header(#[from] HeaderError),
+    /// The body is malformed.
+    #[error(transparent)]
+    Guard(#[from] GuardError),
+    /// The decoder found an error that the guard does not check for, such as invalid UTF-8.
+    #[error("malformed {api} request version {version}: {reason}")]
+    Decode {
+        /// Name of the API.
+        api: &'static str,
+        /// Version of the request.
+        version: i16,
+        /// The decoder's error.
+        reason: String,
+    },
+    /// The API key is not in the table.
+    #[error(
+        "client `{client}` sent a request with unsupported API key {key}; ApiVersions lists the supported APIs"
+    )]
+    UnknownApi {
+        /// The client id.
+        client: String,
+        /// API key of the request.
+        key: i16,
+    },
+    /// The version is outside the API's range.
+    #[error(
+        "client `{client}` sent {} version {version}, but this broker supports versions {} to {}; use a client release that supports \
+         one of them, or raise the broker version in the client's configuration",
+        .api.shape.api,
+        .api.served().start(),
+        .api.served().end()
+    )]
+    UnknownVersion {
+        /// The client id.
+        client: String,
+        /// The requested API.
+        api: &'static ApiSpec,
+        /// Version of the request.
+        version: i16,
+    },
+    /// The version is a legacy version, and those are disabled.
+    #[error(
+        "client `{client}` sent {} version {version}, which Kafka 4 has removed, and legacy.protocol.enable is false; use a client \
+         release that supports version {} or later, or raise the broker version in the client's configuration",
+        .api.shape.api,
+        .api.current_from
+    )]
+    LegacyVersion {
+        /// The client id.
+        client: String,
+        /// The requested API.
+        api: &'static ApiSpec,
+        /// Version of the request.
+        version: i16,
+    },
+    /// The response is too large, or a handler set a field that the version does not have.
+    #[error("could not encode {api} response version {version}: {reason}")]
+    Encode {
+        /// Name of the API.
+        api: &'static str,
+        /// Version of the request.
+        version: i16,
+        /// The encoder's error.
+        reason: String,
+    },
+    /// The protocol requires closing the connection, as after a failed Produce with acks=0.
+    #[error("{0}")]
+    Close(String),
+    /// The client follows a moved partition more smoothly after a closed connection than after an error.
+    #[error("the client fetched a partition that has moved to another broker")]
+    LeaderMoved,
 }

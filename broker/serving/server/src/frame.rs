@@ -9,13 +9,10 @@ use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, timeout};
 
-use crate::budget::{Claim, FrameClaim, LoginMemory, RequestMemory};
+use crate::budget::{Claim, FrameClaim, LoginMemory, RequestMemory, SMALL_FRAME_BYTES};
 use crate::config::Limits;
 use crate::pace::{MIN_RATE, MIN_RATE_SMALL, MinTransferRate, TransferMonitor, Verdict};
 use crate::slabs::Slabs;
-
-/// Frames up to this size go through the connection's read buffer.
-pub(crate) const SMALL_FRAME_BYTES: usize = 64 << 10;
 
 /// A frame claims memory once this much of it is there, or all of it: a size that is only announced claims nothing.
 const BEGUN_BYTES: usize = 8 << 10;

@@ -10,6 +10,7 @@ use aquifer_image::{ConfigResource, Configs};
 use aquifer_runtime::{blocking, in_place};
 use aquifer_tls::{StoreOverrides, Tls};
 use aquifer_types::NodeId;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -17,11 +18,11 @@ use crate::errors::{ApiError, invalid};
 
 /// The TLS of each listener, by the prefix of the listener's options.
 #[derive(Debug, Default)]
-pub(crate) struct Keystores(Mutex<BTreeMap<String, Arc<Tls>>>);
+pub struct Keystores(Mutex<BTreeMap<String, Arc<Tls>>>);
 
 /// Listeners whose stores a change concerns.
 #[derive(Debug, Default)]
-pub(crate) struct Affected(Vec<Arc<Tls>>);
+pub struct Affected(Vec<Arc<Tls>>);
 
 impl Keystores {
     /// Applies the dynamic configs to a listener, now and whenever it checks its files.
@@ -38,7 +39,7 @@ impl Keystores {
     }
 
     /// Whether `name=value` repeats a password of the configuration file. Renewal scripts send those along with the location.
-    pub(crate) fn repeats_password(&self, name: &str, value: &str) -> bool {
+    pub fn repeats_password(&self, name: &str, value: &str) -> bool {
         self.listeners().iter().any(|(prefix, tls)| {
             let options = tls.options();
             let password = match name.strip_prefix(prefix) {
@@ -54,40 +55,43 @@ impl Keystores {
     }
 
     /// Opens the stores that listeners would have once `changes` are applied to the broker's `present` configs.
-    pub(crate) async fn check(
-        &self,
-        present: Option<&Configs>,
-        changes: &[(String, Option<String>)],
-    ) -> Result<Affected, ApiError> {
-        let listeners = self.listeners();
-        let mut changed = BTreeMap::new();
-        for (name, value) in changes {
-            let Some(prefix) = StoreOverrides::names().find_map(|option| name.strip_suffix(option)) else {
-                continue;
-            };
-            match listeners.get(prefix) {
-                Some(tls) => drop(changed.insert(prefix, tls.clone())),
-                // The configs of a listener that no longer exists can still be deleted.
-                None if value.is_none() => {}
-                None => return Err(no_such_listener(name, &listeners)),
-            }
-        }
-        for (prefix, tls) in &changed {
-            let overrides = StoreOverrides::read(|option| {
-                let name = format!("{prefix}{option}");
-                match changes.iter().find(|(changed, _)| *changed == name) {
-                    Some((_, value)) => value.clone(),
-                    None => present?.get(&name).cloned(),
+    pub fn check<'a>(
+        &'a self,
+        present: Option<&'a Configs>,
+        changes: &'a [(String, Option<String>)],
+    ) -> BoxFuture<'a, Result<Affected, ApiError>> {
+        Box::pin(async move {
+            let listeners = self.listeners();
+            let mut changed = BTreeMap::new();
+            for (name, value) in changes {
+                let Some(prefix) = StoreOverrides::names().find_map(|option| name.strip_suffix(option))
+                else {
+                    continue;
+                };
+                match listeners.get(prefix) {
+                    Some(tls) => drop(changed.insert(prefix, tls.clone())),
+                    // The configs of a listener that no longer exists can still be deleted.
+                    None if value.is_none() => {}
+                    None => return Err(no_such_listener(name, &listeners)),
                 }
-            });
-            let tls = tls.clone();
-            let checked =
-                blocking(move || tls.check_overrides(overrides).map_err(|error| error.to_string())).await;
-            checked.unwrap_or_else(|error| Err(error.to_string())).map_err(|error| {
-                invalid(format!("The listener keeps its current certificates: {prefix}{error}"))
-            })?;
-        }
-        Ok(Affected(changed.into_values().collect()))
+            }
+            for (prefix, tls) in &changed {
+                let overrides = StoreOverrides::read(|option| {
+                    let name = format!("{prefix}{option}");
+                    match changes.iter().find(|(changed, _)| *changed == name) {
+                        Some((_, value)) => value.clone(),
+                        None => present?.get(&name).cloned(),
+                    }
+                });
+                let tls = tls.clone();
+                let checked =
+                    blocking(move || tls.check_overrides(overrides).map_err(|error| error.to_string())).await;
+                checked.unwrap_or_else(|error| Err(error.to_string())).map_err(|error| {
+                    invalid(format!("The listener keeps its current certificates: {prefix}{error}"))
+                })?;
+            }
+            Ok(Affected(changed.into_values().collect()))
+        })
     }
 
     fn listeners(&self) -> BTreeMap<String, Arc<Tls>> {
@@ -97,12 +101,16 @@ impl Keystores {
 
 impl Affected {
     /// Loads the new stores, so that they are in use when the change is acknowledged.
-    pub(crate) async fn reload(self) {
-        for tls in self.0 {
-            if let Err(error) = blocking(move || tls.reload()).await {
-                warn!("could not reload the TLS certificates; the next periodic check will retry: {error}");
+    pub fn reload(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            for tls in self.0 {
+                if let Err(error) = blocking(move || tls.reload()).await {
+                    warn!(
+                        "could not reload the TLS certificates; the next periodic check will retry: {error}"
+                    );
+                }
             }
-        }
+        })
     }
 }
 

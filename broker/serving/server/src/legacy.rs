@@ -7,30 +7,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::info;
 
-use crate::api::ApiSpec;
 use crate::log_limiter::LogLimiter;
 use crate::peer::Peer;
+use crate::spec::ApiSpec;
 
 /// Maximum number of clients that a broker remembers. A further client replaces the one that has been idle longest.
 const MAX_CLIENTS: usize = 1_000;
 /// Client ids and principals are truncated to this many bytes.
 const MAX_NAME_BYTES: usize = 200;
-
-/// The oldest version of an API that Kafka 4 serves.
-pub(crate) const fn oldest_in_kafka_4(key: i16) -> i16 {
-    match key {
-        // Fetch.
-        1 => 4,
-        // Produce.
-        0 => 3,
-        // OffsetCommit, CreateTopics, OffsetForLeaderEpoch.
-        8 | 19 | 23 => 2,
-        // ListOffsets, OffsetFetch, DeleteTopics, WriteTxnMarkers, the ACL APIs, DescribeConfigs, and the APIs for log directories
-        // and delegation tokens.
-        2 | 9 | 20 | 27 | 29..=32 | 34 | 35 | 38..=41 => 1,
-        _ => 0,
-    }
-}
 
 /// A client that has sent requests in legacy versions to this broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

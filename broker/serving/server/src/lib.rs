@@ -11,21 +11,25 @@
 //!    └──────────── writer: responses in request order, many in one writev
 //! ```
 //!
+//! Modules depend in one direction: `server`, `connection`, `dispatch`, `handlers`, `api`, `call`, `context`, and finally the state
+//! that the context holds, such as budgets, quotas and sessions.
+//!
 //! No input from a socket can cause a panic, an abort or an unbounded allocation: buffers grow only as bytes arrive, a frame reserves
 //! its size from a memory budget before it is read, and the guard validates it before it is decoded.
 
 mod access;
-mod admin;
 mod api;
+mod arrival;
 mod audit;
 mod budget;
+mod call;
 mod config;
 mod connection;
+mod context;
 mod control;
 mod conversions;
-mod creation;
+pub mod creation;
 mod dispatch;
-mod dynamic;
 mod errors;
 mod frame;
 pub mod handler;
@@ -34,28 +38,30 @@ mod health;
 mod keystores;
 mod legacy;
 mod listener;
+mod lists;
 mod log_limiter;
 mod login;
+mod metadata_cache;
 mod metrics;
 mod moves;
 mod pace;
 mod peer;
 mod quotas;
 mod record_replies;
+mod remote_access;
 mod reply;
 mod server;
+mod services;
 mod session_cache;
 mod sessions;
 mod slabs;
+mod spec;
 mod throttle;
 mod tokens;
-mod users;
-mod view;
+pub mod view;
 mod wire;
 
-pub use admin::{AdminApi, RemoteAccess};
-pub use api::{Api, ApiSpec, ApiTable};
-pub use audit::audited_acl;
+pub use api::{Api, ApiTable};
 pub use config::{BrokerOption, ConnectionLimits, Limits, LoginLimits, ServerConfig, TokenOptions};
 pub use control::{Decommissioner, Loggers, ROOT_LOGGER};
 pub use handlers::CORE_APIS;
@@ -66,6 +72,8 @@ pub use login::Sasl;
 pub use metrics::{Metrics, Sample};
 pub use moves::{ForwardError, Forwarder};
 pub use quotas::{QuotaWindows, ThrottledClient};
-pub use server::{Server, Services};
-pub use users::{alter_credentials, audited_revocation};
+pub use remote_access::RemoteAccess;
+pub use server::Server;
+pub use services::Services;
+pub use spec::ApiSpec;
 pub use view::Replicas;

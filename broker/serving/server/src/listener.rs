@@ -1,25 +1,18 @@
 //! Listeners and the limits on what they accept.
 
 use std::collections::HashMap;
-use std::future::ready;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use aquifer_runtime::{ExpectedBytes, LowWater, PendingConnections, PendingSlot};
+use aquifer_runtime::{ExpectedBytes, PendingConnections, PendingSlot};
 use aquifer_sasl::Principal;
 use aquifer_tls::Tls;
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
-use tracing::{info, warn};
+use tokio::net::TcpListener;
 
 use crate::config::{ConnectionLimits, ListenerLimits};
 use crate::login::Sasl;
 use crate::peer::{Activity, Peer};
-use crate::server::Server;
-
-/// Pause after a failed accept (out of file descriptors, say): the cause needs time to go away.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A bound socket and the listener name that its clients are told addresses for.
 #[derive(Debug)]
@@ -47,9 +40,9 @@ pub(crate) struct NewConnection {
     /// Tells the socket how much of a large request is still to come.
     pub(crate) expected: ExpectedBytes,
     /// Whether it begins with a TLS handshake.
-    encrypted: bool,
+    pub(crate) encrypted: bool,
     /// The principal of the client certificate, set by the TLS handshake.
-    certified: Arc<OnceLock<Principal>>,
+    pub(crate) certified: Arc<OnceLock<Principal>>,
 }
 
 impl NewConnection {
@@ -159,57 +152,6 @@ impl Drop for OpenGuard {
             }
         }
     }
-}
-
-/// Accepts until the server stops.
-pub(crate) async fn accept(server: Server, listener: Listener) -> Result<(), std::convert::Infallible> {
-    let name: Arc<str> = listener.name.as_str().into();
-    let stopping = server.tasks().stopping().clone();
-    loop {
-        let accepted = tokio::select! {
-            () = stopping.cancelled() => return Ok(()),
-            accepted = listener.socket.accept() => accepted,
-        };
-        match accepted {
-            Ok((socket, peer)) => {
-                admit(&server, &name, &listener, socket, peer);
-                let pause = server.accept_pause(&name);
-                if !pause.is_zero() {
-                    stopping.run_until_cancelled(tokio::time::sleep(pause)).await;
-                }
-            }
-            Err(error) => {
-                warn!(listener = %name, %error, "cannot accept a connection; retrying");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-}
-
-fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStream, peer: SocketAddr) {
-    // Replies are gathered by us; Nagle would only delay them.
-    if let Err(error) = socket.set_nodelay(true) {
-        info!(%peer, %error, "dropped a new connection: cannot set TCP_NODELAY");
-        return;
-    }
-    // An IPv4 client of a socket for both is known by its IPv4 address.
-    let ip = peer.ip().to_canonical();
-    let mut incoming = NewConnection::new(name.clone(), ip, listener.sasl.clone());
-    incoming.encrypted = listener.tls.is_some();
-    let expected = incoming.expected.clone();
-    let Some(tls) = listener.tls.clone() else {
-        // Halves that own the socket need no lock, and take many parts of a reply at once.
-        let (reader, writer) = socket.into_split();
-        return server.receive(incoming, ready(Ok((LowWater::new(reader, expected), writer))));
-    };
-    let certified = incoming.certified.clone();
-    server.receive(incoming, async move {
-        let (stream, principal) = tls.accept(LowWater::new(socket, expected)).await?;
-        if let Some(principal) = principal {
-            certified.get_or_init(|| principal);
-        }
-        Ok(tokio::io::split(stream))
-    });
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aquifer_runtime::{Histogram, Times};
+use tokio::time::Instant;
 
-use crate::api::{ApiSpec, ApiTable};
-use crate::connection::RequestInfo;
+use crate::spec::ApiSpec;
 
 /// What the server counts about itself.
 #[derive(Debug, Default)]
@@ -62,14 +62,14 @@ impl Counter {
 }
 
 impl Metrics {
-    pub(crate) fn new(apis: &ApiTable) -> Self {
-        Self { answers: apis.specs().map(|api| (api, Times::default())).collect(), ..Self::default() }
+    pub(crate) fn new(apis: &[&'static ApiSpec]) -> Self {
+        Self { answers: apis.iter().map(|api| (*api, Times::default())).collect(), ..Self::default() }
     }
 
     /// The reply to a request is ready.
-    pub(crate) fn answered(&self, info: RequestInfo) {
-        if let Some((_, times)) = self.answers.iter().find(|(api, _)| api.key == info.key) {
-            times.add(info.at.elapsed());
+    pub(crate) fn answered(&self, key: i16, read_at: Instant) {
+        if let Some((_, times)) = self.answers.iter().find(|(api, _)| api.key == key) {
+            times.add(read_at.elapsed());
         }
     }
 

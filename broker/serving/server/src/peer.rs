@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::moves::ForwardQueue;
-use crate::moves::arrival::FetchHold;
+use crate::moves::hold::FetchHold;
 
 /// The client at the time of a request. It never changes: after a login, the connection gives later requests a new one.
 #[derive(Debug)]

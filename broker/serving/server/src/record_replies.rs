@@ -9,11 +9,11 @@ use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 
 use crate::budget::Claim;
-use crate::dispatch::{Call, FatalRequestError};
+use crate::call::Call;
+use crate::errors::FatalRequestError;
 use crate::login::check_not_revoked;
-use crate::moves::arrival;
 use crate::reply::{Reply, ReplyBuilder};
-use crate::wire;
+use crate::{arrival, wire};
 
 /// Reserved memory, which is released when this is dropped.
 #[derive(Debug, Default)]
@@ -85,11 +85,6 @@ impl Call {
     pub fn check_not_revoked(&self) -> Result<(), FatalRequestError> {
         check_not_revoked(&self.context, &self.peer)
             .map_err(|error| FatalRequestError::Close(error.to_string()))
-    }
-
-    /// The name of the listener that accepted the connection.
-    pub fn listener(&self) -> &str {
-        &self.peer.listener
     }
 
     /// A value that is dropped when the connection ends. From the first call on, the server also watches the socket while a request

@@ -144,19 +144,40 @@ pub(crate) fn throttle_ms(pause: Duration) -> i32 {
     i32::try_from(pause.as_millis()).unwrap_or(i32::MAX)
 }
 
+/// The object-safe form of [`Encodable`], so that the code around the encoder is compiled once for all responses.
+pub(crate) trait Response {
+    fn size(&self, version: i16) -> Result<usize, String>;
+    fn write(&self, out: &mut BytesMut, version: i16) -> Result<(), String>;
+}
+
+impl<M: Encodable> Response for M {
+    fn size(&self, version: i16) -> Result<usize, String> {
+        self.compute_size(version).map_err(reason)
+    }
+
+    fn write(&self, out: &mut BytesMut, version: i16) -> Result<(), String> {
+        self.encode(out, version).map_err(reason)
+    }
+}
+
+/// Unlike a closure, this function has the same type for all responses.
+fn reason(error: impl ToString) -> String {
+    error.to_string()
+}
+
 /// Encodes a response message of the wire crate, and tells its client to pause.
 ///
 /// # Errors
 /// The message sets a field that its version does not have, or is too large: a bug of the handler.
-pub(crate) fn encode<M: Encodable>(
+pub(crate) fn encode(
     header: ReplyHeader,
     version: i16,
-    message: &M,
+    message: &dyn Response,
     (pause, place): (Duration, ThrottleTime),
 ) -> Result<Reply, String> {
     let size = size_of(version, message)?;
     let mut builder = ReplyBuilder::new(header, size).pause(pause);
-    message.encode(builder.tail(), version).map_err(|error| error.to_string())?;
+    message.write(builder.tail(), version)?;
     if !pause.is_zero() {
         builder.patch_throttle_time(place, header.tagged);
     }
@@ -181,14 +202,14 @@ pub(crate) fn from_body(
 ///
 /// # Errors
 /// As for [`encode`].
-pub(crate) fn body<M: Encodable>(version: i16, message: &M) -> Result<Bytes, String> {
+pub(crate) fn body(version: i16, message: &dyn Response) -> Result<Bytes, String> {
     let mut body = BytesMut::with_capacity(size_of(version, message)?);
-    message.encode(&mut body, version).map_err(|error| error.to_string())?;
+    message.write(&mut body, version)?;
     Ok(body.freeze())
 }
 
-fn size_of<M: Encodable>(version: i16, message: &M) -> Result<usize, String> {
-    let size = message.compute_size(version).map_err(|error| error.to_string())?;
+fn size_of(version: i16, message: &dyn Response) -> Result<usize, String> {
+    let size = message.size(version)?;
     if size > MAX_BYTES {
         return Err(format!(
             "its size of {size} bytes exceeds the limit of {MAX_BYTES}: request less data at a time"

@@ -1,87 +1,42 @@
-//! The server: its settings, the services that it uses, and its connections.
+//! The server: accepts connections, and runs a task for each.
 
+use std::future::ready;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_access::Authorizer;
 use aquifer_audit::Audit;
-use aquifer_client::MetadataClient;
-use aquifer_image::Image;
-use aquifer_options::Options;
-use aquifer_partition::Partitions;
-use aquifer_partition::config::ConfigSources;
-use aquifer_runtime::{Clock, OnEnd, Pool, Random, TaskGroup};
-use aquifer_share_state::ShareStates;
-use aquifer_transactions::Transactions;
+use aquifer_runtime::{LowWater, OnEnd, TaskGroup};
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Semaphore;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::access::warn_of_unmatchable_acls;
-use crate::admin::AdminApi;
 use crate::api::ApiTable;
 use crate::audit::refused_login;
-use crate::budget::{FetchMemory, LoginMemory, RequestMemory};
-use crate::config::{ConnectionLimits, ListenerLimits, ServerConfig};
+use crate::config::ServerConfig;
 use crate::connection::{self, ConnectionError};
-use crate::control::{Decommissioner, Loggers};
-use crate::conversions::Conversions;
-use crate::dispatch::FatalRequestError;
-use crate::handlers::metadata::AllTopicsCache;
+use crate::context::Context;
+use crate::errors::FatalRequestError;
 use crate::handlers::produce::forwarded;
-use crate::health::HealthCheck;
-use crate::keystores::Keystores;
-use crate::legacy::{LegacyClient, LegacyUsage};
-use crate::listener::{self, Listener, NewConnection, Open};
-use crate::log_limiter::LogLimiter;
+use crate::legacy::LegacyClient;
+use crate::listener::{Listener, NewConnection, Open};
 use crate::metrics::Metrics;
-use crate::moves::{ForwardError, Forwarder, MoveHistory, codec};
-use crate::quotas::Quotas;
-use crate::sessions::FetchSessions;
-use crate::slabs::Slabs;
-use crate::tokens::Tokens;
+use crate::moves::{ForwardError, codec};
+use crate::quotas::ThrottledClient;
+use crate::services::Services;
 
-/// Most steps of logins that are worked on at the same time. Each may take a thread from what reads and writes files.
-const LOGINS_AT_ONCE: usize = 32;
+/// Pause after a failed accept (out of file descriptors, say): the cause needs time to go away.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The parts of the node that handlers use.
-#[derive(Clone)]
-pub struct Services {
-    /// Wall time.
-    pub clock: Clock,
-    /// Source of random ids.
-    pub random: Random,
-    /// Reads the cluster metadata and proposes changes.
-    pub metadata: MetadataClient,
-    /// The partitions that this node leads.
-    pub partitions: Partitions,
-    /// The share coordinator.
-    pub share_states: ShareStates,
-    /// The transaction coordinator.
-    pub transactions: Transactions,
-    /// The log levels of the process.
-    pub loggers: Arc<dyn Loggers>,
-    /// Removes brokers from the cluster.
-    pub decommissioner: Arc<dyn Decommissioner>,
-    /// Authorizes requests.
-    pub authorizer: Arc<dyn Authorizer>,
-    /// Records denied requests and changes.
-    pub audit: Audit,
-    /// Threads for connections that fetch: moving what they read must hold up no producer, heartbeat or vote.
-    pub readers: Pool,
-    /// Checks this node for `aquifer cluster status` and the console.
-    pub health: Option<Arc<dyn HealthCheck>>,
-    /// Executes node commands that arrive on client listeners.
-    pub admin: Option<Arc<dyn AdminApi>>,
-    /// Carries produced batches to the new leaders of moved partitions. A standalone node has none.
-    pub forwarder: Option<Arc<dyn Forwarder>>,
-}
+/// The two halves of a byte stream other than plain TCP.
+type BoxedHalves = (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>);
 
 /// The Kafka server of a node. Cheap to clone.
 #[derive(Clone)]
@@ -89,50 +44,8 @@ pub struct Server(Arc<Inner>);
 
 struct Inner {
     context: Arc<Context>,
+    apis: Arc<ApiTable>,
     open: Arc<Open>,
-}
-
-/// What every handler can reach.
-pub(crate) struct Context {
-    pub(crate) config: ServerConfig,
-    pub(crate) services: Services,
-    pub(crate) apis: ApiTable,
-    /// Memory of requests.
-    pub(crate) requests: RequestMemory,
-    /// Memory of requests before the login.
-    pub(crate) login_memory: LoginMemory,
-    pub(crate) slabs: Slabs,
-    /// Memory of fetched records that are not sent yet.
-    pub(crate) fetches: FetchMemory,
-    pub(crate) conversions: Conversions,
-    pub(crate) sessions: FetchSessions,
-    pub(crate) all_topics_metadata: AllTopicsCache,
-    pub(crate) metrics: Metrics,
-    pub(crate) log_limiter: LogLimiter,
-    pub(crate) legacy: LegacyUsage,
-    pub(crate) quotas: Arc<Quotas>,
-    pub(crate) tokens: Tokens,
-    pub(crate) keystores: Keystores,
-    /// Steps of logins that are worked on.
-    pub(crate) logins: Semaphore,
-    pub(crate) moves: Arc<MoveHistory>,
-    pub(crate) tasks: TaskGroup,
-}
-
-impl Context {
-    /// The metadata as this node knows it now.
-    pub(crate) fn image(&self) -> Arc<Image> {
-        self.services.metadata.image()
-    }
-
-    /// The limits on new connections of a listener, as they are set now: those of all, and its own.
-    fn connection_limits(&self, listener: &str) -> (ConnectionLimits, ListenerLimits) {
-        let image = self.image();
-        let options = ConfigSources::new(&image, self.config.node, &self.config.options, None);
-        // What is stored was checked when it was set.
-        let of_all = ConnectionLimits::read(&options).unwrap_or_default();
-        (of_all, ListenerLimits::read(&options, listener))
-    }
 }
 
 impl Server {
@@ -145,52 +58,8 @@ impl Server {
         tasks: &TaskGroup,
     ) -> Self {
         warn_of_unmatchable_acls(&services.metadata.image());
-        let requests = RequestMemory::new(config.limits.request_memory_bytes);
-        let fetches = FetchMemory::new(config.limits.fetch_memory_bytes);
-        let conversions = Conversions::new(config.limits.fetch_memory_bytes);
-        let (slots, session_bytes) = (config.limits.max_fetch_sessions, config.limits.fetch_session_bytes);
-        let sessions = FetchSessions::new(slots, session_bytes, services.random.clone());
-        let metrics = Metrics::new(&apis);
-        let slabs = Slabs::default();
-        let trimmed = slabs.clone().keep_trimmed(tasks.stopping().child_token());
-        tasks.spawn("request memory", OnEnd::Continue, trimmed);
-        let quotas = Arc::new(Quotas::new(config.quotas.clone()));
-        let images = services.metadata.changes();
-        tasks.spawn("quotas", OnEnd::Continue, quotas.clone().follow(images, tasks.stopping().child_token()));
-        let tokens = Tokens::new(&config.tokens);
-        let moves = Arc::new(MoveHistory::new(config.node, services.metadata.image()));
-        let following = moves.clone().follow(services.metadata.changes(), tasks.stopping().child_token());
-        tasks.spawn("partition moves", OnEnd::Continue, following);
-        let context = Context {
-            config,
-            services,
-            apis,
-            requests,
-            login_memory: LoginMemory::default(),
-            slabs,
-            fetches,
-            conversions,
-            sessions,
-            all_topics_metadata: AllTopicsCache::default(),
-            metrics,
-            log_limiter: LogLimiter::default(),
-            legacy: LegacyUsage::default(),
-            quotas,
-            tokens,
-            keystores: Keystores::default(),
-            logins: Semaphore::new(LOGINS_AT_ONCE),
-            moves,
-            tasks: tasks.clone(),
-        };
-        let context = Arc::new(context);
-        if context.tokens.secret().is_some() {
-            let (context, stopping) = (context.clone(), tasks.stopping().child_token());
-            tasks.spawn("delegation tokens", OnEnd::Continue, async move {
-                context.tokens.keep_swept(&context.services, &stopping).await;
-                Ok::<(), std::convert::Infallible>(())
-            });
-        }
-        let server = Self(Arc::new(Inner { context, open: Arc::default() }));
+        let context = Context::start(config, apis.specs().collect(), services, tasks);
+        let server = Self(Arc::new(Inner { context, apis: Arc::new(apis), open: Arc::default() }));
         for listener in listeners {
             server.listen(listener);
         }
@@ -211,7 +80,7 @@ impl Server {
                 Ok::<_, std::convert::Infallible>(())
             });
         }
-        let accepting = listener::accept(self.clone(), listener);
+        let accepting = accept(self.clone(), listener);
         self.tasks().spawn("kafka listener", OnEnd::StopGroup, accepting);
     }
 
@@ -225,14 +94,20 @@ impl Server {
         R: AsyncRead + Send + Unpin + 'static,
         W: AsyncWrite + Send + Unpin + 'static,
     {
-        self.receive(NewConnection::new(listener, ip, None), opening);
+        let opening = async move { opening.await.map(box_halves) };
+        self.receive_boxed(NewConnection::new(listener, ip, None), Box::pin(opening));
+    }
+
+    /// The code of a connection is large, so TLS and the streams of [`serve`](Self::serve) share one instance of it.
+    fn receive_boxed(&self, incoming: NewConnection, opening: BoxFuture<'static, io::Result<BoxedHalves>>) {
+        self.receive(incoming, opening);
     }
 
     /// Serves one byte stream in a task of its own.
     ///
     /// `opening` gives the stream's two halves when requests can be read: at once for plain TCP, after a handshake for others. It is
     /// limited in time, and the connection counts meanwhile.
-    pub(crate) fn receive<R, W>(
+    fn receive<R, W>(
         &self,
         incoming: NewConnection,
         opening: impl Future<Output = io::Result<(R, W)>> + Send + 'static,
@@ -253,7 +128,7 @@ impl Server {
             }
         };
         metrics.connections.add(1);
-        let context = inner.context.clone();
+        let (context, apis) = (inner.context.clone(), inner.apis.clone());
         // A token of its own: polling it for each request must not meet other connections at one lock.
         let stopping = self.tasks().stopping().child_token();
         let pause = context.quotas.connect(ip);
@@ -263,7 +138,7 @@ impl Server {
         }
         self.tasks().spawn("kafka connection", OnEnd::Continue, async move {
             let _counted = counted;
-            let served = connection::serve(context.clone(), incoming.clone(), slot, opening, stopping);
+            let served = connection::serve(context.clone(), apis, incoming.clone(), slot, opening, stopping);
             let activity = incoming.activity.clone();
             let served = context.services.readers.run(served, move || activity.fetches());
             match AssertUnwindSafe(served).catch_unwind().await {
@@ -295,7 +170,7 @@ impl Server {
     }
 
     /// How long a listener waits after a connection until it accepts the next one.
-    pub(crate) fn accept_pause(&self, listener: &Arc<str>) -> Duration {
+    fn accept_pause(&self, listener: &Arc<str>) -> Duration {
         let (limits, own) = self.0.context.connection_limits(listener);
         self.0.context.quotas.accept(listener, own.creation_rate, limits.creation_rate)
     }
@@ -304,14 +179,17 @@ impl Server {
     ///
     /// # Errors
     /// [`ForwardError::NotDelivered`] if the request is malformed, or if the server is stopping.
-    pub async fn append_forwarded(&self, request: Bytes) -> Result<Bytes, ForwardError> {
-        let context = &self.0.context;
-        let rejected = |reason: &str| ForwardError::NotDelivered(reason.to_owned());
-        if context.tasks.stopping().is_cancelled() {
-            return Err(rejected("the leader is shutting down"));
-        }
-        let batches = codec::decode_request(request).ok_or_else(|| rejected("the request is malformed"))?;
-        Ok(codec::encode_response(&forwarded::append_durably(context, &batches).await))
+    pub fn append_forwarded(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
+        Box::pin(async move {
+            let context = &self.0.context;
+            let rejected = |reason: &str| ForwardError::NotDelivered(reason.to_owned());
+            if context.tasks.stopping().is_cancelled() {
+                return Err(rejected("the leader is shutting down"));
+            }
+            let batches =
+                codec::decode_request(request).ok_or_else(|| rejected("the request is malformed"))?;
+            Ok(codec::encode_response(&forwarded::append_durably(context, &batches).await))
+        })
     }
 
     /// What the server counted.
@@ -320,7 +198,7 @@ impl Server {
     }
 
     /// The recently throttled consumers with one of these client ids, and whether the list is certain to be complete.
-    pub fn throttled_clients(&self, client_ids: &[String]) -> (Vec<crate::ThrottledClient>, bool) {
+    pub fn throttled_clients(&self, client_ids: &[String]) -> (Vec<ThrottledClient>, bool) {
         self.0.context.quotas.throttled(client_ids)
     }
 
@@ -354,7 +232,7 @@ impl Server {
         self.0.context.sessions.bytes()
     }
 
-    pub(crate) fn tasks(&self) -> &TaskGroup {
+    fn tasks(&self) -> &TaskGroup {
         &self.0.context.tasks
     }
 }
@@ -392,4 +270,62 @@ fn report(context: &Context, NewConnection { ip, listener, .. }: &NewConnection,
     } else {
         info!(peer = %ip, %listener, "connection closed: {error}");
     }
+}
+
+/// Accepts until the server stops.
+async fn accept(server: Server, listener: Listener) -> Result<(), std::convert::Infallible> {
+    let name: Arc<str> = listener.name.as_str().into();
+    let stopping = server.tasks().stopping().clone();
+    loop {
+        let accepted = tokio::select! {
+            () = stopping.cancelled() => return Ok(()),
+            accepted = listener.socket.accept() => accepted,
+        };
+        match accepted {
+            Ok((socket, peer)) => {
+                admit(&server, &name, &listener, socket, peer);
+                let pause = server.accept_pause(&name);
+                if !pause.is_zero() {
+                    stopping.run_until_cancelled(sleep(pause)).await;
+                }
+            }
+            Err(error) => {
+                warn!(listener = %name, %error, "cannot accept a connection; retrying");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStream, peer: SocketAddr) {
+    // Replies are gathered by us; Nagle would only delay them.
+    if let Err(error) = socket.set_nodelay(true) {
+        info!(%peer, %error, "dropped a new connection: cannot set TCP_NODELAY");
+        return;
+    }
+    // An IPv4 client of a socket for both is known by its IPv4 address.
+    let ip = peer.ip().to_canonical();
+    let mut incoming = NewConnection::new(name.clone(), ip, listener.sasl.clone());
+    incoming.encrypted = listener.tls.is_some();
+    let expected = incoming.expected.clone();
+    let Some(tls) = listener.tls.clone() else {
+        // Halves that own the socket need no lock, and take many parts of a reply at once.
+        let (reader, writer) = socket.into_split();
+        return server.receive(incoming, ready(Ok((LowWater::new(reader, expected), writer))));
+    };
+    let certified = incoming.certified.clone();
+    let opening = async move {
+        let (stream, principal) = tls.accept(LowWater::new(socket, expected)).await?;
+        if let Some(principal) = principal {
+            certified.get_or_init(|| principal);
+        }
+        Ok(box_halves(tokio::io::split(stream)))
+    };
+    server.receive_boxed(incoming, Box::pin(opening));
+}
+
+fn box_halves(
+    (reader, writer): (impl AsyncRead + Send + Unpin + 'static, impl AsyncWrite + Send + Unpin + 'static),
+) -> BoxedHalves {
+    (Box::new(reader), Box::new(writer))
 }

@@ -10,20 +10,20 @@ use tokio::time::sleep;
 use tracing::info;
 
 use crate::config::TokenOptions;
-use crate::server::Services;
+use crate::services::Services;
 
 /// Most tokens that one command removes.
 const REMOVED_AT_ONCE: usize = 1_000;
 
 /// What this broker needs for delegation tokens.
 #[derive(Debug)]
-pub(crate) struct Tokens {
+pub struct Tokens {
     /// `None`: there are no tokens.
     secret: Option<TokenSecret>,
     /// How long a token lives at most.
-    pub(crate) max_lifetime_ms: i64,
+    pub max_lifetime_ms: i64,
     /// How long it lives without being prolonged.
-    pub(crate) lifetime_ms: i64,
+    pub lifetime_ms: i64,
     check_interval: Duration,
 }
 
@@ -39,7 +39,7 @@ impl Tokens {
     }
 
     /// What makes the tokens' own secrets; `None` if the operator wants no tokens.
-    pub(crate) fn secret(&self) -> Option<&TokenSecret> {
+    pub fn secret(&self) -> Option<&TokenSecret> {
         self.secret.as_ref()
     }
 
@@ -91,6 +91,6 @@ impl Tokens {
 }
 
 /// Whether nobody can log in with it any more.
-pub(crate) fn has_ended(token: &DelegationToken, now_ms: i64) -> bool {
+pub fn has_ended(token: &DelegationToken, now_ms: i64) -> bool {
     token.until_ms.min(token.latest_ms) < now_ms
 }

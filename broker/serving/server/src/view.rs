@@ -1,4 +1,4 @@
-//! What clients are shown of the metadata.
+//! The cluster metadata as Kafka clients see it.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,16 @@ use aquifer_types::{NodeId, TopicId};
 use kafka_protocol::messages::{BrokerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::errors::{ApiError, unknown_partition};
+
 /// Stands for operations that a client did not ask for.
 pub(crate) const NO_OPERATIONS: i32 = i32::MIN;
 
 /// The topic that Kafka's quorum keeps the metadata in. Tools ask for it by this name, and nobody can create it.
-pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
+pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// A node id as the wire has it.
-pub(crate) fn broker_id(node: NodeId) -> BrokerId {
+pub fn broker_id(node: NodeId) -> BrokerId {
     BrokerId(i32::try_from(node.0).unwrap_or(i32::MAX))
 }
 
@@ -34,12 +36,12 @@ pub fn owned(text: Option<StrBytes>) -> Option<String> {
 }
 
 /// Whether brokers write the topic themselves.
-pub(crate) fn is_internal(name: &str) -> bool {
+pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }
 
 /// The live brokers that can be reached through a listener of that name.
-pub(crate) fn reachable<'a>(
+pub fn reachable<'a>(
     image: &'a Image,
     listener: &'a str,
 ) -> impl Iterator<Item = (&'a Broker, &'a Endpoint)> {
@@ -50,18 +52,18 @@ pub(crate) fn reachable<'a>(
 }
 
 /// The leader of a partition, if it answers clients.
-pub(crate) fn live_leader<'a>(image: &'a Image, partition: &Partition) -> Option<&'a Broker> {
+pub fn live_leader<'a>(image: &'a Image, partition: &Partition) -> Option<&'a Broker> {
     image.broker(partition.leader?).filter(|broker| broker.serves())
 }
 
 /// Whom clients of a listener are told to be the controller: any broker takes what a controller would.
-pub(crate) fn controller(image: &Image, listener: &str) -> BrokerId {
+pub fn controller(image: &Image, listener: &str) -> BrokerId {
     reachable(image, listener).next().map_or(BrokerId(-1), |(broker, _)| broker_id(broker.node))
 }
 
 /// The replicas that clients see: those that a user assigned, else the leader and as many others as the nominal
 /// factor asks for and the cluster has, dead ones too: whoever looks for under-replicated partitions finds them.
-pub(crate) fn replicas(image: &Image, topic: &Topic, partition: &Partition) -> Vec<BrokerId> {
+pub fn replicas(image: &Image, topic: &Topic, partition: &Partition) -> Vec<BrokerId> {
     let index = image.stream(partition.data).map(|stream| stream.partition);
     if let Some(assigned) = index.and_then(|index| image.assigned_replicas(topic.id, index)) {
         // Whoever leads beside the assignment, after a failure say, stands in for its last.
@@ -100,19 +102,19 @@ impl Replicas {
 }
 
 /// Whether clients see this node among a partition's replicas, as they do its leader.
-pub(crate) fn is_replica(image: &Image, topic: &Topic, partition: &Partition, node: NodeId) -> bool {
+pub fn is_replica(image: &Image, topic: &Topic, partition: &Partition, node: NodeId) -> bool {
     replicas(image, topic, partition).contains(&broker_id(node))
 }
 
 /// The replicas of a partition as long as nobody assigned any.
-pub(crate) fn nominal(image: &Image, topic: &Topic, partition: &Partition) -> Vec<NodeId> {
+pub fn nominal(image: &Image, topic: &Topic, partition: &Partition) -> Vec<NodeId> {
     let wanted = usize::try_from(topic.replication_factor).unwrap_or(1).max(1);
     partition.leader.map_or_else(Vec::new, |leader| nearest(image, leader, wanted))
 }
 
 /// A leader and its followers, `count` in all if there are as many: in different racks as far as possible, and otherwise the brokers
 /// with the next ids.
-pub(crate) fn nearest(image: &Image, leader: NodeId, count: usize) -> Vec<NodeId> {
+pub fn nearest(image: &Image, leader: NodeId, count: usize) -> Vec<NodeId> {
     if count > 1
         && image.brokers().any(|broker| broker.rack.is_some())
         && let Some(spread) = across_racks(image, leader, count)
@@ -145,7 +147,7 @@ fn across_racks(image: &Image, leader: NodeId, count: usize) -> Option<Vec<NodeI
 
 /// Those of a partition's replicas whose broker lives, and the others. Copies are the storage's business, so the first are all in
 /// sync.
-pub(crate) fn in_sync_and_offline(image: &Image, replicas: &[BrokerId]) -> (Vec<BrokerId>, Vec<BrokerId>) {
+pub fn in_sync_and_offline(image: &Image, replicas: &[BrokerId]) -> (Vec<BrokerId>, Vec<BrokerId>) {
     let lives = |id: &&BrokerId| {
         NodeId::from_kafka(id.0).and_then(|node| image.broker(node)).is_some_and(Broker::serves)
     };
@@ -153,6 +155,17 @@ pub(crate) fn in_sync_and_offline(image: &Image, replicas: &[BrokerId]) -> (Vec<
 }
 
 /// A partition's leader epoch as the wire has it.
-pub(crate) fn leader_epoch(partition: &Partition) -> i32 {
+pub fn leader_epoch(partition: &Partition) -> i32 {
     partition.leader_epoch.0
+}
+
+/// A partition by its topic's name.
+pub fn find_partition<'a>(
+    image: &'a Image,
+    name: &str,
+    index: i32,
+) -> Result<(&'a Topic, &'a Partition), ApiError> {
+    let topic = image.topic_by_name(name).ok_or_else(unknown_partition)?;
+    let partition = image.partition(topic.id, index).ok_or_else(unknown_partition)?;
+    Ok((topic, partition))
 }

@@ -2,7 +2,8 @@
 
 use bytes::{BufMut, BytesMut};
 
-use crate::dispatch::{Call, FatalRequestError};
+use crate::call::Call;
+use crate::errors::FatalRequestError;
 
 /// The error for a response that does not fit into a frame.
 pub(crate) fn too_large(call: &Call) -> FatalRequestError {

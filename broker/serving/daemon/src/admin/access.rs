@@ -5,12 +5,12 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use aquifer_access::{AclHost, NewUser, Operation, Resource, SALT_BYTES, acl};
+use aquifer_admin_apis::alter_credentials;
 use aquifer_audit::{Actor, Audit};
 use aquifer_client::MetadataClient;
 use aquifer_image::{Acl, AclFilter, AlterAcls, Image, ScramChange, Security};
 use aquifer_runtime::{Random, blocking};
 use aquifer_sasl::ScramMechanism;
-use aquifer_server::alter_credentials;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::error::Category;
@@ -358,7 +358,7 @@ async fn apply(
         let audited = scram.iter().map(Change::of_credential).collect();
         let revoked =
             |id: &str, owner: &str| record(audit, actor, vec![Change::of_revocation(id, owner)], None);
-        let done = alter_credentials(metadata, scram, revoked).await.map_err(|error| error.to_string());
+        let done = alter_credentials(metadata, scram, &revoked).await.map_err(|error| error.to_string());
         record(audit, actor, audited, done.as_ref().err());
         done?;
     }

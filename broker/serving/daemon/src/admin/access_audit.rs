@@ -1,9 +1,9 @@
 //! The audit events of `aquifer access apply`: one for each credential and ACL, named as those of Kafka's APIs are.
 
+use aquifer_admin_apis::{audited_acl, audited_revocation};
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_image::{Acl, ScramChange};
 use aquifer_sasl::ScramMechanism;
-use aquifer_server::{audited_acl, audited_revocation};
 
 /// One change: action, resource and details.
 #[derive(Debug)]

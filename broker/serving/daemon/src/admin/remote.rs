@@ -4,8 +4,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aquifer_access::{Operation, Resource};
+use aquifer_admin_apis::AdminApi;
+use aquifer_server::RemoteAccess;
 use aquifer_server::handler::Call;
-use aquifer_server::{AdminApi, RemoteAccess};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use hyper::{Method, StatusCode};

@@ -26,13 +26,15 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::reader::Requests;
 use self::writer::{Unsent, write};
-use crate::dispatch::{ClientId, FatalRequestError};
+use crate::api::ApiTable;
+use crate::context::Context;
+use crate::dispatch::ClientId;
+use crate::errors::FatalRequestError;
 use crate::frame::FrameError;
 use crate::listener::NewConnection;
 use crate::login::{Login, SessionError};
 use crate::pace::MIN_RATE;
 use crate::peer::Activity;
-use crate::server::Context;
 
 /// Requests of one connection that may wait for their reply; the reader pauses beyond.
 const MAX_PENDING_REPLIES: usize = 256;
@@ -122,6 +124,7 @@ impl RequestInfo {
 /// Serves a connection until either side ends it. It holds `slot` until its client has authenticated.
 pub(crate) async fn serve<R, W>(
     context: Arc<Context>,
+    apis: Arc<ApiTable>,
     incoming: NewConnection,
     slot: Option<PendingSlot>,
     opening: impl Future<Output = io::Result<(R, W)>> + Send,
@@ -145,6 +148,7 @@ where
         let (on_login, client_id) = (Some(on_login), ClientId::default());
         let requests = Requests {
             context: &context,
+            apis: &apis,
             login,
             on_login,
             client_id,

@@ -15,14 +15,17 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::writer::{Outgoing, Pending, Unsent};
 use super::{ConnectionError, RequestInfo};
+use crate::api::ApiTable;
 use crate::audit;
 use crate::budget::Claim;
-use crate::dispatch::{self, Answer, ClientId, FatalRequestError};
+use crate::call::Answer;
+use crate::context::Context;
+use crate::dispatch::{self, ClientId};
+use crate::errors::FatalRequestError;
 use crate::frame::{Frame, FrameReader};
 use crate::handlers::sasl;
 use crate::login::Login;
 use crate::peer::Peer;
-use crate::server::Context;
 
 /// How long a change in progress may take once the node stops, so that the audit log gets its outcome.
 const CHANGE_DRAIN: Duration = Duration::from_secs(3);
@@ -33,6 +36,7 @@ const HANG_UP_LIMIT: Duration = Duration::from_secs(2);
 /// The state of the reading half. It owns the login, so each request sees the outcome of all requests before it.
 pub(super) struct Requests<'a> {
     pub(super) context: &'a Arc<Context>,
+    pub(super) apis: &'a ApiTable,
     pub(super) login: Login,
     /// Ends the login deadline.
     pub(super) on_login: Option<oneshot::Sender<()>>,
@@ -134,7 +138,8 @@ impl Requests<'_> {
     /// Handles a request and queues its reply.
     async fn request(&mut self, Frame { bytes, alone, claim }: Frame, stopped: &mut impl Stopped) -> Next {
         let (context, info) = (self.context, RequestInfo::of(&bytes));
-        let request = dispatch::admit(context, self.login.peer(), &mut self.client_id, bytes, alone);
+        let request =
+            dispatch::admit(self.apis, context, self.login.peer(), &mut self.client_id, bytes, alone);
         let request = request.map_err(|refusal| info.refused(refusal))?;
         self.login.check_request(info.key)?;
         let decoded = request.decoded_bytes();

@@ -15,10 +15,10 @@ use tokio::time::{Instant, timeout};
 
 use super::{ConnectionError, RequestInfo};
 use crate::budget::Claim;
-use crate::dispatch::FatalRequestError;
+use crate::context::Context;
+use crate::errors::FatalRequestError;
 use crate::pace::{MIN_RATE, TransferMonitor, Verdict};
 use crate::reply::Reply;
-use crate::server::Context;
 
 /// The reader pauses while more than this many reply bytes wait for a slow peer.
 const MAX_UNSENT_BYTES: usize = 64 << 10;
@@ -69,7 +69,7 @@ pub(super) async fn write<W: AsyncWrite + Unpin>(
         let reply = outgoing.pending.resolve(unsent).await.map_err(refused)?;
         gathered += gather(reply, &mut parts, &mut claims);
         claims.extend(outgoing.claims);
-        context.metrics.answered(outgoing.info);
+        context.metrics.answered(outgoing.info.key, outgoing.info.at);
         while gathered < GATHER_BYTES {
             let Ok(mut next) = replies.try_recv() else { break };
             let refused = |refusal| next.info.refused(refusal);
@@ -80,7 +80,7 @@ pub(super) async fn write<W: AsyncWrite + Unpin>(
             let reply = next.pending.resolve(unsent).await.map_err(refused)?;
             gathered += gather(reply, &mut parts, &mut claims);
             claims.extend(next.claims);
-            context.metrics.answered(next.info);
+            context.metrics.answered(next.info.key, next.info.at);
         }
         write_all(&mut writer, &mut parts, &claims, context.config.limits.reply_stall()).await?;
         context.metrics.sent_bytes.add(gathered);

@@ -5,7 +5,7 @@ use aquifer_transactions::Producer;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::transactional;
-use crate::dispatch::{Answer, Call};
+use crate::call::{Answer, Call};
 use crate::errors::NONE;
 
 /// From here on clients know PRODUCER_FENCED.

@@ -9,9 +9,10 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::{duplicates::distinct, join_bounded, transactional};
-use crate::dispatch::{Answer, Call};
+use super::transactional;
+use crate::call::{Answer, Call};
 use crate::errors::NONE;
+use crate::lists::{distinct, join_bounded};
 use crate::view::{self, topic_name};
 
 /// From here on only brokers ask, about several transactions at once.
@@ -98,7 +99,7 @@ fn refusal(call: &Call, is_client: bool, topic: &str, index: i32) -> Option<Code
     {
         return Some(Code::TopicAuthorizationFailed);
     }
-    let exists = super::find_partition(&call.context.image(), topic, index).is_ok();
+    let exists = view::find_partition(&call.context.image(), topic, index).is_ok();
     (!exists).then_some(Code::UnknownTopicOrPartition)
 }
 

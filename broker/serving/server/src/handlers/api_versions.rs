@@ -10,9 +10,10 @@ use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatu
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::ApiSpec;
-use crate::dispatch::{Answer, Call, FatalRequestError};
+use crate::call::{Answer, Call};
+use crate::errors::FatalRequestError;
 use crate::reply::{self, ReplyHeader, throttle_ms};
+use crate::spec::ApiSpec;
 use crate::throttle::ThrottleTime;
 
 /// Needed where answers differ from all other APIs.
@@ -50,7 +51,7 @@ fn respond(call: &Call, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     }
     let legacy = call.context.config.legacy_protocol;
     let response = ApiVersionsResponse::default()
-        .with_api_keys(call.context.apis.specs().map(|api| line(api, legacy)).collect())
+        .with_api_keys(call.context.apis.iter().map(|api| line(api, legacy)).collect())
         .with_throttle_time_ms(if call.version < THROTTLE_TIME_FROM { 0 } else { throttle_ms(call.pause()) });
     if call.version < FEATURES_FROM {
         return response;

@@ -5,7 +5,7 @@ use aquifer_transactions::{Producer, Protocol};
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use super::transactional;
-use crate::dispatch::{Answer, Call};
+use crate::call::{Answer, Call};
 
 /// From here on clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;

@@ -11,10 +11,9 @@ use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::creation;
-use crate::dispatch::{Answer, Call};
+use crate::call::{Answer, Call};
 use crate::errors::{ApiError, NONE, invalid};
-use crate::view;
+use crate::{creation, view};
 
 /// From here on several keys are asked for at once.
 const BATCHES_FROM: i16 = 4;

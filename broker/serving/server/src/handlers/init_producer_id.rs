@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::transactional;
-use crate::dispatch::{Answer, Call};
+use crate::call::{Answer, Call};
 
 /// From here on clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 4;

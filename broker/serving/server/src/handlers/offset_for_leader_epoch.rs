@@ -11,9 +11,9 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use crate::dispatch::{Answer, Call};
+use crate::arrival;
+use crate::call::{Answer, Call};
 use crate::errors::ApiError;
-use crate::moves::arrival;
 
 /// Kafka's "no epoch" and "no offset".
 const UNDEFINED: (i32, i64) = (-1, -1);

@@ -7,7 +7,8 @@ use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-use crate::dispatch::{Answer, Call, FatalRequestError};
+use crate::call::{Answer, Call};
+use crate::errors::FatalRequestError;
 use crate::login::{Framing, HandshakeError, Login, TokenReply};
 use crate::reply::{self, Reply};
 use crate::view::text;

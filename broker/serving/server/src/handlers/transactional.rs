@@ -7,9 +7,9 @@ use aquifer_transactions::{Partitions, TransactionError, Transactions};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::TopicName;
 
-use crate::dispatch::Call;
+use crate::call::Call;
+use crate::context::Context;
 use crate::errors::{self, ApiError};
-use crate::server::Context;
 
 impl Call {
     /// The transaction coordinator. Fails while the feature level allows nodes whose release would treat aborted records as committed.

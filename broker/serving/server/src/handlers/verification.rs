@@ -3,11 +3,12 @@
 
 use aquifer_partition::VerificationGuard;
 use aquifer_transactions::{Partitions, Producer, TransactionError};
+use futures::future::BoxFuture;
 use kafka_protocol::ResponseError as Code;
 
-use crate::dispatch::Call;
+use crate::call::Call;
+use crate::context::Context;
 use crate::errors::{self, ApiError};
-use crate::server::Context;
 
 /// How partition verification works for one version of an API.
 #[derive(Clone, Copy, Debug)]
@@ -23,14 +24,14 @@ pub struct VerifyOptions {
 impl Call {
     /// Verifies that `partitions`, where the producer has no open transaction yet, are part of its transaction, or adds them.
     /// The result must be passed to the append, which fails if the transaction has ended in the meantime.
-    pub async fn verify_partitions(
-        &self,
-        transactional_id: &str,
+    pub fn verify_partitions<'a>(
+        &'a self,
+        transactional_id: &'a str,
         producer: Producer,
         partitions: Partitions,
         options: VerifyOptions,
-    ) -> Result<VerificationGuard, ApiError> {
-        self.context.verify_partitions(transactional_id, producer, partitions, options).await
+    ) -> BoxFuture<'a, Result<VerificationGuard, ApiError>> {
+        Box::pin(self.context.verify_partitions(transactional_id, producer, partitions, options))
     }
 }
 

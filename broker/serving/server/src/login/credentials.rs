@@ -7,7 +7,7 @@ use aquifer_sasl::{Principal, Proof, ScramBackend, ScramCredential, ScramMechani
 use aquifer_types::LogIndex;
 
 use super::state::{CredentialStatus, Environment};
-use crate::server::Context;
+use crate::context::Context;
 
 /// The SCRAM users and delegation tokens of the current metadata.
 pub(super) struct StoredCredentials(pub(super) Arc<Context>);

@@ -27,12 +27,13 @@ use tracing::info;
 
 use self::credentials::StoredCredentials;
 use self::state::{CredentialStatus, EnabledMechanism, Environment, LoginState};
-pub(crate) use self::state::{Framing, HandshakeError, SessionError, TokenReply};
 use crate::audit::refused_login;
 use crate::config::LoginLimits;
+use crate::context::Context;
 use crate::frame::BeforeLogin;
 use crate::peer::Peer;
-use crate::server::Context;
+
+pub(crate) use self::state::{Framing, HandshakeError, SessionError, TokenReply};
 
 /// Upper bound of `sasl.server.max.receive.size`.
 const MAX_LOGIN_BYTES: usize = 512 << 10;

@@ -8,10 +8,10 @@
 //! Only the broker that a client talks to forwards. A broker that receives a forwarded batch either appends it or returns it, so a
 //! batch cannot travel in a loop.
 
-pub(crate) mod arrival;
 pub(crate) mod codec;
 mod history;
-mod queue;
+pub(crate) mod hold;
+pub(crate) mod queue;
 
 use std::time::Duration;
 

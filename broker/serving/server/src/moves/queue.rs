@@ -4,27 +4,20 @@
 //! leaders have responded. Returned batches go back to the front of the queue. The batches of a partition thus stay in order however
 //! often it moves, and a round trip carries everything that arrived during the previous one. The leader may also be this broker.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::convert::Infallible;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::Image;
 use aquifer_partition::CommitTicket;
-use aquifer_runtime::{CancellationToken, OnEnd};
-use aquifer_types::NodeId;
-use futures::future::join_all;
+use aquifer_runtime::CancellationToken;
 use kafka_protocol::ResponseError as Code;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep, timeout};
-use tracing::debug;
+use tokio::time::Instant;
 
-use super::codec::{self, Batch, Delivery, Position};
-use super::{FORWARDING_PERIOD, ForwardError, Key, accepts_forwarding, arrival, is_live};
-use crate::errors::ApiError;
-use crate::handlers::produce::{self, BatchFailure, forwarded};
-use crate::server::Context;
+use super::codec::{Batch, Position};
+use super::{FORWARDING_PERIOD, Key};
+use crate::errors::{ApiError, BatchFailure};
 
 /// The connection reads no further Produce request while its queue holds this many bytes.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
@@ -32,17 +25,6 @@ const MAX_QUEUED_BYTES: usize = 8 << 20;
 const ROUND_BYTES: usize = 4 << 20;
 /// The memory of a queued batch apart from its records, generously.
 const BATCH_OVERHEAD_BYTES: usize = 256;
-/// The longest pause before returned batches are sent again. A new image ends the pause.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How long a batch waits for a leader that accepts it, unless its request has a shorter timeout.
-const DELIVERY_LIMIT: Duration = Duration::from_secs(10);
-/// How long a leader may take to respond, beyond its wait for durability.
-const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
-/// How long a connection's first batch for a partition that has moved here waits. Its client may have sent earlier batches to the former
-/// leader, which must be appended first.
-const HEAD_START: Duration = Duration::from_millis(100);
-/// How much longer that batch waits at most if it has acks=0, while the former leader forwards a backlog of such batches.
-const BACKLOG_LIMIT: Duration = Duration::from_secs(5);
 /// How long a partition's batches are not forwarded after one was rejected: those in flight behind it must not overtake its retry.
 const REJECTION_WINDOW: Duration = Duration::from_secs(5);
 /// Unused partitions are removed whenever the number of partitions is a multiple of this.
@@ -69,16 +51,16 @@ pub(crate) struct ForwardQueue {
 }
 
 #[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
-    pushed: Notify,
-    shrunk: Notify,
+pub(crate) struct Shared {
+    pub(crate) state: Mutex<State>,
+    pub(crate) pushed: Notify,
+    pub(crate) shrunk: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+pub(crate) struct State {
     has_task: bool,
-    waiting: VecDeque<Queued>,
+    pub(crate) waiting: VecDeque<Queued>,
     /// The size of the batches without a result, including those of the current round.
     bytes: usize,
     partitions: HashMap<Key, Usage>,
@@ -91,7 +73,7 @@ struct State {
 pub(crate) struct Usage {
     /// The number of batches without a result.
     pub(crate) pending: usize,
-    /// The leader epoch in which the connection has already given the former leader its [`HEAD_START`].
+    /// The leader epoch in which the connection has already given the former leader a head start.
     pub(crate) waited_in_epoch: Option<i32>,
     queued_at: Option<Instant>,
     rejected_at: Option<Instant>,
@@ -112,9 +94,9 @@ impl Usage {
 }
 
 #[derive(Debug)]
-struct Queued {
-    batch: Batch,
-    deadline: Instant,
+pub(crate) struct Queued {
+    pub(crate) batch: Batch,
+    pub(crate) deadline: Instant,
     /// [`Usage::failures`] when the batch was queued.
     failures: u64,
     result: oneshot::Sender<BatchResult>,
@@ -133,11 +115,16 @@ impl Drop for ForwardQueue {
 }
 
 impl ForwardQueue {
-    /// Queues a batch behind all earlier batches of the connection.
-    pub(crate) fn push(&self, context: &Arc<Context>, batch: Batch) -> PendingResult {
+    /// Queues a batch behind all earlier batches of the connection, to be delivered within `limit`. The first batch calls
+    /// `start_sender`, with a token that is cancelled when the queue is dropped.
+    pub(crate) fn push(
+        &self,
+        batch: Batch,
+        limit: Duration,
+        start_sender: impl FnOnce(Arc<Shared>, CancellationToken),
+    ) -> PendingResult {
         let (result, pending) = oneshot::channel();
         let now = Instant::now();
-        let limit = produce::durability_limit(batch.acks, batch.timeout_ms).min(DELIVERY_LIMIT);
         let mut state = self.shared.state.lock();
         state.has_unacknowledged |= batch.acks == 0;
         let usage = state.usage(batch.key);
@@ -149,13 +136,7 @@ impl ForwardQueue {
         let had_task = std::mem::replace(&mut state.has_task, true);
         drop(state);
         if !had_task {
-            let sender = Sender { context: context.clone(), shared: self.shared.clone() };
-            // The task outlives the stop signal, because the connection still waits for its pending responses.
-            let dropped = self.dropped.clone();
-            context.tasks.spawn("produce forwarding", OnEnd::Continue, async move {
-                dropped.run_until_cancelled(sender.run()).await;
-                Ok::<(), Infallible>(())
-            });
+            start_sender(self.shared.clone(), self.dropped.clone());
         }
         self.shared.pushed.notify_one();
         PendingResult(pending)
@@ -188,7 +169,7 @@ impl ForwardQueue {
 }
 
 impl State {
-    fn usage(&mut self, key: Key) -> &mut Usage {
+    pub(crate) fn usage(&mut self, key: Key) -> &mut Usage {
         if self.partitions.len().is_multiple_of(PRUNE_INTERVAL) && !self.partitions.contains_key(&key) {
             self.partitions
                 .retain(|_, usage| usage.pending > 0 || usage.is_active() || usage.was_just_rejected());
@@ -196,7 +177,7 @@ impl State {
         self.partitions.entry(key).or_default()
     }
 
-    fn finish(&mut self, queued: Queued, result: BatchResult) {
+    pub(crate) fn finish(&mut self, queued: Queued, result: BatchResult) {
         self.bytes -= queued.bytes();
         self.usage(queued.batch.key).pending -= 1;
         // The connection may be closing.
@@ -204,14 +185,14 @@ impl State {
     }
 
     /// Fails a batch so that its client refreshes its metadata, and sends it and its successors again.
-    fn give_up(&mut self, queued: Queued, error: ApiError) {
+    pub(crate) fn give_up(&mut self, queued: Queued, error: ApiError) {
         let usage = self.usage(queued.batch.key);
         usage.failures += 1;
         usage.rejected_at = Some(Instant::now());
         self.finish(queued, Err(error.into()));
     }
 
-    fn next_round(&mut self) -> Vec<Queued> {
+    pub(crate) fn next_round(&mut self) -> Vec<Queued> {
         let (mut round, mut bytes) = (Vec::new(), 0);
         while bytes < ROUND_BYTES
             && let Some(queued) = self.waiting.pop_front()
@@ -227,157 +208,12 @@ impl State {
     }
 }
 
-/// The task that empties a queue.
-struct Sender {
-    context: Arc<Context>,
-    shared: Arc<Shared>,
-}
-
-impl Sender {
-    async fn run(self) {
-        let mut images = self.context.services.metadata.changes();
-        loop {
-            let round = self.shared.state.lock().next_round();
-            self.shared.shrunk.notify_one();
-            if round.is_empty() {
-                self.shared.pushed.notified().await;
-                continue;
-            }
-            let image = images.borrow_and_update().clone();
-            let mut by_leader: BTreeMap<Option<NodeId>, Vec<Queued>> = BTreeMap::new();
-            for mut queued in round {
-                let partition = image.partition(queued.batch.key.0, queued.batch.key.1);
-                queued.batch.leader_epoch = partition.map_or(arrival::NO_EPOCH, |found| found.leader_epoch.0);
-                // The local append reports a deleted partition.
-                let leader = partition.map_or(Some(self.context.config.node), |found| found.leader);
-                by_leader.entry(leader).or_default().push(queued);
-            }
-            let deliveries = by_leader.into_iter().map(|(leader, group)| self.deliver(&image, leader, group));
-            let returned: Vec<Queued> = join_all(deliveries).await.into_iter().flatten().collect();
-            drop(image);
-            if !returned.is_empty() {
-                for queued in returned.into_iter().rev() {
-                    self.shared.state.lock().waiting.push_front(queued);
-                }
-                if let Ok(Err(_)) = timeout(RETRY_PAUSE, images.changed()).await {
-                    sleep(RETRY_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    /// Sends batches to their leader, and returns those that must be sent again.
-    async fn deliver(&self, image: &Arc<Image>, leader: Option<NodeId>, group: Vec<Queued>) -> Vec<Queued> {
-        let batches: Vec<Batch> = group.iter().map(|queued| queued.batch.clone()).collect();
-        let deliveries = match leader {
-            Some(leader) if leader == self.context.config.node => {
-                self.wait_for_former_leader(image, &batches).await;
-                Ok(forwarded::append(&self.context, &batches).await)
-            }
-            Some(leader) if is_live(image, leader) && accepts_forwarding(image, leader) => {
-                let deliveries = self.forward(leader, &batches).await;
-                deliveries.map(|deliveries| deliveries.into_iter().map(|delivery| (delivery, None)).collect())
-            }
-            _ => Err(ForwardError::NotDelivered("no leader accepts forwarded batches".to_owned())),
-        };
-        match deliveries {
-            Ok(deliveries) => self.complete(group, deliveries),
-            Err(error) => self.fail(group, &error),
-        }
-    }
-
-    /// Lets batches that the client sent to the former leader arrive first, once for each move.
-    async fn wait_for_former_leader(&self, image: &Arc<Image>, batches: &[Batch]) {
-        let arrived: Vec<&Batch> = {
-            let (moves, mut state) = (self.context.moves.up_to(image), self.shared.state.lock());
-            let is_first = |batch: &&Batch| {
-                moves.expects_forwarded(batch.key)
-                    && state.usage(batch.key).waited_in_epoch.replace(batch.leader_epoch)
-                        != Some(batch.leader_epoch)
-            };
-            batches.iter().filter(is_first).collect()
-        };
-        if !arrived.is_empty() {
-            let early = arrived.iter().map(|batch| (batch.key, batch.leader_epoch)).collect();
-            arrival::hold(&self.context, early).await;
-            sleep(HEAD_START).await;
-            let limit = Instant::now() + BACKLOG_LIMIT;
-            let must_wait = |batch: &&Batch| batch.acks == 0 && self.context.moves.has_backlog(batch.key);
-            while Instant::now() < limit && arrived.iter().any(must_wait) {
-                sleep(RETRY_PAUSE).await;
-            }
-        }
-    }
-
-    async fn forward(&self, leader: NodeId, batches: &[Batch]) -> Result<Vec<Delivery>, ForwardError> {
-        let services = &self.context.services;
-        let forwarder = services.forwarder.as_ref().expect("batches are queued only with a forwarder");
-        if batches.iter().any(|batch| !produce::is_idempotent(&batch.records)) {
-            forwarder.note_dependent_client();
-        }
-        let waits = batches.iter().map(|batch| produce::durability_limit(batch.acks, batch.timeout_ms));
-        let limit = waits.max().unwrap_or_default() + RESPONSE_MARGIN;
-        let fenced = async {
-            let _ = services.metadata.changes().wait_for(|image| !is_live(image, leader)).await;
-        };
-        let response = tokio::select! {
-            biased;
-            response = forwarder.send(leader, codec::encode_request(batches), limit) => response?,
-            () = fenced => return Err(ForwardError::Unknown(format!("broker {leader} was fenced"))),
-        };
-        let deliveries = codec::decode_response(response).filter(|found| found.len() == batches.len());
-        let deliveries = deliveries
-            .ok_or_else(|| ForwardError::Unknown(format!("broker {leader} sent a malformed response")))?;
-        let appended = deliveries.iter().filter(|delivery| matches!(delivery, Delivery::Appended(_)));
-        self.context.metrics.forwarded_batches.add(appended.count());
-        Ok(deliveries)
-    }
-
-    fn complete(&self, group: Vec<Queued>, deliveries: Vec<(Delivery, Option<CommitTicket>)>) -> Vec<Queued> {
-        let (mut state, mut returned) = (self.shared.state.lock(), Vec::new());
-        for (queued, (delivery, ticket)) in group.into_iter().zip(deliveries) {
-            match delivery {
-                Delivery::Appended(position) => state.finish(queued, Ok((position, ticket))),
-                Delivery::Failed(failure, records) => {
-                    state.finish(queued, Err(BatchFailure { failure, records, leader: None }));
-                }
-                Delivery::Returned if Instant::now() < queued.deadline => returned.push(queued),
-                Delivery::Returned => {
-                    self.context.metrics.forwarding_failures.add(1);
-                    state.give_up(queued, not_leader("the move did not complete in time"));
-                }
-            }
-        }
-        returned
-    }
-
-    fn fail(&self, group: Vec<Queued>, error: &ForwardError) -> Vec<Queued> {
-        debug!(%error, batches = group.len(), "could not forward batches to their leader");
-        let (mut state, mut returned) = (self.shared.state.lock(), Vec::new());
-        for queued in group {
-            // A producer with acks=0 cannot retry, so its batches wait for the leader's successor.
-            let waits = queued.batch.acks == 0 && Instant::now() < queued.deadline;
-            match error {
-                ForwardError::NotDelivered(_) if waits => {
-                    returned.push(queued);
-                    continue;
-                }
-                ForwardError::NotDelivered(reason) => state.give_up(queued, not_leader(reason)),
-                // Sending the batch again could duplicate it. Only the producer may decide that.
-                ForwardError::Unknown(reason) => state.give_up(queued, unknown_outcome(reason)),
-            }
-            self.context.metrics.forwarding_failures.add(1);
-        }
-        returned
-    }
-}
-
-fn not_leader(reason: &str) -> ApiError {
+pub(crate) fn not_leader(reason: &str) -> ApiError {
     let message = format!("The partition's leader is changing, and the records were not appended: {reason}.");
     ApiError::new(Code::NotLeaderOrFollower, message)
 }
 
-fn unknown_outcome(reason: &str) -> ApiError {
+pub(crate) fn unknown_outcome(reason: &str) -> ApiError {
     let message = format!(
         "The records were forwarded to the partition's new leader, and may have been appended: {reason}."
     );

@@ -98,23 +98,36 @@ impl Client {
     }
 
     /// Sends a request without waiting; gives back its correlation id.
-    pub(crate) async fn send<R: Request>(&mut self, version: i16, request: &R) -> i32 {
-        self.send_as(version, version, request).await
+    pub(crate) fn send<R: Request>(&mut self, version: i16, request: &R) -> impl Future<Output = i32> {
+        self.send_as(version, version, request)
     }
 
     /// Sends a request in the layout of one version under the number of another.
-    pub(crate) async fn send_as<R: Request>(&mut self, number: i16, version: i16, request: &R) -> i32 {
+    pub(crate) fn send_as<R: Request>(
+        &mut self,
+        number: i16,
+        version: i16,
+        request: &R,
+    ) -> impl Future<Output = i32> {
+        let mut body = BytesMut::new();
+        if let Err(error) = request.encode(&mut body, version) {
+            panic!("request v{version}: {error}");
+        }
+        self.send_body(R::KEY, number, R::header_version(version), body)
+    }
+
+    async fn send_body(&mut self, key: i16, number: i16, header_version: i16, body: BytesMut) -> i32 {
         let id = self.next_id;
         self.next_id += 1;
         let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
+            .with_request_api_key(key)
             .with_request_api_version(number)
             .with_correlation_id(id)
             .with_client_id(Some(text(self.client_id)));
-        let mut body = BytesMut::new();
-        header.encode(&mut body, R::header_version(version)).expect("header");
-        request.encode(&mut body, version).unwrap_or_else(|error| panic!("request v{version}: {error}"));
-        self.frame(&body).await;
+        let mut frame = BytesMut::new();
+        header.encode(&mut frame, header_version).expect("header");
+        frame.put_slice(&body);
+        self.frame(&frame).await;
         id
     }
 
@@ -141,13 +154,17 @@ impl Client {
 
     /// The response to the request with that correlation id, which must be the next one.
     pub(crate) async fn receive<R: Request>(&mut self, version: i16, id: i32) -> R::Response {
-        let mut frame = self.reply().await.expect("the connection is open");
-        let header_version = <R::Response as HeaderVersion>::header_version(version);
-        let header = ResponseHeader::decode(&mut frame, header_version).expect("header");
-        assert_eq!(header.correlation_id, id);
+        let mut frame = self.receive_body(<R::Response as HeaderVersion>::header_version(version), id).await;
         let response = R::Response::decode(&mut frame, version).expect("response");
         assert!(!frame.has_remaining(), "{} bytes behind the response", frame.len());
         response
+    }
+
+    async fn receive_body(&mut self, header_version: i16, id: i32) -> Bytes {
+        let mut frame = self.reply().await.expect("the connection is open");
+        let header = ResponseHeader::decode(&mut frame, header_version).expect("header");
+        assert_eq!(header.correlation_id, id);
+        frame
     }
 
     pub(crate) async fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {

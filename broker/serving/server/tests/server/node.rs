@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::{AllowAll, Authorizer};
+use aquifer_admin_apis::ADMIN_APIS;
 use aquifer_audit::{Audit, AuditOptions};
 use aquifer_client::{ClientConfig, MetadataClient};
 use aquifer_coordinator::Parts;
@@ -167,11 +168,13 @@ impl Node {
             authorizer,
             readers,
             health: None,
-            admin: None,
             forwarder,
             audit,
         };
-        let apis = ApiTable::core().with(GROUP_APIS, groups.clone()).with(SHARE_APIS, share_sessions.clone());
+        let apis = ApiTable::core()
+            .with(ADMIN_APIS, None)
+            .with(GROUP_APIS, groups.clone())
+            .with(SHARE_APIS, share_sessions.clone());
         let server = Server::start(config, apis, Vec::new(), services, &tasks);
         Self { server, groups, metadata, partitions, share_states, share_sessions, tasks, disk }
     }

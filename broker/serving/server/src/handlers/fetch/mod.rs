@@ -14,7 +14,8 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 
 use self::read::{Limits, ReadPass};
 use self::wait::Wait;
-use crate::dispatch::{Answer, Call, FatalRequestError};
+use crate::call::{Answer, Call};
+use crate::errors::FatalRequestError;
 use crate::reply::Reply;
 use crate::sessions::{FetchPlan, RequestedPartition, SessionRequest, TopicKey};
 use crate::view;

@@ -12,10 +12,10 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::FetchRequest;
 use tokio::time::{Instant, timeout_at};
 
+use crate::arrival;
 use crate::budget::Claim;
-use crate::dispatch::Call;
+use crate::call::Call;
 use crate::errors::ApiError;
-use crate::moves::arrival;
 use crate::sessions::{RequestedPartition, TopicKey};
 
 /// Reads from the object store that one fetch has in flight.

@@ -7,7 +7,7 @@
 use kafka_protocol::ResponseError;
 
 use super::read::{PartitionFailure, ReadPass};
-use crate::dispatch::Call;
+use crate::call::Call;
 use crate::moves::is_live;
 use crate::sessions::FetchPlan;
 

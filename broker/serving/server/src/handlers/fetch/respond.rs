@@ -10,8 +10,8 @@ use kafka_protocol::ResponseError as Code;
 
 use super::legacy::BATCHES_FROM;
 use super::read::{Outcome, PartitionFailure, ReadPass};
-use crate::dispatch::{Call, FatalRequestError};
-use crate::errors::{NONE, without_storage_error};
+use crate::call::Call;
+use crate::errors::{FatalRequestError, NONE, without_storage_error};
 use crate::reply::{Reply, ReplyBuilder};
 use crate::sessions::{FetchPlan, PartitionUpdate, ReportedOffsets, TopicKey};
 use crate::wire;

@@ -6,7 +6,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::read::{Hold, Limits, ReadPass};
-use crate::dispatch::{Call, FatalRequestError};
+use crate::call::Call;
+use crate::errors::FatalRequestError;
 use crate::login::check_not_revoked;
 
 /// The state of a long poll.

@@ -10,9 +10,9 @@ use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError as Code;
 
 use super::{LOOKS_AT_ONCE, spec};
-use crate::dispatch::{Answer, Call, FatalRequestError};
-use crate::errors::{ApiError, NONE, without_storage_error};
-use crate::moves::arrival::{self, NO_EPOCH};
+use crate::arrival::{self, NO_EPOCH};
+use crate::call::{Answer, Call};
+use crate::errors::{ApiError, FatalRequestError, NONE, without_storage_error};
 use crate::reply::{Reply, ReplyBuilder};
 use crate::wire;
 

@@ -14,10 +14,10 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use super::duplicates::{Occurrence, Occurrences};
-use crate::dispatch::{Answer, Call};
+use crate::arrival;
+use crate::call::{Answer, Call};
 use crate::errors::{ApiError, invalid};
-use crate::moves::arrival;
+use crate::lists::{Occurrence, Occurrences};
 
 /// The last version that the wire crate knows.
 const LAST_IN_CRATE: i16 = 10;

@@ -1,35 +1,15 @@
 //! The metadata of all topics, made once for all who ask at the same time and may see everything: after a restart these may be
 //! thousands of clients.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use aquifer_image::Changed;
 use bytes::Bytes;
 use kafka_protocol::messages::MetadataRequest;
-use tokio::sync::Mutex;
 
-use crate::budget::Common;
-use crate::dispatch::{Call, FatalRequestError};
+use crate::call::Call;
+use crate::errors::FatalRequestError;
+use crate::metadata_cache::{Body, CacheKey};
 use crate::reply::Reply;
-
-/// The newest response, kept only while it is being sent to a client.
-#[derive(Debug, Default)]
-pub(crate) struct AllTopicsCache(Mutex<Option<(CacheKey, Weak<Body>)>>);
-
-/// Everything that the response depends on.
-#[derive(Debug, PartialEq, Eq)]
-struct CacheKey {
-    changed: Changed,
-    listener: Arc<str>,
-    version: i16,
-    with_operations: [bool; 2],
-}
-
-#[derive(Debug)]
-struct Body {
-    bytes: Bytes,
-    memory: Common,
-}
 
 /// A reply's part in it.
 struct Part(Arc<Body>);

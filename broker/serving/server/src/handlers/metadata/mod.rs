@@ -18,12 +18,9 @@ use tracing::info;
 use uuid::Uuid;
 
 use crate::budget::Claim;
-use crate::creation;
-use crate::dispatch::{Answer, Call};
+use crate::call::{Answer, Call};
 use crate::errors::NONE;
-use crate::view;
-
-pub(crate) use self::all_topics::AllTopicsCache;
+use crate::{creation, view};
 
 /// From here on a topic may be asked for by its id.
 const IDS_FROM: i16 = 12;

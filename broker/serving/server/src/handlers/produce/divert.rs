@@ -1,19 +1,19 @@
 //! Takes the batches of moving partitions out of a request, and queues them for their leaders.
 
 use std::sync::Arc;
-
 use std::time::Duration;
 
 use aquifer_guard::produce::{ProduceRequest, TopicKey};
 use aquifer_image::{Image, Leaving};
 use aquifer_partition::{CommitTicket, LookupError};
 
-use super::{PartitionOutcome, Target, is_idempotent, respond};
-use crate::dispatch::Call;
+use super::{PartitionOutcome, Target, is_idempotent, respond, sender};
+use crate::arrival;
+use crate::call::Call;
 use crate::moves::codec::Batch;
 use crate::moves::{
     DEGRADED_FORWARDING_PERIOD, FORWARDING_PERIOD, IDEMPOTENT_FORWARDING_PERIOD, Key, PendingResult,
-    RecentMoves, accepts_forwarding, arrival,
+    RecentMoves, accepts_forwarding,
 };
 
 /// Whether the client's batches are forwarded after a move. Other clients learn the new leader from the response.
@@ -63,7 +63,7 @@ impl Diverted {
                     transactional_id: request.transactional_id.as_deref().unwrap_or_default().to_owned(),
                     records: std::mem::take(records).freeze(),
                 };
-                let result = call.peer.forward_queue().push(&call.context, batch);
+                let result = sender::enqueue(call, batch);
                 self.queued.push(DivertedBatch { topic: position, index: *index, result });
                 false
             });

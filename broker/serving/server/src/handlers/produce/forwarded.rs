@@ -10,13 +10,13 @@ use bytes::BytesMut;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
-    BatchFailure, HOLD_LIMIT, IDS_FROM, append_request, durability_limit, durable, hold_limit, position,
-    time_limit, transaction,
+    HOLD_LIMIT, IDS_FROM, append_request, durability_limit, durable, hold_limit, position, time_limit,
+    transaction,
 };
-use crate::errors::ApiError;
-use crate::moves::arrival;
+use crate::arrival;
+use crate::context::Context;
+use crate::errors::{ApiError, BatchFailure};
 use crate::moves::codec::{Batch, Delivery, Position};
-use crate::server::Context;
 
 /// Why a batch was not appended.
 enum NotAppended {

@@ -14,9 +14,9 @@ use kafka_protocol::messages::ProduceResponse;
 use super::divert::Diverted;
 use super::{PartitionOutcome, Target, WritableTopic, admit};
 use crate::budget::Claim;
-use crate::conversions::{self, INLINE_BYTES};
-use crate::dispatch::{Answer, Call, FatalRequestError};
-use crate::errors::{ApiError, unknown_partition};
+use crate::call::{Answer, Call};
+use crate::conversions::INLINE_BYTES;
+use crate::errors::{ApiError, FatalRequestError, unknown_partition};
 use crate::moves::codec::Position;
 use crate::reply::{Reply, ReplyBuilder};
 use crate::wire;
@@ -101,7 +101,7 @@ async fn convert_on_thread(call: &Call, set: Bytes, rules: Rules) -> Result<Byte
         let decompress_limit = allowed.min(rules.decompress_limit);
         let memory = (set.len() + decompress_limit).saturating_mul(COPIES);
         let (claim, set) = (call.context.conversions.produced.claim(memory).await, set.clone());
-        let converted = conversions::run(call, move || {
+        let converted = call.run_conversion(move || {
             let _claim = claim;
             to_batch(&set, &Rules { decompress_limit, ..rules })
         });

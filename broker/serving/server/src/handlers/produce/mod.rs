@@ -4,29 +4,29 @@ mod divert;
 pub(crate) mod forwarded;
 mod legacy;
 mod respond;
+mod sender;
 mod transaction;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::{Operation, Quota};
 use aquifer_guard::produce::{self, ProduceRequest, TopicData, TopicKey};
 use aquifer_image::Image;
-use aquifer_partition::{Acks, AppendError, AppendRequest, Appended, CommitTicket, LookupError, Partition};
-use aquifer_record::{BatchHeader, Origin, RecordError};
-use aquifer_types::{NodeId, TopicId};
+use aquifer_partition::{Acks, AppendRequest, Appended, CommitTicket, LookupError, Partition};
+use aquifer_record::{BatchHeader, Origin};
+use aquifer_types::TopicId;
 use bytes::BytesMut;
 use kafka_protocol::ResponseError as Code;
-use std::sync::Arc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::dispatch::{Answer, Call, FatalRequestError};
-use crate::errors::ApiError;
-use crate::frame::SMALL_FRAME_BYTES;
-use crate::moves::arrival::{self, NO_EPOCH};
+use crate::arrival::{self, NO_EPOCH};
+use crate::budget::SMALL_FRAME_BYTES;
+use crate::call::{Answer, Call};
+use crate::errors::{ApiError, BatchFailure, FatalRequestError};
 use crate::moves::codec::Position;
 use crate::reply::Reply;
 use crate::view;
-
 use divert::Diverted;
 use transaction::Verified;
 
@@ -74,30 +74,6 @@ impl PartitionOutcome {
     /// The WAL takes no more until some of it is in the object store.
     fn is_full(&self) -> bool {
         self.result.as_ref().is_err_and(|refused| refused.failure.code == Code::RequestTimedOut.code())
-    }
-}
-
-/// The error of one batch, with the details that the response carries.
-#[derive(Debug)]
-pub(crate) struct BatchFailure {
-    pub(crate) failure: ApiError,
-    pub(crate) records: Vec<RecordError>,
-    pub(crate) leader: Option<(NodeId, i32)>,
-}
-
-impl From<&AppendError> for BatchFailure {
-    fn from(error: &AppendError) -> Self {
-        let records = match error {
-            AppendError::Batch(error) => error.record_errors().to_vec(),
-            _ => Vec::new(),
-        };
-        Self { failure: error.into(), records, leader: None }
-    }
-}
-
-impl From<ApiError> for BatchFailure {
-    fn from(failure: ApiError) -> Self {
-        Self { failure, records: Vec::new(), leader: None }
     }
 }
 
@@ -283,7 +259,7 @@ fn check_unacknowledged(topics: &[(TopicKey, Vec<PartitionOutcome>)]) -> Result<
 }
 
 /// Whether a batch has a producer id.
-pub(crate) fn is_idempotent(records: &[u8]) -> bool {
+fn is_idempotent(records: &[u8]) -> bool {
     BatchHeader::parse(records).is_ok_and(|header| header.producer_id >= 0)
 }
 
@@ -300,7 +276,7 @@ fn time_limit(timeout_ms: i32) -> Duration {
 }
 
 /// How long a request waits for its records to become durable.
-pub(crate) fn durability_limit(acks: i16, timeout_ms: i32) -> Duration {
+fn durability_limit(acks: i16, timeout_ms: i32) -> Duration {
     // Kafka applies the request's time limit only to acks=all.
     time_limit(timeout_ms).max(if acks == -1 { Duration::ZERO } else { LEAST_WAIT })
 }

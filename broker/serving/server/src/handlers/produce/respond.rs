@@ -3,19 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aquifer_guard::produce::TopicKey;
 use aquifer_types::NodeId;
-use kafka_protocol::messages::ProduceResponse;
-use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
+use kafka_protocol::messages::{ProduceResponse, TopicName};
 
-use super::{BatchFailure, PartitionOutcome, legacy};
-use crate::dispatch::{Call, FatalRequestError};
-use crate::errors::{ApiError, without_storage_error};
+use super::{PartitionOutcome, legacy};
+use crate::call::Call;
+use crate::errors::{ApiError, BatchFailure, FatalRequestError, without_storage_error};
 use crate::reply::{Reply, throttle_ms};
 use crate::view;
-use aquifer_guard::produce::TopicKey;
 
 const STORAGE_ERROR_FROM: i16 = 4;
 const LOG_START_FROM: i16 = 5;

@@ -11,10 +11,10 @@ use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 
 use super::{Target, writable};
-use crate::dispatch::Call;
+use crate::call::Call;
+use crate::context::Context;
 use crate::errors::ApiError;
 use crate::handlers::verification::VerifyOptions;
-use crate::server::Context;
 
 /// From here on producers know TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;

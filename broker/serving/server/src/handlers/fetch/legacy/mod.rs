@@ -25,9 +25,9 @@ use super::read::{Limits, ReadPass};
 use super::wait::Wait;
 use super::{SCARCE_WAIT, respond};
 use crate::budget::Claim;
-use crate::conversions::{self, FetchPosition, INLINE_BYTES};
-use crate::dispatch::{Answer, Call, FatalRequestError};
-use crate::errors::ApiError;
+use crate::call::{Answer, Call};
+use crate::conversions::{FetchPosition, INLINE_BYTES};
+use crate::errors::{ApiError, FatalRequestError};
 use crate::reply::Reply;
 use crate::sessions::{FetchPlan, RequestedPartition};
 use crate::view;
@@ -199,7 +199,7 @@ impl<'a> Fetch<'a> {
             claim.shrink(outputs.iter().map(Output::bytes).sum());
             (outputs, claim)
         };
-        let (outputs, claim) = if is_cheap { work() } else { conversions::run(call, work).await? };
+        let (outputs, claim) = if is_cheap { work() } else { call.run_conversion(work).await? };
         (pass.bytes, pass.claims) = (0, [claim, Claim::default()]);
         for (position, output) in positions.into_iter().zip(outputs) {
             let Ok(result) = &mut pass.outcomes[position] else { continue };

@@ -1,0 +1,54 @@
+//! DeleteRecords: advances the log start offset of partitions.
+
+use aquifer_access::{Operation, Resource};
+use aquifer_server::handler::{Answer, ApiError, Call, NONE};
+use aquifer_server::view;
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::delete_records_response::{
+    DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+};
+use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+
+/// The number of partitions that are trimmed concurrently. A trim may wait for a checkpoint, and concurrent trims share that upload.
+const DELETIONS_IN_FLIGHT: usize = 128;
+
+pub(crate) fn handle(call: Call) -> Answer {
+    call.later(|call, request: DeleteRecordsRequest| async move {
+        let mut topics = Vec::with_capacity(request.topics.len());
+        for topic in request.topics {
+            let mut partitions = Vec::with_capacity(topic.partitions.len());
+            let mut results = Vec::with_capacity(topic.partitions.len());
+            for some in topic.partitions.chunks(DELETIONS_IN_FLIGHT) {
+                let deletions =
+                    some.iter().map(|it| delete(&call, &topic.name, it.partition_index, it.offset));
+                results.extend(futures::future::join_all(deletions).await);
+            }
+            for (asked, deleted) in topic.partitions.into_iter().zip(results) {
+                let result =
+                    DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
+                let code = deleted.as_ref().map_or_else(|failure| failure.code, |_| NONE);
+                call.audit(code, || {
+                    let partition = format!("partition:{}-{}", &*topic.name.0, asked.partition_index);
+                    (partition, format!("before offset {}", asked.offset))
+                });
+                partitions.push(match deleted {
+                    Ok(start) => result.with_low_watermark(start),
+                    Err(failure) => result.with_error_code(failure.code).with_low_watermark(-1),
+                });
+            }
+            topics
+                .push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
+        }
+        DeleteRecordsResponse::default().with_topics(topics)
+    })
+}
+
+async fn delete(call: &Call, topic: &str, index: i32, offset: i64) -> Result<i64, ApiError> {
+    call.allow(Operation::Delete, Resource::Topic(topic))?;
+    if view::is_internal(topic) {
+        let message = format!("Cannot delete records of internal topic {topic}.");
+        return Err(ApiError::new(Code::InvalidTopicException, message));
+    }
+    let partition = call.services().partitions.get_by_name(topic, index)?;
+    Ok(partition.delete_records(offset).await?)
+}
