@@ -1,4 +1,4 @@
-//! Time, randomness, tasks, threads, retry delays, and efficient reads from sockets.
+//! Time, randomness, tasks, threads, retry delays, rate limits, and efficient reads from sockets.
 //!
 //! Other crates receive clocks and random sources as values, so that the simulator can replace them and a run depends only on its
 //! seed.
@@ -12,6 +12,7 @@
 //!   ReadAhead, LowWater ── a socket ──> few large reads, and few wake-ups for a large message
 //!   PendingConnections ── admit(address) ──> a slot; an old connection is evicted when the port is full
 //!   Backoff ── next_delay() ──> exponential delays between retries
+//!   RateLimiter ── acquire(bytes) ──> background work at a limited byte rate
 //!   Times ── add(how long it took) ──> a histogram for the metrics page
 //! ```
 //!
@@ -25,6 +26,7 @@ mod low_water;
 mod pending;
 mod pool;
 mod random;
+mod rate_limiter;
 mod read_ahead;
 mod tasks;
 mod times;
@@ -36,6 +38,7 @@ pub use low_water::{ExpectedBytes, LowWater};
 pub use pending::{BusyGuard, PendingConnections, PendingSlot};
 pub use pool::{Pool, runtime_builder};
 pub use random::Random;
+pub use rate_limiter::RateLimiter;
 pub use read_ahead::ReadAhead;
 pub use tasks::{Failure, OnEnd, TaskGroup};
 pub use times::{Histogram, Times};

@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_disk::{Disk, DiskError};
-use aquifer_runtime::CancellationToken;
+use aquifer_runtime::{CancellationToken, RateLimiter};
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 use crate::ring::{Name, RingFile, Zeroer};
@@ -60,7 +60,7 @@ impl FileRequests {
 pub(crate) struct Preallocator {
     disk: Arc<dyn Disk>,
     zeroing: Vec<RingFile>,
-    pace: Pace,
+    schedule: Schedule,
     zeroed: mpsc::Sender<RingFile>,
     removals: mpsc::Receiver<RingFile>,
     extras: mpsc::Receiver<u64>,
@@ -76,8 +76,8 @@ impl Preallocator {
         let (zeroed, zeroed_receiver) = mpsc::channel(zeroing.len().max(1));
         let (awaited, wanted) = (Arc::new(Notify::new()), Arc::new(Semaphore::new(AHEAD)));
         let written_bytes = Arc::new(AtomicU64::new(0));
-        let pace = Pace {
-            bytes_per_second,
+        let schedule = Schedule {
+            limiter: RateLimiter::new(bytes_per_second.max(1) as f64).with_max_cost(LONGEST_PAUSE),
             awaited: awaited.clone(),
             wanted: wanted.clone(),
             written_bytes: written_bytes.clone(),
@@ -86,16 +86,16 @@ impl Preallocator {
         let (extra_sender, extras) = mpsc::channel(1);
         let file_requests =
             FileRequests { awaited, wanted, written_bytes, removals: removal_sender, extras: extra_sender };
-        (Self { disk, zeroing, pace, zeroed, removals, extras }, zeroed_receiver, file_requests)
+        (Self { disk, zeroing, schedule, zeroed, removals, extras }, zeroed_receiver, file_requests)
     }
 
     /// Runs until the writer has `ended`. An error is the disk's.
     pub(crate) async fn run(self, ended: CancellationToken) -> Result<(), DiskError> {
-        let Self { disk, zeroing, pace: paced, zeroed, mut removals, mut extras } = self;
-        let pace = |bytes| paced.wait(bytes);
+        let Self { disk, zeroing, schedule, zeroed, mut removals, mut extras } = self;
+        let pace = |bytes| schedule.wait(bytes);
         let zero = async {
             for file in zeroing {
-                paced.until_wanted().await;
+                schedule.until_wanted().await;
                 let ready = Zeroer::new(disk.clone(), file).run(pace).await?;
                 tracing::debug!(file = ready.name, "preallocated a WAL file");
                 if zeroed.send(ready).await.is_err() {
@@ -151,9 +151,9 @@ async fn add<F: Future<Output = bool>>(
     }
 }
 
-/// The rate of zeroing. Bytes that the log itself writes count too, so that a busy disk gets few zeros.
-struct Pace {
-    bytes_per_second: u64,
+/// Decides when zeros are written. Bytes that the log itself writes count too, so that a busy disk gets few zeros.
+struct Schedule {
+    limiter: RateLimiter,
     /// Notified when the writer waits for a file.
     awaited: Arc<Notify>,
     /// Counts the files that the writer will need soon.
@@ -162,7 +162,7 @@ struct Pace {
     written_bytes: Arc<AtomicU64>,
 }
 
-impl Pace {
+impl Schedule {
     /// Waits until another file should be zeroed.
     async fn until_wanted(&self) {
         tokio::select! {
@@ -176,11 +176,11 @@ impl Pace {
     /// Waits as long as this many bytes should take. False if the writer waits for the file.
     async fn wait(&self, bytes: usize) -> bool {
         let bytes = bytes as u64 + self.written_bytes.swap(0, Ordering::Relaxed);
-        let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64);
+        // Nothing is reserved, because an interrupted pause must not delay the next file.
         tokio::select! {
             biased;
             () = self.awaited.notified() => false,
-            () = tokio::time::sleep(time.min(LONGEST_PAUSE)) => true,
+            () = tokio::time::sleep(self.limiter.cost(bytes)) => true,
         }
     }
 }

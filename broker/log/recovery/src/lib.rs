@@ -15,7 +15,6 @@ mod config;
 mod error;
 mod inventory;
 mod journal;
-mod pace;
 mod restore;
 mod service;
 mod survivor;

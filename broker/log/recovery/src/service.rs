@@ -2,9 +2,10 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aquifer_client::MetadataClient;
-use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
+use aquifer_runtime::{Clock, OnEnd, Random, RateLimiter, TaskGroup};
 use aquifer_stream::{Streams, StreamsConfig};
 use aquifer_types::NodeId;
 use parking_lot::Mutex;
@@ -61,4 +62,9 @@ impl Recovery {
     pub fn journal_config(&self) -> &JournalConfig {
         &self.parts.journal
     }
+}
+
+/// The rate limit of concurrent transfers. The transfers themselves take time, so they may catch up by one second.
+pub(crate) fn transfer_limiter(bytes_per_second: u64) -> RateLimiter {
+    RateLimiter::new(bytes_per_second.max(1) as f64).with_burst(Duration::from_secs(1))
 }

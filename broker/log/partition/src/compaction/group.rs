@@ -80,7 +80,7 @@ pub(super) async fn compact(
         if !members.iter().any(|member| matches!(member.state, State::Pending)) {
             break;
         }
-        context.pace.give_way(context.streams).await;
+        context.throttle.give_way(context.streams).await;
         if let Err(error) = Box::pin(attempt(&mut members, context)).await {
             fail_all(&mut members, error, |state| matches!(state, State::Pending));
         }
@@ -161,7 +161,7 @@ async fn attempt(members: &mut [Member], context: &CompactionContext<'_>) -> Res
                 Err(error) => members[member].fail(error),
             }
         }
-        context.pace.rest(began.elapsed()).await;
+        context.throttle.rest(began.elapsed()).await;
     }
     // An object holds one range of each stream. Only topics with time-based retention can need more than one object.
     loop {
@@ -262,7 +262,7 @@ async fn write_first_runs(
     context: &CompactionContext<'_>,
 ) -> Result<(), CompactionError> {
     let total = changed.iter().map(|changed| bytes(&changed.runs[0].batches)).sum();
-    context.pace.take(total, context.limits.bytes_per_second).await;
+    context.throttle.take(total, context.limits.bytes_per_second).await;
     let mut new = context.streams.rewrite(total).await?;
     for changed in changed.iter_mut() {
         let run = &mut changed.runs[0];

@@ -14,7 +14,7 @@ use super::dirty_range::DirtyRange;
 use super::filter::{Aborts, Filter};
 use super::gauges::Gauges;
 use super::keys::Keys;
-use super::pace::Pace;
+use super::throttle::Throttle;
 use crate::partition::{Partition, kafka_offset, stream_offset};
 
 /// How often ranges are read if merges keep replacing them.
@@ -61,7 +61,7 @@ impl Limits {
 pub(super) struct CompactionContext<'a> {
     pub(super) streams: &'a Streams,
     pub(super) metadata: &'a MetadataClient,
-    pub(super) pace: &'a Pace,
+    pub(super) throttle: &'a Throttle,
     pub(super) gauges: &'a Gauges,
     pub(super) limits: Limits,
 }
@@ -70,7 +70,7 @@ impl CompactionContext<'_> {
     /// Counts bytes that were read, and waits until they are within the rate limit.
     pub(super) async fn count_read(&self, bytes: u64) {
         self.gauges.read(bytes);
-        self.pace.take(bytes, self.limits.bytes_per_second).await;
+        self.throttle.take(bytes, self.limits.bytes_per_second).await;
     }
 }
 

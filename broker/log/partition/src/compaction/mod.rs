@@ -21,11 +21,11 @@ mod group;
 mod job;
 mod keys;
 mod options;
-mod pace;
 mod pass;
 mod schedule;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -50,9 +50,9 @@ pub use self::gauges::{CompactionStats, Uncompacted};
 use self::job::{CompactionContext, CompactionError, CompactionOutcome, Limits};
 use self::keys::Keys;
 pub use self::options::CompactionConfig;
-use self::pace::Pace;
 pub(crate) use self::schedule::{CompactionState, Schedule};
 use self::schedule::{Key, key};
+use self::throttle::Throttle;
 use crate::config::ConfigSources;
 use crate::partition::{Partition, kafka_offset};
 use crate::partitions::Inner;
@@ -74,7 +74,7 @@ pub(crate) struct Compaction {
     failures: Mutex<HashMap<Key, FailedCompaction>>,
     /// Partitions that have no records of aborted transactions before an offset, and since when.
     without_aborted: Mutex<VecDeque<(Instant, Weak<Partition>, i64)>>,
-    pace: Pace,
+    throttle: Throttle,
     gauges: Gauges,
 }
 
@@ -149,9 +149,9 @@ impl Inner {
         let checked = self.roll_scheduled().await;
         let limits = Limits::new(&config, self.streams.upload_bytes());
         let (small, large) = self.due(checked, &limits);
-        let Compaction { pace, gauges, .. } = &self.compaction;
+        let Compaction { throttle, gauges, .. } = &self.compaction;
         let context =
-            CompactionContext { streams: &self.streams, metadata: &self.metadata, pace, gauges, limits };
+            CompactionContext { streams: &self.streams, metadata: &self.metadata, throttle, gauges, limits };
         let mut small = small.into_iter().peekable();
         let groups = std::iter::from_fn(move || self.next_group(&mut small, &limits));
         let work = groups.map(Work::Group).chain(large.into_iter().map(Work::Large));

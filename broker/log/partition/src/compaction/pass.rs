@@ -90,7 +90,7 @@ async fn read_keys(
             if let Some(full_at) = full_at {
                 return Ok((keys, full_at));
             }
-            context.pace.rest(began.elapsed()).await;
+            context.throttle.rest(began.elapsed()).await;
         }
     }
     Ok((keys, to))
@@ -185,7 +185,7 @@ async fn filter(
 ) -> Result<(RunFilter, Vec<Batch>), CompactionError> {
     let began = Instant::now();
     let passed = blocking(move || run.pass(batches).map(|kept| (run, kept))).await??;
-    context.pace.rest(began.elapsed()).await;
+    context.throttle.rest(began.elapsed()).await;
     Ok(passed)
 }
 
@@ -195,7 +195,7 @@ async fn write(
     context: &CompactionContext<'_>,
 ) -> Result<(), CompactionError> {
     let bytes = bytes(&batches);
-    context.pace.take(bytes, context.limits.bytes_per_second).await;
+    context.throttle.take(bytes, context.limits.bytes_per_second).await;
     for batch in batches {
         new.add(batch).await?;
     }
@@ -209,7 +209,7 @@ async fn portion(
     scan: &mut Scan,
     context: &CompactionContext<'_>,
 ) -> Result<Option<Vec<Batch>>, CompactionError> {
-    context.pace.give_way(context.streams).await;
+    context.throttle.give_way(context.streams).await;
     job.check_allowed()?;
     let Some(batches) = scan.next().await? else { return Ok(None) };
     context.count_read(bytes(&batches)).await;

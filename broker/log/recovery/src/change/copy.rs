@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aquifer_image::{COPY_LANES, Image, StoreCopy, StoreStep};
 use aquifer_objects::{Download, ErrorKind, Store, StoreError};
+use aquifer_runtime::RateLimiter;
 use aquifer_stream::{is_responsible, object_key};
 use aquifer_types::ObjectId;
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use tracing::warn;
 
 use crate::Recovery;
 use crate::error::Result;
-use crate::pace::Pace;
+use crate::service::transfer_limiter;
 
 /// The pause of a broker that has nothing to do, or whose last attempt failed.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -108,9 +109,9 @@ impl Recovery {
         let Some(batch) = Batch::next(&image, copy, is_ours) else { return idle };
 
         let (pass, rate, target) = (copy.pass, copy.bytes_per_second, stores.current(&image));
-        let pace = Pace::new(batch.bytes_per_second);
+        let limiter = transfer_limiter(batch.bytes_per_second);
         let copies: Vec<_> =
-            batch.objects.iter().map(|&(id, size)| self.copy(source, target, id, size, &pace)).collect();
+            batch.objects.iter().map(|&(id, size)| self.copy(source, target, id, size, &limiter)).collect();
         let copies = stream::iter(copies).buffer_unordered(COPIES_IN_FLIGHT).try_collect::<()>();
         let mut changes = self.parts.metadata.changes();
         let is_changed = |image: &Arc<Image>| {
@@ -150,7 +151,7 @@ impl Recovery {
         target: &Store,
         object: ObjectId,
         size: u64,
-        pace: &Pace,
+        limiter: &RateLimiter,
     ) -> Result<()> {
         let key = object_key(object);
         let present = match target.head(&key).await {
@@ -165,7 +166,7 @@ impl Recovery {
             if present.is_some() && source.head(&key).await?.size == size {
                 target.delete(&key).await?;
             }
-            Box::pin(transfer(source, target, &key, size, pace)).await
+            Box::pin(transfer(source, target, &key, size, limiter)).await
         };
         match copied.await {
             // One lost object must not block all others. The store cannot be detached unnoticed while it is missing.
@@ -185,10 +186,10 @@ async fn transfer(
     target: &Store,
     key: &str,
     size: u64,
-    pace: &Pace,
+    limiter: &RateLimiter,
 ) -> std::result::Result<(), StoreError> {
     let mut download = source.download(key, 0..size);
-    let first = read(&mut download, size.min(CHUNK_BYTES), pace).await?;
+    let first = read(&mut download, size.min(CHUNK_BYTES), limiter).await?;
     if size <= CHUNK_BYTES {
         return target.put_again(key, vec![first]).await;
     }
@@ -199,14 +200,18 @@ async fn transfer(
         let chunk = tokio::select! {
             biased;
             Err(error) = upload.drain() => return Err(error),
-            chunk = read(&mut download, bytes, pace) => chunk?,
+            chunk = read(&mut download, bytes, limiter) => chunk?,
         };
         upload.write(chunk).await?;
     }
     upload.finish_again().await
 }
 
-async fn read(download: &mut Download, bytes: u64, pace: &Pace) -> std::result::Result<Bytes, StoreError> {
-    pace.admit(bytes).await;
+async fn read(
+    download: &mut Download,
+    bytes: u64,
+    limiter: &RateLimiter,
+) -> std::result::Result<Bytes, StoreError> {
+    limiter.acquire(bytes).await;
     download.read(bytes as usize).await
 }

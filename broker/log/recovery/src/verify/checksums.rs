@@ -1,11 +1,10 @@
 //! Reads a whole object, and checks the checksums of its footer, its index and its blocks.
 
 use aquifer_objects::{ErrorKind, Store, StoreError};
+use aquifer_runtime::RateLimiter;
 use aquifer_stream::format::{Block, FOOTER_BYTES, Footer, ObjectIndex};
 use aquifer_stream::object_key;
 use aquifer_types::{ClusterId, ObjectId};
-
-use crate::pace::Pace;
 
 enum Failure {
     Damaged(String),
@@ -32,11 +31,11 @@ pub(super) async fn check(
     cluster: ClusterId,
     object: ObjectId,
     size: u64,
-    pace: &Pace,
+    limiter: &RateLimiter,
 ) -> Result<Option<String>, StoreError> {
     let mut problem = None;
     for _ in 0..2 {
-        match Box::pin(read(store, cluster, object, size, pace)).await {
+        match Box::pin(read(store, cluster, object, size, limiter)).await {
             Ok(()) => return Ok(None),
             Err(Failure::Damaged(damage)) => problem = Some(damage),
             Err(Failure::Store(error)) => return Err(error),
@@ -50,7 +49,7 @@ async fn read(
     cluster: ClusterId,
     object: ObjectId,
     size: u64,
-    pace: &Pace,
+    limiter: &RateLimiter,
 ) -> Result<(), Failure> {
     let key = object_key(object);
     let tail = store.get_range(&key, size.saturating_sub(FOOTER_BYTES as u64)..size).await?;
@@ -63,7 +62,7 @@ async fn read(
     let index = ObjectIndex::decode(&index, &footer).map_err(damaged)?;
     let mut download = store.download(&key, 0..footer.index_position);
     for entry in &index.entries {
-        pace.admit(entry.size).await;
+        limiter.acquire(entry.size).await;
         let bytes = download.read(entry.size as usize).await?;
         let at_position =
             |damage| damaged(format!("the block at byte {} is damaged: {damage}", entry.position));

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use aquifer_image::Image;
 use aquifer_objects::Store;
+use aquifer_runtime::RateLimiter;
 use aquifer_stream::object_key;
 use aquifer_types::ObjectId;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -20,7 +21,7 @@ use crate::Recovery;
 use crate::error::Result;
 use crate::inventory::{self, Found};
 use crate::journal::Journal;
-use crate::pace::Pace;
+use crate::service::transfer_limiter;
 
 const READS_IN_FLIGHT: usize = 4;
 /// A report lists at most this many objects, and as many ranges.
@@ -102,8 +103,8 @@ impl Recovery {
         let metadata = &self.parts.metadata;
         metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
         let (stores, folders, mut report) = self.survey(progress)?;
-        let pace = Pace::new(options.bytes_per_second.unwrap_or(u64::MAX));
-        let pace = options.checksums.then_some(&pace);
+        let limiter = transfer_limiter(options.bytes_per_second.unwrap_or(u64::MAX));
+        let limiter = options.checksums.then_some(&limiter);
 
         let mut bad = BTreeMap::new();
         let mut folders = pin!(inventory::find(&stores, folders));
@@ -111,7 +112,7 @@ impl Recovery {
             let is_uncopied =
                 |it: &&Found<'_>| it.listed.is_some_and(|(store, _)| !std::ptr::eq(store, stores[0]));
             report.uncopied_objects += folder.iter().filter(is_uncopied).count() as u64;
-            let checks: Vec<_> = folder.into_iter().map(|found| self.check(found, pace)).collect();
+            let checks: Vec<_> = folder.into_iter().map(|found| self.check(found, limiter)).collect();
             let mut checks = stream::iter(checks).buffer_unordered(READS_IN_FLIGHT);
             while let Some((object, size, problem)) = checks.try_next().await? {
                 bad.extend(problem.map(|problem| (object, problem)));
@@ -164,17 +165,21 @@ impl Recovery {
         Ok((stores, folders, VerifyReport { store, spooled_objects, ..VerifyReport::default() }))
     }
 
-    /// Returns the object, its size, and what is wrong with it. With a `pace`, its checksums are checked too.
-    async fn check(&self, found: Found<'_>, pace: Option<&Pace>) -> Result<(ObjectId, u64, Option<String>)> {
+    /// Returns the object, its size, and what is wrong with it. With a `limiter`, its checksums are checked too.
+    async fn check(
+        &self,
+        found: Found<'_>,
+        limiter: Option<&RateLimiter>,
+    ) -> Result<(ObjectId, u64, Option<String>)> {
         let Found { object, size, listed } = found;
         let (is_needed, cluster) = {
             let image = self.parts.metadata.image();
             (image.is_stored(object), image.cluster_id().unwrap_or_default())
         };
-        let problem = match (found.problem(), listed, pace) {
+        let problem = match (found.problem(), listed, limiter) {
             _ if !is_needed => None,
-            (None, Some((store, _)), Some(pace)) => {
-                checksums::check(store, cluster, object, size, pace).await?
+            (None, Some((store, _)), Some(limiter)) => {
+                checksums::check(store, cluster, object, size, limiter).await?
             }
             (problem, ..) => problem,
         };

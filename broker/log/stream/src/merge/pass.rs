@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use aquifer_client::ProposeError;
 use aquifer_image::{CommittedRange, Level, MergeRanges, MergedRange, StreamKind, objects_read};
+use aquifer_runtime::RateLimiter;
 use aquifer_spool::{ParkError, Quota};
 use aquifer_types::ObjectId;
 use futures::future::{try_join, try_join_all};
@@ -34,6 +35,8 @@ const QUEUED_BLOCKS: usize = 4;
 const SPEED_UP: f64 = 2.0;
 /// A pass lets other tasks run after this many bytes.
 const PORTION_BYTES: u64 = 256 << 10;
+/// After a delay, a pass makes up for at most this much time at full speed.
+const LONGEST_BURST: Duration = Duration::from_secs(1);
 
 /// Why a pass failed. Objects that it has committed remain valid, and the other ranges are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -95,16 +98,19 @@ async fn read(
     writers: Vec<mpsc::Sender<Option<Block>>>,
 ) -> Result<(), PassError> {
     let speed_up = if plan.is_behind { 2.0 * SPEED_UP } else { SPEED_UP };
-    let mut pace = Pace::new((plan.source_rate * speed_up).max(shared.config.min_merge_rate as f64));
+    let rate = (plan.source_rate * speed_up).max(shared.config.min_merge_rate as f64);
+    let (limiter, mut portion) = (RateLimiter::new(rate).with_burst(LONGEST_BURST), 0);
     for run in &plan.runs {
         // A send fails only if the writer has failed, and the writer's error ends the pass.
         let send = async |block| drop(writers[run.output].send(block).await);
         for range in &run.ranges {
             let source = sources.get_mut(&range.object).expect("all sources were opened");
             while let Some(block) = source.next_block(shared, range.stream).await? {
-                let bytes = block.batches.iter().map(|batch| batch.payload.len() as u64).sum();
+                portion += block.batches.iter().map(|batch| batch.payload.len() as u64).sum::<u64>();
                 send(Some(block)).await;
-                pace.take(bytes).await;
+                if portion >= PORTION_BYTES {
+                    throttle(&limiter, std::mem::take(&mut portion)).await;
+                }
             }
         }
         send(None).await;
@@ -112,33 +118,11 @@ async fn read(
     Ok(())
 }
 
-/// Limits the rate of a pass.
-struct Pace {
-    bytes_per_second: f64,
-    next: Instant,
-    portion: u64,
-}
-
-impl Pace {
-    /// After a delay, a pass makes up for at most this much time at full speed.
-    const LONGEST_BURST: Duration = Duration::from_secs(1);
-
-    fn new(bytes_per_second: f64) -> Self {
-        Self { bytes_per_second, next: Instant::now(), portion: 0 }
-    }
-
-    async fn take(&mut self, bytes: u64) {
-        self.portion += bytes;
-        if self.portion < PORTION_BYTES {
-            return;
-        }
-        let now = Instant::now();
-        let time = Duration::from_secs_f64(std::mem::take(&mut self.portion) as f64 / self.bytes_per_second);
-        self.next = self.next.max(now.checked_sub(Self::LONGEST_BURST).unwrap_or(now)) + time;
-        match self.next > now {
-            true => sleep_until(self.next).await,
-            false => tokio::task::yield_now().await,
-        }
+/// Waits until `bytes` are within the rate. Lets other tasks run even if they already are.
+async fn throttle(limiter: &RateLimiter, bytes: u64) {
+    match limiter.reserve(bytes) {
+        due if due > Instant::now() => sleep_until(due).await,
+        _ => tokio::task::yield_now().await,
     }
 }
 

@@ -1,47 +1,45 @@
 use std::time::Duration;
 
+use aquifer_runtime::RateLimiter;
 use aquifer_stream::Streams;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 /// The longest wait for a budget that is very small.
 const LONGEST_WAIT: Duration = Duration::from_secs(3_600);
-/// The longest wait for uploads that are behind. After it, compaction goes on beside them.
+/// The longest wait for uploads that are behind. After it, compaction continues concurrently.
 const LONGEST_WAIT_FOR_UPLOADS: Duration = Duration::from_secs(600);
-/// How often they are looked at.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between two checks of the uploads.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Spreads what all compactions of a node read and write over time.
-#[derive(Debug, Default)]
-pub(super) struct Pace {
-    /// When the bytes that were taken so far are paid for.
-    paid_at: Mutex<Option<Instant>>,
+/// Limits the I/O of all compactions of a node, and gives uploads priority over them.
+#[derive(Debug)]
+pub(super) struct Throttle {
+    limiter: RateLimiter,
     /// Since when uploads have been behind.
     late_since: Mutex<Option<Instant>>,
 }
 
-impl Pace {
-    /// Waits until this many more bytes are within the budget.
+impl Default for Throttle {
+    fn default() -> Self {
+        Self { limiter: RateLimiter::new(f64::MAX).with_max_cost(LONGEST_WAIT), late_since: Mutex::default() }
+    }
+}
+
+impl Throttle {
+    /// Waits until this many more bytes are within the rate. A rate that is not positive means no limit.
     pub(super) async fn take(&self, bytes: u64, bytes_per_second: f64) {
-        // An option that is no limit, or none that makes sense.
         if bytes_per_second <= 0.0 {
             return;
         }
-        let cost = Duration::try_from_secs_f64(bytes as f64 / bytes_per_second).unwrap_or(LONGEST_WAIT);
-        let now = Instant::now();
-        let paid_at = {
-            let mut paid_at = self.paid_at.lock();
-            let next = paid_at.map_or(now, |paid_at| paid_at.max(now)) + cost.min(LONGEST_WAIT);
-            *paid_at = Some(next);
-            next
-        };
-        sleep_until(paid_at).await;
+        self.limiter.set_rate(bytes_per_second);
+        self.limiter.acquire(bytes).await;
     }
 
     /// Waits while uploads are behind.
     pub(super) async fn give_way(&self, streams: &Streams) {
         while self.must_wait(streams.is_store_busy()) {
-            sleep(LOOK_INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
