@@ -60,6 +60,7 @@ mod rewrite;
 mod roll_backoff;
 mod segment;
 mod shared;
+mod sized_cache;
 mod state_index;
 mod store_set;
 mod stream;

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::RangeLocation;
-use super::lru::Lru;
 use crate::ReadError;
 use crate::format::{Block, IndexEntry, ObjectIndex, StreamKind};
 use crate::shared::Shared;
+use crate::sized_cache::SizedCache;
 
 /// An object, and the position of a block in it. Readers of one block may know different parts of the object's index.
 type Key = (ObjectId, u64);
@@ -49,7 +49,7 @@ pub(super) struct BlockCache(Mutex<State>);
 #[derive(Debug)]
 struct State {
     /// By object and position of the first block.
-    runs: Lru<Key, Arc<Run>>,
+    runs: SizedCache<Key, Arc<Run>>,
     /// For each cached block, the position of its run's first block.
     run_of: HashMap<Key, u64>,
     /// For each block that is being fetched, its fetch.
@@ -58,7 +58,7 @@ struct State {
 
 impl BlockCache {
     pub(super) fn new(budget: u64) -> Self {
-        let state = State { runs: Lru::new(budget), run_of: HashMap::new(), fetching: HashMap::new() };
+        let state = State { runs: SizedCache::new(budget), run_of: HashMap::new(), fetching: HashMap::new() };
         BlockCache(Mutex::new(state))
     }
 

@@ -10,11 +10,11 @@ use futures::future::Shared as SharedFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::lru::Lru;
 use super::{ColdReader, RangeLocation};
 use crate::ReadError;
 use crate::format::{FOOTER_BYTES, Footer, ObjectIndex};
 use crate::shared::Shared;
+use crate::sized_cache::SizedCache;
 
 /// If the size of an object's index is unknown, the first read fetches this many of its last bytes, which usually include the index.
 const TAIL_BYTES: u64 = 64 << 10;
@@ -26,14 +26,14 @@ pub(super) struct IndexCache(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    cached: Lru<ObjectId, Arc<ObjectIndex>>,
+    cached: SizedCache<ObjectId, Arc<ObjectIndex>>,
     /// Apart for readers of state, who must not wait for a fetch that only asks the store.
     fetching: HashMap<(ObjectId, bool), Fetch>,
 }
 
 impl IndexCache {
     pub(super) fn new(budget: u64) -> Self {
-        IndexCache(Mutex::new(State { cached: Lru::new(budget), fetching: HashMap::new() }))
+        IndexCache(Mutex::new(State { cached: SizedCache::new(budget), fetching: HashMap::new() }))
     }
 
     pub(super) fn bytes(&self) -> u64 {

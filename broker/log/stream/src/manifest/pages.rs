@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use super::codec::SealedRange;
 use super::load::load;
 use crate::ReadError;
-use crate::cold::Lru;
 use crate::shared::Shared;
+use crate::sized_cache::SizedCache;
 
 const RANGES_PER_PAGE: usize = 64;
 
@@ -23,14 +23,14 @@ pub(crate) struct PageCache(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    pages: Lru<Key, (Key, Page)>,
+    pages: SizedCache<Key, (Key, Page)>,
     /// The keys of `pages` in order, for lookups by offset.
     keys: BTreeSet<Key>,
 }
 
 impl PageCache {
     pub(crate) fn new(budget: u64) -> Self {
-        Self(Mutex::new(State { pages: Lru::new(budget), keys: BTreeSet::new() }))
+        Self(Mutex::new(State { pages: SizedCache::new(budget), keys: BTreeSet::new() }))
     }
 
     pub(crate) fn bytes(&self) -> u64 {
