@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use aquifer_format::{Footer, ObjectIndex};
 use aquifer_image::{CommittedRange, Image, Manifest, ManifestBlock, Summary};
 use aquifer_objects::SimulatedStore;
-use aquifer_stream::decode_manifest;
-use aquifer_stream::format::{Footer, ObjectIndex};
+use aquifer_tier::manifest::codec::decode_manifest;
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
 

@@ -7,7 +7,7 @@ use aquifer_image::{
     CommittedRange, Extent, ManifestSplit, NewManifest, ObjectState, Outcome, PrepareObjects, SealRanges,
     Summary, UnsealRanges,
 };
-use aquifer_stream::object_key;
+use aquifer_tier::object_key;
 use tokio::time::sleep;
 
 use crate::inventory::StoreReader;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aquifer_image::{Boundary, Command, PointStep, Stage, TakePoint};
 use aquifer_quorum::{CallError, Network, Peer, Proposal, Request, Response};
-use aquifer_stream::object_key;
+use aquifer_tier::object_key;
 use aquifer_types::LogIndex;
 use futures::future::BoxFuture;
 use tokio::time::sleep;

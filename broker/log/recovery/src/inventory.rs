@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aquifer_objects::{Store, StoreError};
-use aquifer_stream::{OBJECTS_PER_FOLDER, object_folder, object_of};
+use aquifer_tier::{OBJECTS_PER_FOLDER, object_folder, object_of};
 use aquifer_types::ObjectId;
 use futures::{Stream, StreamExt as _, stream};
 

@@ -3,7 +3,9 @@
 use aquifer_image::{Image, Level};
 use aquifer_objects::Store;
 use aquifer_runtime::Random;
-use aquifer_stream::{Marker, StoreSet, fence_other_clusters, newest_generation};
+use aquifer_stream::StoreSet;
+use aquifer_tier::generation::{fence_other_clusters, newest_generation};
+use aquifer_tier::marker::Marker;
 
 use crate::error::Result;
 

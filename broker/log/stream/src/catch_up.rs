@@ -13,15 +13,16 @@ use std::time::Duration;
 use aquifer_objects::{ErrorKind, StoreError};
 use aquifer_runtime::Backoff;
 use aquifer_spool::{Spool, SpoolStatus};
+use aquifer_tier::cold::ColdReader;
+use aquifer_tier::fence::{self, WriteGuard};
+use aquifer_tier::{Context, StoreAccess, object_key, outage, replace};
 use aquifer_types::{NodeId, ObjectId};
 use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use crate::fence::{self, WriteGuard};
-use crate::shared::{Shared, object_key};
+use crate::gauges::Gauges;
 use crate::state_index::StateIndex;
-use crate::{outage, replace};
 
 /// Interval between two looks for work, and at a store that is away.
 const LOOK: Duration = Duration::from_millis(500);
@@ -45,27 +46,37 @@ const SKIPPED: Duration = Duration::from_secs(10);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 const AWAY_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The handles of the task that uploads spooled objects.
+pub(crate) struct SpoolUploader {
+    pub(crate) context: Arc<Context>,
+    pub(crate) access: Arc<StoreAccess>,
+    pub(crate) cold: Arc<ColdReader>,
+    pub(crate) gauges: Arc<Gauges>,
+}
+
 /// Catches up until the streams stop.
-pub(crate) async fn run(shared: Arc<Shared>, spool: Spool) -> Result<(), Infallible> {
+pub(crate) async fn run(uploader: SpoolUploader, spool: Spool) -> Result<(), Infallible> {
     let (oldest, helped, skipped) = (None, None, BTreeMap::new());
-    let catch_up = CatchUp { shared: &shared, spool: &spool, oldest, helped, skipped, replayed: None };
-    shared
+    let catch_up = CatchUp { uploader: &uploader, spool: &spool, oldest, helped, skipped, replayed: None };
+    uploader
+        .context
         .stop
-        .run_until_cancelled(futures::future::join(Box::pin(catch_up.work()), report(&shared, &spool)))
+        .run_until_cancelled(futures::future::join(Box::pin(catch_up.work()), report(&uploader, &spool)))
         .await;
     Ok(())
 }
 
 /// Waits until this broker has nothing more to upload from its spool, or the store is away.
-pub(crate) async fn until_idle(shared: &Shared, spool: &Spool) {
-    let has_work = || spool.held(&shared.metadata.image()).any(|(.., first)| first == shared.node);
-    while has_work() && !shared.outage.is_on() {
+pub(crate) async fn until_idle(access: &StoreAccess, spool: &Spool) {
+    let has_work =
+        || spool.held(&access.context.metadata.image()).any(|(.., first)| first == access.context.node);
+    while has_work() && !access.outage.is_on() {
         sleep(LOOK / 10).await;
     }
 }
 
 struct CatchUp<'a> {
-    shared: &'a Arc<Shared>,
+    uploader: &'a SpoolUploader,
     spool: &'a Spool,
     /// The oldest object here that another holder should upload, and since when it is that.
     oldest: Option<(ObjectId, Instant)>,
@@ -99,12 +110,12 @@ impl From<StoreError> for CatchUpError {
 
 impl CatchUp<'_> {
     async fn work(mut self) {
-        let Shared { outage, metadata, .. } = &**self.shared;
+        let (outage, metadata) = (&self.uploader.access.outage, &self.uploader.context.metadata);
         let (mut backoff, mut oldest) = (Backoff::new(LOOK, LONGEST_PAUSE), None);
         loop {
             if outage.is_on() {
                 (self.oldest, self.helped) = (None, None);
-                if outage::answers(self.shared.store()).await.is_err() {
+                if outage::answers(self.uploader.access.store()).await.is_err() {
                     sleep(LOOK).await;
                     continue;
                 }
@@ -117,7 +128,7 @@ impl CatchUp<'_> {
                 let is_taking = oldest.is_none() || (before.is_some() && before < oldest);
                 if is_taking
                     && outage.lasts().is_some_and(|lasts| lasts >= SHORTEST_OUTAGE)
-                    && fence::check(self.shared).await.is_ok()
+                    && fence::check(&self.uploader.access).await.is_ok()
                 {
                     outage.end();
                 }
@@ -133,7 +144,8 @@ impl CatchUp<'_> {
 
     /// The objects to upload next with their sizes.
     fn due(&mut self) -> Vec<(ObjectId, u64)> {
-        let (image, node, now) = (self.shared.metadata.image(), self.shared.node, Instant::now());
+        let (image, node, now) =
+            (self.uploader.context.metadata.image(), self.uploader.context.node, Instant::now());
         self.skipped.retain(|_, until| *until > now);
         if self.spool.held(&image).next().is_none() {
             (self.oldest, self.helped, self.replayed) = (None, None, None);
@@ -162,9 +174,9 @@ impl CatchUp<'_> {
 
     /// Fails with the reason if the store does.
     async fn upload_all(&mut self, due: Vec<(ObjectId, u64)>) -> Result<(), String> {
-        let (shared, spool) = (self.shared, self.spool);
+        let (uploader, spool) = (self.uploader, self.spool);
         let upload =
-            |(object, size_bytes)| async move { (object, upload(shared, spool, object, size_bytes).await) };
+            |(object, size_bytes)| async move { (object, upload(uploader, spool, object, size_bytes).await) };
         let mut uploads = stream::iter(due).map(upload).buffer_unordered(IN_FLIGHT);
         let mut taken = Vec::new();
         while let Some((object, uploaded)) = uploads.next().await {
@@ -176,7 +188,7 @@ impl CatchUp<'_> {
             }
         }
         for object in taken {
-            if let Err(reason) = replace::renumber(shared, object).await {
+            if let Err(reason) = replace::renumber(&uploader.access, &uploader.cold, object).await {
                 self.skip(object, &format!("the object store has a different object with the same key, and renumbering the spooled object failed: {reason}"));
             }
         }
@@ -190,14 +202,14 @@ impl CatchUp<'_> {
 }
 
 async fn upload(
-    shared: &Shared,
+    uploader: &SpoolUploader,
     spool: &Spool,
     object: ObjectId,
     size_bytes: u64,
 ) -> Result<(), CatchUpError> {
-    let Shared { outage, metadata, gauges, .. } = shared;
+    let (outage, metadata, gauges) = (&uploader.access.outage, &uploader.context.metadata, &uploader.gauges);
     let began = Instant::now();
-    while shared.is_uploading_late() && !outage.is_on() && began.elapsed() < YIELD {
+    while gauges.is_uploading_late(&uploader.context.config) && !outage.is_on() && began.elapsed() < YIELD {
         sleep(LOOK / 10).await;
     }
     if metadata.image().parked(object).is_none() {
@@ -205,12 +217,12 @@ async fn upload(
     }
     // The PUT goes on: it is what finds out that the store is back.
     let watch = async {
-        outage.noticed(shared.store()).await;
+        outage.noticed(uploader.access.store()).await;
         std::future::pending::<()>().await;
     };
     tokio::select! {
         biased;
-        put = Box::pin(put(shared, spool, object, size_bytes)) => put?,
+        put = Box::pin(put(uploader, spool, object, size_bytes)) => put?,
         () = watch => {}
     }
     outage.end();
@@ -220,19 +232,24 @@ async fn upload(
     Ok(())
 }
 
-async fn put(shared: &Shared, spool: &Spool, object: ObjectId, size_bytes: u64) -> Result<(), CatchUpError> {
-    fence::ensure_ours(shared).await.map_err(CatchUpError::Store)?;
-    let (key, guard) = (object_key(object), WriteGuard::new(shared.store()));
-    let written = write(shared, spool, object, size_bytes).await;
+async fn put(
+    uploader: &SpoolUploader,
+    spool: &Spool,
+    object: ObjectId,
+    size_bytes: u64,
+) -> Result<(), CatchUpError> {
+    fence::ensure_ours(&uploader.access).await.map_err(CatchUpError::Store)?;
+    let (key, guard) = (object_key(object), WriteGuard::new(uploader.access.store()));
+    let written = write(uploader, spool, object, size_bytes).await;
     // A key that is taken in the wrong store is no reason to renumber the object.
     if matches!(written, Ok(()) | Err(CatchUpError::Taken)) {
-        guard.confirm(shared, &key).await.map_err(CatchUpError::Store)?;
+        guard.confirm(&uploader.access, &key).await.map_err(CatchUpError::Store)?;
     }
     written
 }
 
 async fn write(
-    shared: &Shared,
+    uploader: &SpoolUploader,
     spool: &Spool,
     object: ObjectId,
     size_bytes: u64,
@@ -240,9 +257,9 @@ async fn write(
     let key = object_key(object);
     if size_bytes <= SINGLE_PUT_BYTES {
         let parts = spool.load(object, size_bytes).await.map_err(CatchUpError::Object)?;
-        return Ok(shared.store().put_again(&key, parts).await?);
+        return Ok(uploader.access.store().put_again(&key, parts).await?);
     }
-    let mut upload = shared.store().upload(&key, size_bytes).await?;
+    let mut upload = uploader.access.store().upload(&key, size_bytes).await?;
     let mut parts = pin!(spool.parts(object, size_bytes));
     while let Some(part) = parts.next().await {
         upload.write(part.map_err(CatchUpError::Object)?).await?;
@@ -251,7 +268,7 @@ async fn write(
 }
 
 /// Tells the log how much waits, as long as anything does for more than a moment.
-async fn report(shared: &Shared, spool: &Spool) {
+async fn report(uploader: &SpoolUploader, spool: &Spool) {
     let (mut looks, mut told_away) = (0_u64, Instant::now());
     loop {
         sleep(PROGRESS_INTERVAL).await;
@@ -263,11 +280,11 @@ async fn report(shared: &Shared, spool: &Spool) {
             stored_in,
             ..
         } = spool.status();
-        match shared.outage.lasts() {
+        match uploader.access.outage.lasts() {
             Some(lasts) if lasts.min(told_away.elapsed()) >= AWAY_INTERVAL => {
                 told_away = Instant::now();
                 let (away_s, full_in_s) = (lasts.as_secs(), full_in.map(|time| time.as_secs()));
-                let reason = shared.outage.reason();
+                let reason = uploader.access.outage.reason();
                 warn!(
                     away_s,
                     reason, objects, bytes, room_bytes, full_in_s, "the object store is still unavailable"

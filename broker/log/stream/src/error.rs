@@ -1,5 +1,4 @@
-use std::sync::Arc;
-
+use aquifer_tier::UnusableStore;
 use aquifer_types::StreamId;
 
 use crate::Durability;
@@ -32,202 +31,12 @@ pub enum AppendError {
     Closed(StreamId),
 }
 
-/// Why a read gave nothing. Clone, because all readers that waited for one fetch get it.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum ReadError {
-    /// The offset is not between the stream's start and its committed end.
-    #[error("offset {offset} of stream {stream} is outside the valid range of {start} to {end}")]
-    OutOfRange {
-        /// The stream.
-        stream: StreamId,
-        /// What was asked for.
-        offset: u64,
-        /// The stream's start.
-        start: u64,
-        /// The stream's committed end.
-        end: u64,
-    },
-    /// The object is there but its bytes are not what was written. Wrong data is never returned.
-    #[error(transparent)]
-    Damaged(Arc<DamagedObject>),
-    /// The store says that the object does not exist, the metadata says that it does.
-    #[error(
-        "object '{key}' with offsets {first}..{end} of stream {stream} is missing from the object store; \
-         check that it was not deleted manually and that store.url is correct"
-    )]
-    Missing {
-        /// The object's key.
-        key: String,
-        /// The stream.
-        stream: StreamId,
-        /// First offset that the object holds of it.
-        first: u64,
-        /// Offset after the last one.
-        end: u64,
-    },
-    /// The store did not answer as it should; a later attempt may work.
-    #[error("could not read stream {stream} from the object store: {reason}")]
-    Store {
-        /// The stream.
-        stream: StreamId,
-        /// What the store said.
-        reason: String,
-    },
-    /// The metadata and the streams contradict each other.
-    #[error(
-        "no object contains offset {offset} of stream {stream}, although offsets {start}..{end} were uploaded"
-    )]
-    Hole {
-        /// The stream.
-        stream: StreamId,
-        /// What was asked for.
-        offset: u64,
-        /// The stream's start.
-        start: u64,
-        /// End of what was offloaded.
-        end: u64,
-    },
-    /// The stream was removed.
-    #[error("stream {0} is closed")]
-    Closed(StreamId),
-}
-
-/// An object whose bytes are not what was written, and what that costs.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "object '{key}' is damaged{}: {reason}; offsets {first}..{end} of stream {stream} cannot be read from it",
-    .block.map(|block| format!(" in block {block}")).unwrap_or_default()
-)]
-pub struct DamagedObject {
-    /// The object's key in the store.
-    pub key: String,
-    /// Number of the block in the object; none if its index or footer is damaged.
-    pub block: Option<usize>,
-    /// The stream.
-    pub stream: StreamId,
-    /// First offset affected.
-    pub first: u64,
-    /// Offset after the last one affected.
-    pub end: u64,
-    /// What is wrong.
-    pub reason: String,
-}
-
 /// Why the streams could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The store holds another cluster's objects.
-    #[error(
-        "the object store '{store}' belongs to cluster {found}, but this node belongs to cluster \
-         {expected}; set store.url to another bucket, prefix or directory, or set metadata.dir to the \
-         directory of the correct cluster. To restore the store's cluster, stop all nodes, empty their \
-         metadata.dir and wal.dir, and run `aquifer restore`"
-    )]
-    ForeignStore {
-        /// The store's URL.
-        store: String,
-        /// The cluster in the marker.
-        found: String,
-        /// Ours.
-        expected: String,
-    },
-    /// The cluster has a store, and this one is blank.
-    #[error(
-        "the object store '{store}' has no '{marker}' object, but cluster {cluster} already has a store \
-         with {objects} objects; check that the volume is mounted and that store.url is the same on all \
-         nodes. All nodes must share one store, so a directory on a node's local disk or an endpoint at \
-         127.0.0.1 does not work"
-    )]
-    BlankStore {
-        /// The store's URL.
-        store: String,
-        /// Key of the marker.
-        marker: &'static str,
-        /// Our cluster.
-        cluster: String,
-        /// Objects that should be there.
-        objects: u64,
-    },
-    /// The other brokers use another store.
-    #[error(
-        "the object store '{store}' is not the one that cluster {cluster} uses; store.url must refer to \
-         the same shared store on all nodes, not to a directory on a node's local disk or an endpoint at \
-         127.0.0.1. If you move a store, include its '{marker}' object"
-    )]
-    OtherStore {
-        /// The store's URL.
-        store: String,
-        /// Key of the marker.
-        marker: &'static str,
-        /// Our cluster.
-        cluster: String,
-    },
-    /// The store is an outdated copy of the cluster's store, or has lost its newest objects.
-    #[error(
-        "the object store '{store}' is older than the cluster's metadata: {reason}. Set store.url to the \
-         current store, or copy the missing objects. If other brokers use a copy of this store, stop all \
-         brokers and merge the two stores. Only if the missing objects are lost permanently, start once \
-         with store.accept.state={state}"
-    )]
-    StaleStore {
-        /// The store's URL.
-        store: String,
-        /// What it lacks.
-        reason: String,
-        /// The value of `store.accept.state` that accepts it.
-        state: String,
-    },
-    /// A cluster with other metadata has used the store since this metadata did.
-    #[error(
-        "the object store '{store}' has generation {found}, which this cluster did not write (its metadata \
-         is at generation {known}): metadata.dir is a copy or a backup, or a copy of it has taken over the \
-         store. If `aquifer restore` or `aquifer quorum force` was run, move the contents of this node's \
-         metadata.dir away. Two clusters that share a store delete each other's objects. To test a backup, use a copy \
-         of the store. To restore a backup, stop all nodes of the other cluster permanently, then start \
-         once with store.accept.state={state}"
-    )]
-    Superseded {
-        /// The store's URL.
-        store: String,
-        /// The newest generation in the store.
-        found: u64,
-        /// The confirmed generation in the metadata.
-        known: u64,
-        /// The value of `store.accept.state` that accepts it.
-        state: String,
-    },
-    /// The cluster is new, its store is not.
-    #[error(
-        "the object store '{store}' contains objects of this cluster, such as '{key}', but the metadata is \
-         new and references none of them, so they would be deleted. Restore the matching metadata \
-         (metadata.dir on the controllers), or set store.url to another bucket, prefix or directory"
-    )]
-    UnknownObjects {
-        /// The store's URL.
-        store: String,
-        /// One of them.
-        key: String,
-    },
-    /// The quorum did not take note of the store.
-    #[error("could not register this node's object store with the metadata quorum: {0}")]
-    Adopt(String),
-    /// The store did not answer a node that has nothing else.
-    #[error(
-        "the object store '{store}' did not respond within {waited:?} (store.start.wait.ms), and a node \
-         without an existing WAL cannot start without it: {reason}; start the object store, or correct \
-         store.url"
-    )]
-    SilentStore {
-        /// The store's URL.
-        store: String,
-        /// How long it was waited for.
-        waited: std::time::Duration,
-        /// What the last look gave.
-        reason: String,
-    },
-    /// The store refused.
-    #[error("could not check which cluster the object store belongs to: {0}")]
-    Store(String),
+    /// The object store did not pass its check.
+    #[error(transparent)]
+    Store(#[from] UnusableStore),
     /// Offsets are missing between the objects and the WAL, or within the WAL.
     #[error(
         "the WAL is missing offsets {expected}..{found} of stream {stream}, so acknowledged records may be \
@@ -293,12 +102,6 @@ pub enum OpenError {
     /// The quorum did not open a segment.
     #[error("could not register a new WAL segment with the metadata quorum: {0}")]
     Segment(String),
-    /// The cluster changes its store, and this broker knows only one of the two.
-    #[error(
-        "the cluster is copying its objects to another store, but this node is configured with only one store; set \
-         store.secondary.url and its options as on the other brokers"
-    )]
-    SecondStoreMissing,
     /// The topic was undeleted before this broker had uploaded the records from before its deletion.
     #[error("the records that stream {0} had when its topic was deleted are still being uploaded")]
     Retiring(StreamId),

@@ -18,6 +18,8 @@
 //!
 //! With [`Durability::Store`], a record is durable and readable once it is in a committed object, and the WAL is only a buffer.
 //!
+//! `aquifer-tier` writes and reads the objects, and `aquifer-maintenance` merges and deletes them.
+//!
 //! Entry points: [`Streams::open`], then [`Streams::stream`] for each partition. Offsets are `u64`, and an `end` is exclusive.
 
 /// A point where a test can stop the uploader for good, as a kill would.
@@ -28,71 +30,60 @@ macro_rules! fault {
     };
 }
 
-mod batch;
 mod catch_up;
 mod cold;
-mod config;
-mod deleted;
+mod description;
 mod error;
 mod excerpts;
 mod failed_mirrors;
-mod fence;
-pub mod format;
-mod generation;
+mod gauges;
 mod log_cache;
 mod lost;
-mod manifest;
-mod marker;
-mod merge;
 mod mirror_replacement;
 mod mirroring;
 mod moved_tails;
 mod open;
-mod outage;
 mod points;
 mod read;
 mod readiness;
-mod reclaim;
 mod recovery;
-mod replace;
 mod reservation;
+mod retiring;
 mod rewrite;
 mod roll_backoff;
 mod segment;
 mod shared;
-mod sized_cache;
+mod signals;
 mod state_index;
-mod store_set;
 mod stream;
 mod streams;
-mod sweep;
 mod takeover;
 #[cfg(test)]
 mod tests;
 mod trim;
+mod trim_sealed;
 mod upload;
 mod upload_rate;
 
-pub use batch::{Batch, Describe, Description};
-pub use cold::Scan;
-pub use config::{Durability, StreamsConfig};
-pub use error::{AppendError, DamagedObject, OpenError, ReadError, ShutdownError, TrimError};
-pub use generation::{accept_store_state, fence_other_clusters, newest_generation, write_generation};
+// These types are part of the signatures of this crate, so its users need no further dependency.
+pub use aquifer_format::Batch;
+pub use aquifer_tier::{Durability, MergePolicy, ReadError, StoreSet, StreamsConfig};
+
+pub use cold::scan::Scan;
+pub use description::{Describe, Description};
+pub use error::{AppendError, OpenError, ShutdownError, TrimError};
+pub use gauges::Backpressure;
 pub use lost::{Filler, LostRecords, LostSpool};
-pub use manifest::{UnsealError, decode_manifest};
-pub use marker::{Marker, until_answered, until_answered_or_missed};
-pub use merge::MergePolicy;
 pub use mirroring::{Connect, Mirroring};
-pub use moved_tails::{CallFormerLeader, TailServer};
+pub use moved_tails::CallFormerLeader;
+pub use moved_tails::exchange::TailServer;
 pub use open::StreamsParts;
 pub use read::{ReadRequest, StreamRange, TimeQuery};
 pub use recovery::not_offloaded;
 pub use reservation::Reservation;
 pub use rewrite::{Rewrite, RewriteError};
-pub use shared::{JOURNAL_FOLDER, OBJECTS_PER_FOLDER, is_responsible, object_folder, object_key, object_of};
-pub use store_set::StoreSet;
 pub use stream::{CheckpointReply, CheckpointRequest, Lsn, NewCheckpoint, Stream, StreamOwner, WalDead};
-pub use streams::{Backpressure, StreamStats, Streams};
+pub use streams::{StreamStats, Streams};
 pub use takeover::{
     Blocked, Copies, CopyError, DiscardedTail, Loss, Recoverer, TakeOverError, TakeoverOutcome,
 };

@@ -5,20 +5,19 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{CommittedRange, Image, Parked, StreamKind};
 use aquifer_objects::ErrorKind;
+use aquifer_tier::cold::read_whole;
+use aquifer_tier::replace::{first_runs, replace};
+use aquifer_tier::{RangeLocation, Tier, fence, object_key};
 use aquifer_types::{NodeId, ObjectId, StreamId};
 use bytes::Bytes;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::cold::{RangeLocation, read_whole};
-use crate::replace::{first_runs, replace};
-use crate::shared::{Shared, object_key};
-use crate::{Batch, Streams, fence};
+use crate::{Batch, Streams};
 
 /// How long the store may take to say whether it has an object.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -49,7 +48,7 @@ pub enum LostSpool {
 impl Streams {
     /// Number of parked objects that [`give_up`](Self::give_up) would give up now.
     pub fn lost_objects(&self, whose: LostSpool) -> usize {
-        lost(&self.0, &self.0.metadata.image(), whose).len()
+        lost(self.tier(), &self.0.context.metadata.image(), whose).len()
     }
 
     /// Gives up the parked objects that nobody holds any more, and those that only lost spools hold.
@@ -57,21 +56,21 @@ impl Streams {
     /// # Errors
     /// Neither the store nor the spool takes what replaces them, or the metadata fails. It can be repeated.
     pub async fn give_up(&self, whose: LostSpool, filler: Filler) -> Result<Vec<LostRecords>, String> {
-        let Streams(shared) = self;
-        check_unlisted(shared).await;
-        find_stored(shared, whose).await?;
+        let tier = self.tier();
+        check_unlisted(tier).await;
+        find_stored(tier, whose).await?;
         let mut given_up = Vec::new();
         loop {
-            let image = shared.metadata.image();
-            let runs = first_runs(&image, &lost(shared, &image, whose));
+            let image = tier.context.metadata.image();
+            let runs = first_runs(&image, &lost(tier, &image, whose));
             if runs.is_empty() {
                 return Ok(given_up);
             }
             let (mut batches, mut gaps) = (Vec::new(), Vec::new());
             for run in &runs {
-                batches.extend(substitute(shared, &image, run, filler, &mut gaps).await);
+                batches.extend(substitute(tier, &image, run, filler, &mut gaps).await);
             }
-            replace(shared, &image, &runs, batches).await?;
+            replace(&tier.access, &image, &runs, batches).await?;
             for lost in gaps {
                 let LostRecords { topic, partition, offsets } = &lost;
                 warn!(
@@ -87,19 +86,19 @@ impl Streams {
 }
 
 /// Reads this broker's copies of objects that have no holder. Damage that an earlier process found in them is not known here yet.
-async fn check_unlisted(shared: &Shared) {
-    let (Some(spool), image) = (&shared.spool, shared.metadata.image()) else { return };
+async fn check_unlisted(tier: &Tier) {
+    let (Some(spool), image) = (&tier.access.spool, tier.context.metadata.image()) else { return };
     for (object, parked) in image.backlog().filter(|(_, parked)| parked.holders.is_empty()) {
         // The spool remembers the result.
         let _ = spool.verify(object, parked.size_bytes).await;
     }
 }
 
-fn lost(shared: &Shared, image: &Image, whose: LostSpool) -> BTreeSet<ObjectId> {
-    let is_here = |object| shared.spool.as_ref().is_some_and(|spool| spool.holds(object));
+fn lost(tier: &Tier, image: &Image, whose: LostSpool) -> BTreeSet<ObjectId> {
+    let is_here = |object| tier.access.spool.as_ref().is_some_and(|spool| spool.holds(object));
     let is_lost = |parked: &Parked| match whose {
         _ if parked.holders.is_empty() => true,
-        LostSpool::Own => parked.holders == [shared.node],
+        LostSpool::Own => parked.holders == [tier.context.node],
         LostSpool::Of(node) => {
             parked.holders.contains(&node) && !parked.holders.iter().any(|holder| image.is_live(*holder))
         }
@@ -109,12 +108,12 @@ fn lost(shared: &Shared, image: &Image, whose: LostSpool) -> BTreeSet<ObjectId> 
 }
 
 /// Notes which lost objects the store has after all, if it answers: a holder died after its PUT, or the metadata are from a backup.
-async fn find_stored(shared: &Shared, whose: LostSpool) -> Result<(), String> {
-    let (Some(spool), image) = (&shared.spool, shared.metadata.image()) else { return Ok(()) };
-    for object in lost(shared, &image, whose) {
+async fn find_stored(tier: &Tier, whose: LostSpool) -> Result<(), String> {
+    let (Some(spool), image) = (&tier.access.spool, tier.context.metadata.image()) else { return Ok(()) };
+    for object in lost(tier, &image, whose) {
         let size = async {
-            fence::ensure_ours(shared).await.ok()?;
-            match shared.store().head(&object_key(object)).await {
+            fence::ensure_ours(&tier.access).await.ok()?;
+            match tier.access.store().head(&object_key(object)).await {
                 Ok(found) => Some(Some(found.size)),
                 Err(error) => (error.kind == ErrorKind::NotFound).then_some(None),
             }
@@ -135,7 +134,7 @@ async fn find_stored(shared: &Shared, whose: LostSpool) -> Result<(), String> {
 
 /// The batches that take the place of a run. Adds the records that they lack to `given_up`.
 async fn substitute(
-    shared: &Arc<Shared>,
+    tier: &Tier,
     image: &Image,
     run: &[CommittedRange],
     filler: Filler,
@@ -148,7 +147,7 @@ async fn substitute(
     for range in run {
         let place = RangeLocation::of(image, *range).expect("an image has the objects of its ranges");
         if place.is_state
-            && let Ok(kept) = read_whole(shared, &[place]).await
+            && let Ok(kept) = read_whole(&tier.cold, &[place]).await
         {
             batches.extend(kept.into_iter().map(|(_, batch)| batch));
             continue;

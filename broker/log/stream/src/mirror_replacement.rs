@@ -9,8 +9,6 @@ use aquifer_image::{Image, SegmentMember};
 use aquifer_types::{BrokerEpoch, NodeId, SegmentId};
 use tokio::time::Instant;
 
-use crate::Streams;
-
 /// If a new mirror fails within this time after the roll, the replacement counts as failed.
 const TRIAL: Duration = Duration::from_secs(60);
 /// How long requests for the mirror of a failed replacement are ignored. The controller cannot see that a mirror is unreachable from
@@ -23,20 +21,6 @@ pub(crate) struct Replacement {
     pub(crate) segment: SegmentId,
     pub(crate) leaving: NodeId,
     pub(crate) joining: NodeId,
-}
-
-impl Streams {
-    /// Requests a roll of the WAL to a segment with the same mirrors, except that `joining` replaces `leaving`. Returns immediately.
-    ///
-    /// The request is ignored in these cases:
-    /// - The WAL is not mirrored, or `segment` is not its open segment.
-    /// - `leaving` is not a mirror of the segment, or `joining` already is one.
-    /// - `joining` or one of the remaining mirrors is out of service or has no free slot.
-    /// - The log is recovering from a mirror failure, is about to roll anyway, or has not yet uploaded an earlier segment.
-    /// - A recent replacement with `joining` failed, and that broker has neither restarted nor been marked as degraded since.
-    pub fn replace_mirror(&self, segment: SegmentId, leaving: NodeId, joining: NodeId) {
-        self.0.signals.replacement.send_replace(Some(Replacement { segment, leaving, joining }));
-    }
 }
 
 impl Replacement {

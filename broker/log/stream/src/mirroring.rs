@@ -16,9 +16,10 @@ use std::time::Duration;
 use aquifer_client::MetadataClient;
 use aquifer_image::{Image, Outcome, RollSegment, SegmentMember};
 use aquifer_runtime::Backoff;
+use aquifer_tier::Context;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use aquifer_wal::{
-    Ensemble, Lsn, Member, Mirror, MirrorAcks, MirrorHealth, RollEvent, RollStep, Rolling, Usage,
+    Ensemble, Lsn, Member, Mirror, MirrorAcks, MirrorHealth, RollEvent, RollStep, Rolling, Usage, Wal,
 };
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -28,7 +29,9 @@ use uuid::Uuid;
 use crate::failed_mirrors::FailedMirrors;
 use crate::mirror_replacement::{FailedReplacements, Replacement};
 use crate::roll_backoff::{self, Cause};
-use crate::shared::Shared;
+use crate::segment::Segments;
+use crate::shared::Committed;
+use crate::signals::Signals;
 
 /// Interval between two attempts to choose mirrors while too few are available, if the metadata does not change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -163,9 +166,17 @@ pub(crate) struct SegmentFenced {
     reason: String,
 }
 
+/// The handles of the [`Roller`].
+pub(crate) struct RollerHandles {
+    pub(crate) context: Arc<Context>,
+    pub(crate) wal: Wal<Committed>,
+    pub(crate) segments: Arc<Segments>,
+    pub(crate) signals: Arc<Signals>,
+}
+
 /// The task that rolls segments.
 pub(crate) struct Roller {
-    shared: Arc<Shared>,
+    handles: RollerHandles,
     mirroring: Mirroring,
     disk: DiskId,
     rolling: Rolling,
@@ -211,15 +222,15 @@ enum Log {
 
 impl Roller {
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        handles: RollerHandles,
         mirroring: Mirroring,
         disk: DiskId,
         segment: SegmentId,
         members: Vec<Member>,
     ) -> Self {
-        let available = available(&shared.metadata.image(), shared.node);
+        let available = available(&handles.context.metadata.image(), handles.context.node);
         Self {
-            shared,
+            handles,
             mirroring,
             disk,
             rolling: Rolling::new(segment.get()),
@@ -241,14 +252,14 @@ impl Roller {
 
     /// Rolls whenever there is a reason, until the streams stop.
     pub(crate) async fn run(mut self) -> Result<(), SegmentFenced> {
-        let stop = self.shared.stop.clone();
+        let stop = self.handles.context.stop.clone();
         stop.run_until_cancelled(self.work()).await.unwrap_or(Ok(()))
     }
 
     async fn work(&mut self) -> Result<(), SegmentFenced> {
-        let mut health = self.shared.wal.mirror_health();
-        let mut images = self.shared.metadata.changes();
-        let mut replacements = self.shared.signals.replacement.subscribe();
+        let mut health = self.handles.wal.mirror_health();
+        let mut images = self.handles.context.metadata.changes();
+        let mut replacements = self.handles.signals.replacement.subscribe();
         let mut request = *replacements.borrow_and_update();
         loop {
             let requested = request.take();
@@ -308,22 +319,27 @@ impl Roller {
         image: &Image,
     ) -> Result<Log, SegmentFenced> {
         let Replacement { segment, leaving, joining } = replacement;
-        let (shared, usage) = (&self.shared, self.shared.wal.usage());
+        let (handles, usage) = (&self.handles, self.handles.wal.usage());
         let has_commits = self.rolled_at != Some(usage.committed);
-        let members = if segment.get() != self.rolling.segment() || shared.closed.load(Ordering::Acquire) {
-            Err("the segment is not open, or the broker is stopping")
-        } else if !is_settled
-            || !health.is_well()
-            || self.failed.is_recovering(self.began.elapsed(), has_commits)
-        {
-            Err("the log is recovering from a mirror failure, or is about to roll")
-        } else if shared.segments.has_closed() || usage.files_percent >= Usage::THROTTLE_PERCENT {
-            Err("earlier records are still waiting for their upload")
-        } else if self.failed_replacements.contains(image, joining) {
-            Err("the joining broker failed after a recent replacement")
-        } else {
-            replacement.members(image, shared.node, self.members.iter().map(|member| NodeId(member.node)))
-        };
+        let members =
+            if segment.get() != self.rolling.segment() || handles.signals.closed.load(Ordering::Acquire) {
+                Err("the segment is not open, or the broker is stopping")
+            } else if !is_settled
+                || !health.is_well()
+                || self.failed.is_recovering(self.began.elapsed(), has_commits)
+            {
+                Err("the log is recovering from a mirror failure, or is about to roll")
+            } else if handles.segments.has_closed() || usage.files_percent >= Usage::THROTTLE_PERCENT {
+                Err("earlier records are still waiting for their upload")
+            } else if self.failed_replacements.contains(image, joining) {
+                Err("the joining broker failed after a recent replacement")
+            } else {
+                replacement.members(
+                    image,
+                    handles.context.node,
+                    self.members.iter().map(|member| NodeId(member.node)),
+                )
+            };
         let members = match members {
             Ok(members) => members,
             Err(reason) => {
@@ -333,9 +349,9 @@ impl Roller {
         };
         info!(%segment, %leaving, %joining, "replacing a WAL mirror to balance the mirrors");
         // Without this, the next check for more racks could undo the controller's choice.
-        let best = self.mirroring.pick(image, shared.node, &[]);
-        self.offered_racks = best.map_or(0, |best| racks(image, shared.node, &best));
-        self.available = available(image, shared.node);
+        let best = self.mirroring.pick(image, handles.context.node, &[]);
+        self.offered_racks = best.map_or(0, |best| racks(image, handles.context.node, &best));
+        self.available = available(image, handles.context.node);
         let log = self.roll(Vec::new(), Some(members.iter().map(member).collect())).await?;
         // The closed segment has not failed, even if it was idle.
         (self.joined, self.retries) = (Some(joining), 0);
@@ -345,13 +361,13 @@ impl Roller {
     /// When the log may roll: immediately if something was committed in the present segment, otherwise after the backoff. A segment that
     /// a replacement began has no backoff, because the previous mirrors are known to work.
     fn may_roll_at(&self, health: &MirrorHealth, image: &Image) -> Instant {
-        let usage = self.shared.wal.usage();
+        let usage = self.handles.wal.usage();
         if self.rolled_at != Some(usage.committed) || self.joined.is_some() {
             return self.began;
         }
         let lost = !health.lost.is_empty() || self.members.iter().any(|member| is_retired(image, member));
         let cause = if lost { Cause::LostMirror } else { Cause::SlowMirror };
-        let others = available(image, self.shared.node) != self.available;
+        let others = available(image, self.handles.context.node) != self.available;
         if others && roll_backoff::is_skipped(cause, usage.files_percent) {
             return self.began;
         }
@@ -370,7 +386,9 @@ impl Roller {
         let must = !health.lost.is_empty() || health.slow.iter().any(|member| without.contains(member));
         without.extend(health.lost.iter().map(|(member, _)| *member).chain(health.slow.iter().copied()));
         let nodes: Vec<_> = without.iter().map(|member| NodeId(member.node)).collect();
-        if without.is_empty() || (!must && self.mirroring.pick(image, self.shared.node, &nodes).is_none()) {
+        if without.is_empty()
+            || (!must && self.mirroring.pick(image, self.handles.context.node, &nodes).is_none())
+        {
             return None;
         }
         for member in &without {
@@ -394,14 +412,14 @@ impl Roller {
             return growth.map(|_| self.grow_at);
         }
         let since = *self.spread_since.get_or_insert_with(Instant::now);
-        let rank = image.brokers().take_while(|broker| broker.node < self.shared.node).count();
+        let rank = image.brokers().take_while(|broker| broker.node < self.handles.context.node).count();
         Some(since.max(self.grow_at) + SPREAD_STAGGER * u32::try_from(rank).expect("node ids have 32 bits"))
     }
 
     /// Whether another segment could have more copies, or as many in more racks. Racks that were offered when the present members were
     /// chosen have failed, so they count only after brokers have registered, or after [`SPREAD_AGAIN`].
     fn growth(&self, image: &Image) -> Option<Growth> {
-        let owner = self.shared.node;
+        let owner = self.handles.context.node;
         let best = self.mirroring.pick(image, owner, &[])?;
         if best.len() != self.members.len() {
             return (best.len() > self.members.len()).then_some(Growth::Copies);
@@ -427,13 +445,13 @@ impl Roller {
                 RollStep::Wait => return Ok(Log::Alive),
                 RollStep::Freeze => {
                     // A log that has ended does not roll. Its users get the reason.
-                    let Ok(frozen) = self.shared.wal.freeze().await else { return Ok(Log::Ended) };
+                    let Ok(frozen) = self.handles.wal.freeze().await else { return Ok(Log::Ended) };
                     self.frozen_at = Some(Instant::now());
                     self.count(frozen.end);
                     RollEvent::Frozen(frozen.end)
                 }
                 RollStep::Choose { without } => {
-                    let image = self.shared.metadata.image();
+                    let image = self.handles.context.metadata.image();
                     match planned.take().filter(|members| !members.iter().any(|it| is_retired(&image, it))) {
                         Some(members) => RollEvent::Chosen(Some(members)),
                         None => RollEvent::Chosen(self.choose(&without).await),
@@ -444,7 +462,7 @@ impl Roller {
                 }
                 RollStep::Resume { segment, members } => return self.resume(segment, members).await,
                 RollStep::Fence { reason } => {
-                    self.shared.wal.fence(&reason);
+                    self.handles.wal.fence(&reason);
                     return Err(SegmentFenced { reason });
                 }
             };
@@ -455,16 +473,17 @@ impl Roller {
     /// Counts the present segment for the backoff if nothing was committed in it. One that has lasted for long had nothing to commit.
     fn count(&mut self, end: Lsn) {
         let idle_after = 2 * roll_backoff::delay(self.retries, Cause::SlowMirror, 0);
-        let same = available(&self.shared.metadata.image(), self.shared.node) == self.available;
+        let same =
+            available(&self.handles.context.metadata.image(), self.handles.context.node) == self.available;
         let failed = same && self.rolled_at == Some(end) && self.began.elapsed() < idle_after;
         self.retries = if failed { self.retries + 1 } else { 0 };
         self.failed.segment_ended(self.began.elapsed(), self.rolled_at != Some(end));
     }
 
     async fn choose(&mut self, without: &[Member]) -> Option<Vec<Member>> {
-        let (node, mut changes) = (self.shared.node, self.shared.metadata.changes());
+        let (node, mut changes) = (self.handles.context.node, self.handles.context.metadata.changes());
         let image = changes.borrow_and_update().clone();
-        let files_percent = self.shared.wal.usage().files_percent;
+        let files_percent = self.handles.wal.usage().files_percent;
         let avoided_for = roll_backoff::delay(self.retries, Cause::LostMirror, files_percent);
         let avoided = self.frozen_at.is_some_and(|since| since.elapsed() < avoided_for);
         let same = |node: &NodeId| image.broker_epoch(*node) == self.available.get(node).copied();
@@ -478,32 +497,32 @@ impl Roller {
             warn_if_in_one_rack(&image, node, members);
             (self.available, self.offered_racks) = (available(&image, node), offered_racks);
         } else {
-            if self.shared.segments.copies() != 0 {
+            if self.handles.segments.copies() != 0 {
                 warn!(
                     wanted = self.mirroring.min_copies,
                     "too few brokers are available to mirror the WAL (wal.min.copies); no writes are acknowledged until more brokers are available"
                 );
             }
-            self.shared.segments.set_copies(0);
+            self.handles.segments.set_copies(0);
             let _ = timeout(RETRY_INTERVAL, changed(&mut changes)).await;
         }
         chosen.map(|members| members.iter().map(member).collect())
     }
 
     async fn ask(&self, segment: SegmentId, end_lsn: u64, members: &[Member]) -> RollEvent {
-        let shared = &self.shared;
+        let handles = &self.handles;
         let needed = self.mirroring.needed(members.len());
         let command = RollSegment {
             segment,
             end_lsn,
-            node: shared.node,
-            broker_epoch: shared.broker_epoch,
+            node: handles.context.node,
+            broker_epoch: handles.context.broker_epoch,
             disk: self.disk,
             members: members.iter().map(segment_member).collect(),
             needed: u32::try_from(needed).expect("a few copies"),
         };
         // The log stays frozen until this is answered.
-        match shared.metadata.propose_until_known(command, "a WAL segment roll").await {
+        match handles.context.metadata.propose_until_known(command, "a WAL segment roll").await {
             Ok(Outcome::SegmentOpened { segment }) => RollEvent::Opened(segment.get()),
             Ok(other) => unreachable!("RollSegment is answered by SegmentOpened, not {other:?}"),
             Err(rejection) => RollEvent::Refused(rejection.to_string()),
@@ -512,20 +531,20 @@ impl Roller {
 
     async fn resume(&mut self, segment: u64, members: Vec<Member>) -> Result<Log, SegmentFenced> {
         let (id, copies) = (SegmentId(segment), members.len() + 1);
-        let end = self.shared.wal.usage().committed;
+        let end = self.handles.wal.usage().committed;
         let ensemble = self.mirroring.ensemble(id, &members);
         // A log that has ended cannot resume. Its users get the reason.
-        if self.shared.wal.resume(segment, ensemble).await.is_err() {
+        if self.handles.wal.resume(segment, ensemble).await.is_err() {
             return Ok(Log::Ended);
         }
-        self.shared.segments.rolled(end.0, id, copies);
+        self.handles.segments.rolled(end.0, id, copies);
         (self.rolled_at, self.began) = (Some(end), Instant::now());
         let frozen = self.frozen_at.take().map(|since| since.elapsed());
         info!(segment, copies, ?frozen, "rolled the WAL to a new segment");
         (self.members, self.spread_since) = (members, None);
         self.grow_at = Instant::now() + Backoff::new(GROW_AFTER, GROW_AFTER_MAX).nth_delay(self.grow_retries);
         // The old segment may have too few copies. Its records are uploaded at once, instead of being copied to the new mirrors.
-        self.shared.signals.ask_flush();
+        self.handles.signals.ask_flush();
         Ok(Log::Alive)
     }
 }

@@ -2,33 +2,32 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::AtomicUsize;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::Image;
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
 use aquifer_spool::Spool;
+use aquifer_tier::marker::{StoreCheck, until_answered_or_missed};
+use aquifer_tier::{Context, Tier, fence};
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use aquifer_wal::{Ensemble, Recovered, RecoveredSegment};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::StoreSet;
-use crate::cold::ColdReader;
-use crate::fence::{self, Fence};
-use crate::marker::{StoreCheck, until_answered_or_missed};
-use crate::mirroring::{self, Mirroring, Roller};
+use crate::cold::readers::Readers;
+use crate::mirroring::{self, Mirroring, Roller, RollerHandles};
 use crate::moved_tails::MovedTails;
-use crate::outage::Outage;
 use crate::recovery::{self, Gaps, Tails};
-use crate::segment::Segments;
-use crate::shared::{Committed, EVICTABLE_LIMIT, Gauges, Shared, Signals};
+use crate::segment::{self, Segments};
+use crate::shared::{Committed, EVICTABLE_LIMIT, Shared};
+use crate::signals::Signals;
 use crate::stream::StreamInner;
 use crate::upload::{OldSegments, Uploader};
 use crate::{
-    Describe, Durability, OpenError, Streams, StreamsConfig, catch_up, excerpts, merge, segment, sweep,
+    Describe, Durability, OpenError, StoreSet, Streams, StreamsConfig, catch_up, excerpts, points, readiness,
+    retiring,
 };
 
 /// The services that streams use.
@@ -60,6 +59,7 @@ pub struct StreamsParts {
 
 impl Streams {
     /// Recovers the records of an earlier process from the WAL into memory, opens a segment for this one, and starts to offload.
+    /// The caller then starts `aquifer-maintenance`, without which objects are neither merged nor deleted.
     ///
     /// Waits only briefly for the store. A node without a WAL that cannot do without the store waits up to [`StreamsConfig::store_wait`].
     ///
@@ -134,79 +134,68 @@ impl Streams {
             unoffloaded_max_bytes,
             ..config
         };
+        let stop = tasks.stopping().child_token();
+        let context = Arc::new(Context { config, metadata, clock, tasks, stop, node, broker_epoch, cluster });
         let shared = Arc::new(Shared {
-            cold: ColdReader::new(stores.clone(), spool.clone(), metadata.clone(), cluster, &config),
-            config,
+            tier: Tier::new(Arc::clone(&context), stores, spool),
+            readers: Readers::new(context.config.block_cache_bytes),
+            context,
             wal,
-            stores,
-            spool,
-            outage: Outage::new(),
-            metadata,
-            clock,
-            stop: tasks.stopping().child_token(),
-            tasks,
-            node,
-            broker_epoch,
-            cluster,
-            segments: Segments::new(segment, members.len() + 1),
-            merging: merge::MergeQueue::default(),
+            segments: Arc::new(Segments::new(segment, members.len() + 1)),
             moved_tails: MovedTails::default(),
-            stall: Mutex::default(),
-            closed: AtomicBool::new(false),
-            fence: Fence::new(),
             streams: Mutex::new(HashMap::new()),
             dirty: Mutex::new(BTreeMap::new()),
             renewing: Mutex::new(BTreeMap::new()),
             evictable: Mutex::new(VecDeque::new()),
             evictable_limit: AtomicUsize::new(EVICTABLE_LIMIT),
             retiring: Mutex::default(),
-            coordinator_gate: tokio::sync::RwLock::default(),
-            signals: Signals {
-                wake: Notify::new(),
-                space: Notify::new(),
-                renewal: Notify::new(),
-                retired: Notify::new(),
-                cut_request: Mutex::default(),
-                upload_rate: Mutex::default(),
-                flush_asked: AtomicU64::new(0),
-                flush_done: watch::Sender::new(Ok(0)),
-                replacement: watch::Sender::new(None),
-            },
-            gauges: Gauges::default(),
+            signals: Arc::new(Signals::new()),
+            gauges: Arc::default(),
             #[cfg(test)]
             faults: Default::default(),
         });
-        fence::record(&shared, checked_at, &checked);
+        fence::record(&shared.tier.access, checked_at, &checked);
         restore(&shared, &image, tails);
-        let uploader = Uploader::new(Arc::clone(&shared), old_segments);
-        let uploader = async move { uploader.run().await };
-        shared.tasks.spawn("uploader", OnEnd::StopGroup, uploader);
-        shared.tasks.spawn("store-fence", OnEnd::StopGroup, fence::run(Arc::clone(&shared)));
-        shared.tasks.spawn("sweeper", OnEnd::StopGroup, sweep::run(Arc::clone(&shared)));
-        shared.tasks.spawn("merger", OnEnd::StopGroup, merge::run(Arc::clone(&shared)));
-        shared.tasks.spawn("releaser", OnEnd::StopGroup, crate::manifest::release::run(Arc::clone(&shared)));
-        shared.tasks.spawn("restore-points", OnEnd::StopGroup, crate::points::run(Arc::clone(&shared)));
-        shared.tasks.spawn("deleted-topics", OnEnd::StopGroup, crate::deleted::run(Arc::clone(&shared)));
-        shared.tasks.spawn("commit-monitor", OnEnd::StopGroup, crate::readiness::run(Arc::clone(&shared)));
-        if let Some(spool) = &shared.spool {
-            shared.tasks.spawn(
-                "catch-up",
-                OnEnd::StopGroup,
-                catch_up::run(Arc::clone(&shared), spool.clone()),
-            );
-            shared.tasks.spawn(
-                "excerpts",
-                OnEnd::StopGroup,
-                excerpts::run(Arc::clone(&shared), spool.clone()),
-            );
-            let reclaiming = crate::reclaim::run(Arc::clone(&shared), spool.clone());
-            shared.tasks.spawn("spool-reclaim", OnEnd::StopGroup, reclaiming);
-        }
+        start_tasks(&shared, old_segments);
         if let Some(mirroring) = mirroring {
-            let roller = Roller::new(Arc::clone(&shared), mirroring, disk, segment, members);
-            shared.tasks.spawn("wal-roller", OnEnd::StopGroup, roller.run());
+            let handles = RollerHandles {
+                context: shared.context.clone(),
+                wal: shared.wal.clone(),
+                segments: shared.segments.clone(),
+                signals: shared.signals.clone(),
+            };
+            let roller = Roller::new(handles, mirroring, disk, segment, members);
+            shared.context.tasks.spawn("wal-roller", OnEnd::StopGroup, roller.run());
         }
         Ok(Streams(shared))
+    }
+}
+
+/// Starts the background tasks, each with the handles that it uses.
+fn start_tasks(shared: &Arc<Shared>, old_segments: Option<OldSegments>) {
+    let Shared { context, tier: Tier { access, cold, .. }, wal, segments, signals, gauges, .. } = &**shared;
+    let tasks = &context.tasks;
+    tasks.spawn("uploader", OnEnd::StopGroup, Uploader::new(shared.clone(), old_segments).run());
+    tasks.spawn("store-fence", OnEnd::StopGroup, fence::run(access.clone()));
+    let participant = points::Participant { context: context.clone(), signals: signals.clone() };
+    tasks.spawn("restore-points", OnEnd::StopGroup, points::run(participant));
+    tasks.spawn("retiring-streams", OnEnd::StopGroup, retiring::run(Streams(shared.clone())));
+    let monitor = readiness::Monitor {
+        context: context.clone(),
+        wal: wal.clone(),
+        segments: segments.clone(),
+        gauges: gauges.clone(),
+    };
+    tasks.spawn("commit-monitor", OnEnd::StopGroup, readiness::run(monitor));
+    if let Some(spool) = &access.spool {
+        let uploader = catch_up::SpoolUploader {
+            context: context.clone(),
+            access: access.clone(),
+            cold: cold.clone(),
+            gauges: gauges.clone(),
+        };
+        tasks.spawn("catch-up", OnEnd::StopGroup, catch_up::run(uploader, spool.clone()));
+        tasks.spawn("excerpts", OnEnd::StopGroup, excerpts::run(cold.clone(), spool.clone()));
     }
 }
 

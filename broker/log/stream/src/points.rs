@@ -9,42 +9,41 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{Boundary, Image, PointStep, Stage, TakePoint};
+use aquifer_tier::Context;
 use aquifer_types::LogIndex;
 use tokio::sync::{RwLockReadGuard, oneshot};
 use tokio::time::timeout;
 use tracing::debug;
 
 use crate::Stream;
-use crate::shared::Shared;
+use crate::signals::{CutRequest, Signals};
 
 /// The longest pause of the coordinators. If a broker is slower, the point is abandoned.
 const HOLD_LIMIT: Duration = Duration::from_secs(1);
-
-/// Asks the uploader for an upload of everything that has been appended.
-#[derive(Debug)]
-pub(crate) struct CutRequest {
-    /// Answered when all streams are cut, and dropped if one of them cannot be cut.
-    pub(crate) cut: oneshot::Sender<()>,
-    /// Gets an entry that follows the commit of that upload, and precedes the commits of later uploads.
-    pub(crate) committed: oneshot::Sender<LogIndex>,
-}
 
 impl Stream {
     /// Waits while a restore point is being cut, and delays the next one until the guard is dropped. A coordinator holds the guard
     /// during each append.
     pub async fn coordinator_permit(&self) -> RwLockReadGuard<'_, ()> {
-        self.0.shared.coordinator_gate.read().await
+        self.0.shared.signals.coordinator_gate.read().await
     }
 }
 
+/// The handles of the task that takes part in restore points.
+pub(crate) struct Participant {
+    pub(crate) context: Arc<Context>,
+    pub(crate) signals: Arc<Signals>,
+}
+
 /// Takes part in each restore point until the streams stop.
-pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
+pub(crate) async fn run(participant: Participant) -> Result<(), Infallible> {
     let taking_part = async {
-        let (mut changes, mut last) = (shared.metadata.changes(), LogIndex(0));
+        let (mut changes, mut last) = (participant.context.metadata.changes(), LogIndex(0));
         loop {
             let asked = |image: &Image| {
                 let open = image.open_point().filter(|open| open.point.id > last)?;
-                let is_asked = open.brokers.get(&shared.node) == Some(&(shared.broker_epoch, Stage::Asked));
+                let is_asked = open.brokers.get(&participant.context.node)
+                    == Some(&(participant.context.broker_epoch, Stage::Asked));
                 is_asked.then_some(open.point.id)
             };
             let found = changes.wait_for(|image| asked(image).is_some()).await.ok().and_then(|it| asked(&it));
@@ -55,48 +54,49 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
             let result = tokio::select! {
                 biased;
                 () = replaced => Ok(()),
-                result = take_part(&shared, id) => result,
+                result = take_part(&participant, id) => result,
             };
             if let Err(reason) = result {
                 debug!(point = %id, reason, "abandoning a restore point");
                 // The writer gives up by itself if this fails.
-                let _ = propose(&shared, PointStep::Abandon(id)).await;
+                let _ = propose(&participant, PointStep::Abandon(id)).await;
             }
         }
     };
-    shared.stop.run_until_cancelled(taking_part).await;
+    participant.context.stop.run_until_cancelled(taking_part).await;
     Ok(())
 }
 
-async fn take_part(shared: &Shared, id: LogIndex) -> Result<(), String> {
+async fn take_part(participant: &Participant, id: LogIndex) -> Result<(), String> {
     let (committed, commit) = oneshot::channel();
     let holding = async {
-        let _paused = shared.coordinator_gate.write().await;
-        reach_together(shared, id, Stage::Held).await?;
+        let _paused = participant.signals.coordinator_gate.write().await;
+        reach_together(participant, id, Stage::Held).await?;
         let (cut, was_cut) = oneshot::channel();
-        *shared.signals.cut_request.lock() = Some(CutRequest { cut, committed });
-        shared.signals.wake.notify_one();
+        *participant.signals.cut_request.lock() = Some(CutRequest { cut, committed });
+        participant.signals.wake.notify_one();
         was_cut.await.map_err(|_| "a partition with records in the WAL is not open")?;
-        let trims = shared.metadata.image().applied();
-        reach_together(shared, id, Stage::Cut).await.map(|()| trims)
+        let trims = participant.context.metadata.image().applied();
+        reach_together(participant, id, Stage::Cut).await.map(|()| trims)
     };
     let late = |_| format!("not all brokers responded within {HOLD_LIMIT:?}");
     let trims = timeout(HOLD_LIMIT, holding).await.map_err(late)??;
     let commits = commit.await.map_err(|_| "the upload was cancelled")?;
-    propose(shared, PointStep::Reached(id, Stage::Uploaded(Boundary { trims, commits }))).await
+    propose(participant, PointStep::Reached(id, Stage::Uploaded(Boundary { trims, commits }))).await
 }
 
 /// Reports a stage, and waits until all brokers have reached it.
-async fn reach_together(shared: &Shared, id: LogIndex, stage: Stage) -> Result<(), String> {
-    propose(shared, PointStep::Reached(id, stage)).await?;
-    let mut changes = shared.metadata.changes();
+async fn reach_together(participant: &Participant, id: LogIndex, stage: Stage) -> Result<(), String> {
+    propose(participant, PointStep::Reached(id, stage)).await?;
+    let mut changes = participant.context.metadata.changes();
     let is_reached = |image: &Arc<Image>| {
         image.open_point().is_some_and(|open| open.point.id == id && open.has_reached(stage))
     };
     changes.wait_for(is_reached).await.map(drop).map_err(|_| "metadata replication has stopped".to_owned())
 }
 
-async fn propose(shared: &Shared, step: PointStep) -> Result<(), String> {
-    let command = TakePoint { node: shared.node, broker_epoch: shared.broker_epoch, step };
-    shared.metadata.propose(command).await.map(drop).map_err(|error| error.to_string())
+async fn propose(participant: &Participant, step: PointStep) -> Result<(), String> {
+    let command =
+        TakePoint { node: participant.context.node, broker_epoch: participant.context.broker_epoch, step };
+    participant.context.metadata.propose(command).await.map(drop).map_err(|error| error.to_string())
 }

@@ -8,9 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aquifer_tier::Context;
+use aquifer_wal::Wal;
 use tokio::time::{Instant, sleep};
 
-use crate::shared::Shared;
+use crate::gauges::{Gauges, Stall};
+use crate::segment::Segments;
+use crate::shared::Committed;
 use crate::{Backpressure, Durability, Streams};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,13 +22,6 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const UNREADY_AFTER: Duration = Duration::from_secs(5);
 /// A WAL without space for a batch of this size counts as full.
 const SMALL_BATCH_BYTES: u64 = 4 << 10;
-
-/// A period in which a commit is due and none happens.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Stall {
-    pub(crate) duration: Duration,
-    cause: String,
-}
 
 impl Streams {
     /// Checks that this broker acknowledges writes. Cheap.
@@ -45,7 +42,7 @@ impl Streams {
                 "producers are blocked until more of the WAL has been uploaded to the object store (wal.unoffloaded.max.bytes, wal.size){why}"
             ));
         }
-        let Stall { duration, cause } = &*self.0.stall.lock();
+        let Stall { duration, cause } = &*self.0.gauges.stall.lock();
         match *duration < UNREADY_AFTER {
             true => Ok(()),
             false => Err(format!("no write has been acknowledged for {} s: {cause}", duration.as_secs())),
@@ -66,28 +63,37 @@ impl Wait {
     }
 }
 
-/// Updates [`Shared::stall`] until the streams stop.
-pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Infallible> {
-    shared.stop.run_until_cancelled(sample(&shared)).await;
+/// The handles of the task that samples the commit progress.
+pub(crate) struct Monitor {
+    pub(crate) context: Arc<Context>,
+    pub(crate) wal: Wal<Committed>,
+    pub(crate) segments: Arc<Segments>,
+    pub(crate) gauges: Arc<Gauges>,
+}
+
+/// Updates [`Gauges::stall`] until the streams stop.
+pub(crate) async fn run(monitor: Monitor) -> Result<(), Infallible> {
+    monitor.context.stop.run_until_cancelled(sample(&monitor)).await;
     Ok(())
 }
 
-async fn sample(shared: &Shared) {
+async fn sample(monitor: &Monitor) {
     // A full mirror still commits frames without records, and an idle log has no records: neither wait implies the other.
     let [mut frames, mut records, mut objects] = <[Wait; 3]>::default();
     let mut mirror_failure = None;
     loop {
         sleep(SAMPLE_INTERVAL).await;
-        let (usage, now) = (shared.wal.usage(), Instant::now());
-        let is_full = !shared.wal.has_room(SMALL_BATCH_BYTES);
+        let (usage, now) = (monitor.wal.usage(), Instant::now());
+        let is_full = !monitor.wal.has_room(SMALL_BATCH_BYTES);
         let awaited_record = (is_full || usage.appended > usage.committed).then_some(usage.committed.0);
-        let in_wal = frames.sample(shared.wal.awaited_commit(), now).max(records.sample(awaited_record, now));
-        let in_store = objects.sample(awaited_object(shared), now);
+        let in_wal =
+            frames.sample(monitor.wal.awaited_commit(), now).max(records.sample(awaited_record, now));
+        let in_store = objects.sample(awaited_object(monitor), now);
         // Each new segment begins with healthy mirrors, so the last failure is kept for as long as the stall lasts.
-        mirror_failure = failing_mirror(shared).or(mirror_failure.filter(|_| !in_wal.is_zero()));
+        mirror_failure = failing_mirror(monitor).or(mirror_failure.filter(|_| !in_wal.is_zero()));
         let cause = if in_store > in_wal {
             "uploads do not complete, and wal.mode=object acknowledges only uploaded records; check the object store"
-        } else if shared.segments.copies() == 0 {
+        } else if monitor.segments.copies() == 0 {
             "too few brokers can mirror the WAL (wal.min.copies)"
         } else if let Some(failure) = &mirror_failure {
             failure.as_str()
@@ -96,20 +102,20 @@ async fn sample(shared: &Shared) {
         } else {
             "WAL writes are not being committed; check the disk of wal.dir and the metadata quorum"
         };
-        *shared.stall.lock() = Stall { duration: in_wal.max(in_store), cause: cause.to_owned() };
+        *monitor.gauges.stall.lock() = Stall { duration: in_wal.max(in_store), cause: cause.to_owned() };
     }
 }
 
 /// The number of the upload that acknowledgements are waiting for, if they depend on uploads.
-fn awaited_object(shared: &Shared) -> Option<u64> {
-    let gauges = &shared.gauges;
-    let waits =
-        shared.config.durability == Durability::Store && gauges.unoffloaded_bytes.load(Ordering::Relaxed) > 0;
+fn awaited_object(monitor: &Monitor) -> Option<u64> {
+    let gauges = &monitor.gauges;
+    let waits = monitor.context.config.durability == Durability::Store
+        && gauges.unoffloaded_bytes.load(Ordering::Relaxed) > 0;
     waits.then(|| gauges.objects_committed.load(Ordering::Relaxed))
 }
 
-fn failing_mirror(shared: &Shared) -> Option<String> {
-    let health = shared.wal.mirror_health().borrow().clone();
+fn failing_mirror(monitor: &Monitor) -> Option<String> {
+    let health = monitor.wal.mirror_health().borrow().clone();
     if let Some((member, reason)) = health.lost.first() {
         return Some(format!("the WAL mirror on broker {} failed: {reason}", member.node));
     }

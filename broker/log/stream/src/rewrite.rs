@@ -8,21 +8,21 @@
 //! streams. If a range of a run has moved to another object since it was read, that stream remains unchanged.
 
 use std::fmt;
-use std::sync::Arc;
 
 use aquifer_client::ProposeError;
+use aquifer_format::{StreamKind, WrittenRange};
 use aquifer_image::{KeptRecords, MarkCompacted, MergeRanges, MergedRange, objects_read};
 use aquifer_objects::StoreError;
+use aquifer_tier::fence::{self, WriteGuard};
+use aquifer_tier::manifest::{self, UnsealError};
+use aquifer_tier::put::{NewObject, STREAMS_PER_OBJECT, Target, prepare_object};
+use aquifer_tier::{Tier, object_key};
 use aquifer_types::{ObjectId, StreamId};
 use futures::StreamExt;
 use tracing::debug;
 
-use crate::cold::Scan;
-use crate::fence::{self, WriteGuard};
-use crate::format::{StreamKind, WrittenRange};
-use crate::shared::{Shared, object_key};
-use crate::upload::{NewObject, STREAMS_PER_OBJECT, Target, prepare_object};
-use crate::{Batch, ReadError, Stream, Streams, UnsealError, manifest};
+use crate::cold::scan::Scan;
+use crate::{Batch, Stream, Streams};
 
 /// Larger objects are uploaded in parts, so that none is in memory as a whole.
 const SINGLE_PUT_BYTES: u64 = 16 << 20;
@@ -48,7 +48,7 @@ pub enum RewriteError {
 
 /// An object that will replace adjacent ranges of one or more streams.
 pub struct Rewrite {
-    shared: Arc<Shared>,
+    tier: Tier,
     object: ObjectId,
     /// For each range of the new object, its stream and the [`objects_read`].
     sources: Vec<(StreamId, u64)>,
@@ -68,7 +68,7 @@ impl fmt::Debug for Rewrite {
 impl Streams {
     /// The amount of records that starts an upload.
     pub fn upload_bytes(&self) -> u64 {
-        self.0.config.upload_bytes
+        self.0.context.config.upload_bytes
     }
 
     /// Begins an object of about `bytes` bytes for the runs of several streams. See [`Rewrite::begin_range`].
@@ -76,7 +76,7 @@ impl Streams {
     /// # Errors
     /// The call can be repeated.
     pub async fn rewrite(&self, bytes: u64) -> Result<Rewrite, RewriteError> {
-        Rewrite::begin(&self.0, bytes).await
+        Rewrite::begin(&self.0.tier, bytes).await
     }
 
     /// Does [`Stream::mark_compacted`] for several streams, with one command.
@@ -84,7 +84,7 @@ impl Streams {
     /// # Errors
     /// The call can be repeated.
     pub async fn mark_compacted(&self, marks: &[(Stream, u64)]) -> Result<(), RewriteError> {
-        mark_compacted(&self.0, marks).await
+        mark_compacted(&self.0.tier, marks).await
     }
 }
 
@@ -94,7 +94,7 @@ impl Stream {
     /// # Errors
     /// The call can be repeated.
     pub async fn mark_compacted(&self, to: u64) -> Result<(), RewriteError> {
-        mark_compacted(&self.0.shared, &[(self.clone(), to)]).await
+        mark_compacted(&self.0.shared.tier, &[(self.clone(), to)]).await
     }
 
     /// Removes the uploaded batches before an offset from the log cache, so that readers get the rewritten batches.
@@ -104,20 +104,20 @@ impl Stream {
     }
 }
 
-async fn mark_compacted(shared: &Shared, marks: &[(Stream, u64)]) -> Result<(), RewriteError> {
+async fn mark_compacted(tier: &Tier, marks: &[(Stream, u64)]) -> Result<(), RewriteError> {
     if marks.is_empty() {
         return Ok(());
     }
     let streams = marks.iter().map(|(stream, to)| (stream.id(), *to)).collect();
-    shared
+    tier.context
         .metadata
-        .propose(MarkCompacted { node: shared.node, broker_epoch: shared.broker_epoch, streams })
+        .propose(MarkCompacted { node: tier.context.node, broker_epoch: tier.context.broker_epoch, streams })
         .await?;
     for (stream, to) in marks {
         stream.evict_cached(*to);
     }
     // The compacted ranges may now be merged with older ones, and sealed.
-    shared.merging.note(marks.iter().map(|(stream, _)| stream.id()));
+    tier.merging.note(marks.iter().map(|(stream, _)| stream.id()));
     Ok(())
 }
 
@@ -127,7 +127,7 @@ impl Scan {
     /// # Errors
     /// The call can be repeated.
     pub async fn rewrite(&self) -> Result<Rewrite, RewriteError> {
-        let mut rewrite = Rewrite::begin(&self.shared, self.bytes()).await?;
+        let mut rewrite = Rewrite::begin(&self.tier, self.bytes()).await?;
         rewrite.begin_range(self);
         Ok(rewrite)
     }
@@ -137,12 +137,12 @@ impl Rewrite {
     /// The maximum number of ranges in one object.
     pub const MAX_RANGES: usize = STREAMS_PER_OBJECT;
 
-    async fn begin(shared: &Arc<Shared>, bytes: u64) -> Result<Self, RewriteError> {
-        fence::ensure_ours(shared).await.map_err(RewriteError::Marker)?;
-        let object = prepare_object(shared).await?;
-        let guard = WriteGuard::new(shared.store());
-        let new = Target::new(shared, object).begin(bytes, SINGLE_PUT_BYTES, &[]).await?;
-        Ok(Self { shared: Arc::clone(shared), object, sources: Vec::new(), new, guard })
+    async fn begin(tier: &Tier, bytes: u64) -> Result<Self, RewriteError> {
+        fence::ensure_ours(&tier.access).await.map_err(RewriteError::Marker)?;
+        let object = prepare_object(&tier.context).await?;
+        let guard = WriteGuard::new(tier.access.store());
+        let new = Target::new(&tier.access, object).begin(bytes, SINGLE_PUT_BYTES, &[]).await?;
+        Ok(Self { tier: tier.clone(), object, sources: Vec::new(), new, guard })
     }
 
     /// Begins the range that replaces the ranges of a scan. The ids of the streams must ascend.
@@ -181,13 +181,18 @@ impl Rewrite {
     /// # Errors
     /// As for [`commit`](Self::commit).
     pub async fn commit_each(self, is_wanted: impl Fn(usize) -> bool) -> Result<Vec<bool>, RewriteError> {
-        let Self { shared, object, sources, new, guard } = self;
+        let Self { tier, object, sources, new, guard } = self;
         let written = new.finish().await?;
         assert_eq!(written.ranges.len(), sources.len(), "each range that was begun has batches");
-        guard.confirm(&shared, &object_key(object)).await.map_err(RewriteError::Marker)?;
+        guard.confirm(&tier.access, &object_key(object)).await.map_err(RewriteError::Marker)?;
         let mut unseals = Vec::new();
         for range in &written.ranges {
-            unseals.push(Box::pin(manifest::unseal(&shared, StreamId(range.stream), range.first..range.end)));
+            unseals.push(Box::pin(manifest::unseal(
+                &tier.cold,
+                &tier.merging,
+                StreamId(range.stream),
+                range.first..range.end,
+            )));
         }
         let unsealed: Vec<_> = futures::stream::iter(unseals).buffered(UNSEALS_IN_FLIGHT).collect().await;
         unsealed.into_iter().collect::<Result<(), _>>()?;
@@ -212,27 +217,20 @@ impl Rewrite {
             return Ok(vec![false; sources.len()]);
         }
         let command = MergeRanges {
-            node: shared.node,
-            broker_epoch: shared.broker_epoch,
+            node: tier.context.node,
+            broker_epoch: tier.context.broker_epoch,
             object,
             size_bytes: written.object_bytes,
-            now_ms: shared.clock.wall_ms(),
+            now_ms: tier.context.clock.wall_ms(),
             ranges,
-            index_bytes: written.index_bytes(&shared.metadata.image()),
+            index_bytes: written.index_bytes(&tier.context.metadata.image()),
         };
-        shared.metadata.propose(command).await?;
+        tier.context.metadata.propose(command).await?;
         debug!(%object, streams = sources.len(), bytes = written.object_bytes, "rewrote ranges into one object");
-        let image = shared.metadata.image();
+        let image = tier.context.metadata.image();
         let is_replaced = |range: &WrittenRange| {
             image.range_at(StreamId(range.stream), range.first).is_some_and(|range| range.object == object)
         };
         Ok(written.ranges.iter().map(is_replaced).collect())
-    }
-}
-
-impl ReadError {
-    /// Whether an object was deleted, as its ranges were trimmed, or lie in another one by now.
-    pub fn is_missing(&self) -> bool {
-        matches!(self, Self::Missing { .. })
     }
 }

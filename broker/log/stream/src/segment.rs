@@ -7,13 +7,13 @@ use std::time::Duration;
 use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{CloseSegment, OpenSegment, Outcome, ReleaseSegment, SegmentMember, SegmentState};
 use aquifer_runtime::OnEnd;
+use aquifer_tier::Context;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::OpenError;
-use crate::shared::Shared;
 
 /// Pause between two attempts of the background release.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -103,23 +103,23 @@ pub(crate) async fn open(
 }
 
 /// Closes segments that are fully offloaded, and removes them from the metadata. Safe to repeat.
-pub(crate) async fn release(shared: &Shared, segments: &[(SegmentId, u64)]) -> Result<(), ProposeError> {
-    let (node, broker_epoch) = (shared.node, shared.broker_epoch);
+pub(crate) async fn release(context: &Context, segments: &[(SegmentId, u64)]) -> Result<(), ProposeError> {
+    let (node, broker_epoch) = (context.node, context.broker_epoch);
     for &(segment, end_lsn) in segments {
-        let image = shared.metadata.image();
+        let image = context.metadata.image();
         let Some(found) = image.segment(segment) else { continue };
         if !matches!(found.state, SegmentState::Closed { .. }) {
-            shared.metadata.propose(CloseSegment { segment, node, broker_epoch, end_lsn }).await?;
+            context.metadata.propose(CloseSegment { segment, node, broker_epoch, end_lsn }).await?;
         }
-        shared.metadata.propose(ReleaseSegment { segment, node, broker_epoch }).await?;
+        context.metadata.propose(ReleaseSegment { segment, node, broker_epoch }).await?;
     }
     Ok(())
 }
 
 /// Does the same in the background, and retries until it succeeds.
-pub(crate) fn release_in_background(shared: &Arc<Shared>, segments: Vec<(SegmentId, u64)>) {
-    let task = Arc::clone(shared);
-    shared.tasks.spawn("segment-release", OnEnd::Continue, async move {
+pub(crate) fn release_in_background(context: &Arc<Context>, segments: Vec<(SegmentId, u64)>) {
+    let task = Arc::clone(context);
+    context.tasks.spawn("segment-release", OnEnd::Continue, async move {
         let stop = task.stop.clone();
         let done = stop.run_until_cancelled(async {
             loop {

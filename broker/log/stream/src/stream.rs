@@ -20,7 +20,7 @@ pub(crate) use self::cut::Cut;
 use self::hand_over::Renewals;
 pub use self::owner::{CheckpointReply, CheckpointRequest, NewCheckpoint, StreamOwner};
 
-use crate::cold::ReadAhead;
+use crate::cold::read_ahead::ReadAhead;
 use crate::log_cache::{LogCache, Lookup};
 use crate::shared::{Committed, Shared};
 use crate::{
@@ -118,7 +118,8 @@ impl StreamInner {
 
     /// Sets the meta stream, whose committed end is `next`.
     pub(crate) fn bind(&self, meta: StreamId, next: u64) -> Result<(), OpenError> {
-        let replay_from = self.shared.metadata.image().stream(self.data).and_then(|data| data.replay_from);
+        let replay_from =
+            self.shared.context.metadata.image().stream(self.data).and_then(|data| data.replay_from);
         let mut log = self.log.lock();
         match self.meta.set(meta) {
             Ok(()) => {
@@ -154,7 +155,7 @@ impl StreamInner {
     fn is_closed(&self) -> bool {
         self.removed.load(Ordering::Acquire)
             || self.is_retired()
-            || self.shared.closed.load(Ordering::Acquire)
+            || self.shared.signals.closed.load(Ordering::Acquire)
     }
 
     pub(crate) fn owner(&self) -> Option<Arc<dyn StreamOwner>> {
@@ -181,10 +182,10 @@ impl StreamInner {
         drop(log);
         self.shared.gauges.unoffloaded_bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.shared.signals.space.notify_waiters();
-        self.shared.merging.note([self.data]);
+        self.shared.tier.merging.note([self.data]);
         self.shared.evictable.lock().push_back((Arc::clone(self), end));
         // Batches that were recovered from the WAL of another mode were durable before.
-        if self.shared.config.durability == Durability::Store && end > self.committed_end() {
+        if self.shared.context.config.durability == Durability::Store && end > self.committed_end() {
             self.publish(end);
         }
     }
@@ -362,7 +363,7 @@ impl Stream {
         let shared = &self.0.shared;
         AppendError::Full {
             unoffloaded_bytes: shared.gauges.unoffloaded_bytes.load(Ordering::Relaxed),
-            limit_bytes: shared.config.unoffloaded_max_bytes,
+            limit_bytes: shared.context.config.unoffloaded_max_bytes,
         }
     }
 
@@ -380,7 +381,7 @@ impl Stream {
 
     /// When its records count as durable.
     pub fn durability(&self) -> Durability {
-        self.0.shared.config.durability
+        self.0.shared.context.config.durability
     }
 
     /// Number of copies of the WAL's present segment, the one on this broker's disk included. 0 while too few brokers can mirror.
@@ -460,7 +461,7 @@ impl Stream {
     pub fn redundant_end(&self) -> u64 {
         // Before the image, which has the ranges of all that is offloaded.
         let offloaded = self.offloaded_end();
-        let image = self.0.shared.metadata.image();
+        let image = self.0.shared.context.metadata.image();
         let is_single = |object| image.parked(object).is_some_and(|parked| parked.holders.len() < 2);
         if !image.backlog().any(|(object, _)| is_single(object)) {
             return offloaded;
@@ -472,8 +473,8 @@ impl Stream {
     /// Whether the store is away, and only it has the object with this offset.
     pub fn waits_for_store(&self, offset: u64) -> bool {
         let shared = &self.0.shared;
-        shared.outage.is_on() && {
-            let image = shared.metadata.image();
+        shared.tier.access.outage.is_on() && {
+            let image = shared.context.metadata.image();
             image.range_at(self.0.data, offset).is_some_and(|range| image.parked(range.object).is_none())
                 || image.manifest_at(self.0.data, offset).is_some()
         }
@@ -533,7 +534,7 @@ impl Stream {
 
     /// The ranges that the metadata lists, in offset order. Sealed ranges are not included.
     pub fn ranges(&self) -> Vec<StreamRange> {
-        let image = self.0.shared.metadata.image();
+        let image = self.0.shared.context.metadata.image();
         let ranges = image.ranges(self.0.data, 0);
         ranges
             .map(|range| StreamRange {

@@ -3,20 +3,24 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_image::Broker;
+use aquifer_image::{Broker, Image, Topic};
 use aquifer_objects::StoreError;
 use aquifer_runtime::Histogram;
 use aquifer_spool::SpoolStatus;
-use aquifer_types::{BrokerEpoch, NodeId, StreamId};
+use aquifer_tier::{OpenStreams, Tier, fence};
+use aquifer_types::{BrokerEpoch, NodeId, SegmentId, StreamId};
 use aquifer_wal::Record;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use crate::StoreSet;
-use crate::shared::{LONGEST_PAUSE, Shared};
+use crate::mirror_replacement::Replacement;
+use crate::shared::Shared;
 use crate::stream::StreamInner;
 use crate::upload::oldest_needed;
-use crate::{Durability, OpenError, Reservation, ShutdownError, Stream, TrimError, catch_up, segment};
+use crate::{
+    Backpressure, Durability, MergePolicy, OpenError, Reservation, ShutdownError, StoreSet, Stream,
+    TrimError, catch_up, segment,
+};
 
 /// How long the WAL may take to write its last frames at a shutdown. With too few mirrors it would wait for ever.
 const CLOSE_LIMIT: Duration = Duration::from_secs(10);
@@ -26,28 +30,6 @@ const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
 /// Interval between two attempts to reserve space in the WAL.
 const SPACE_INTERVAL: Duration = Duration::from_millis(50);
-
-/// What producers should do, given the WAL's filling.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Backpressure {
-    /// Nothing.
-    Free,
-    /// From 70 % on: wait this long before the next append of the same connection.
-    Throttle(Duration),
-    /// From 90 % on: appends are refused with a retriable error.
-    Refuse,
-}
-
-impl Backpressure {
-    /// How long a producer should pause before its next append.
-    pub fn pause(self) -> Duration {
-        match self {
-            Self::Free => Duration::ZERO,
-            Self::Throttle(pause) => pause,
-            Self::Refuse => LONGEST_PAUSE,
-        }
-    }
-}
 
 /// Counters and gauges of all streams of a broker.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -106,7 +88,7 @@ pub struct Streams(pub(crate) Arc<Shared>);
 
 impl fmt::Debug for Streams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Streams").field("node", &self.0.node).finish_non_exhaustive()
+        f.debug_struct("Streams").field("node", &self.0.context.node).finish_non_exhaustive()
     }
 }
 
@@ -119,7 +101,7 @@ impl Streams {
         let Streams(shared) = self;
         let mut streams = shared.streams.lock();
         // Under the lock: a retired stream is forgotten only after the image has its last commit.
-        let image = shared.metadata.image();
+        let image = shared.context.metadata.image();
         let committed = image.stream(data).filter(|it| !it.deleted).ok_or(OpenError::NoSuchStream(data))?;
         let checkpoints = image.stream(meta).ok_or(OpenError::NoSuchStream(meta))?;
         let new = || Arc::new(StreamInner::new(data, committed.start, committed.end, Arc::clone(shared)));
@@ -129,7 +111,7 @@ impl Streams {
             return Err(OpenError::Retiring(data));
         }
         inner.bind(meta, checkpoints.end)?;
-        shared.merging.note([data]);
+        shared.tier.merging.note([data]);
         Ok(Stream(inner))
     }
 
@@ -138,7 +120,7 @@ impl Streams {
     pub fn remove(&self, data: StreamId) {
         let Streams(shared) = self;
         let Some(stream) = shared.streams.lock().get(&data).cloned() else { return };
-        if shared.metadata.image().stream(data).is_some() {
+        if shared.context.metadata.image().stream(data).is_some() {
             return shared.retire(&stream);
         }
         shared.streams.lock().remove(&data);
@@ -149,24 +131,11 @@ impl Streams {
     /// attached is never uploaded, so its records would keep the WAL from being trimmed.
     pub fn remove_deleted(&self) {
         self.remove_purged();
-        let (image, open) = (self.0.metadata.image(), self.0.streams.lock().clone());
+        let (image, open) = (self.0.context.metadata.image(), self.0.streams.lock().clone());
         let is_deleted = |stream: &&Arc<StreamInner>| image.stream(stream.data).is_some_and(|it| it.deleted);
         let mut deleted: Vec<_> = open.values().filter(is_deleted).collect();
         deleted.sort_unstable_by_key(|stream| stream.data);
         deleted.into_iter().for_each(|stream| self.0.retire(stream));
-    }
-
-    /// Removes all streams that the metadata no longer has.
-    pub(crate) fn remove_purged(&self) {
-        let Streams(shared) = self;
-        let deleted: Vec<_> = {
-            let mut streams = shared.streams.lock();
-            let image = shared.metadata.image();
-            streams.extract_if(|data, _| image.stream(*data).is_none()).collect()
-        };
-        for (_, stream) in deleted {
-            stream.remove();
-        }
     }
 
     /// Closes a stream that another broker leads now. This broker uploads nothing more of it, and keeps its newest batches in memory only
@@ -179,10 +148,11 @@ impl Streams {
             self.0.streams.lock().remove(&data);
             let bytes = Stream(Arc::clone(&stream)).tail_bytes();
             // With the store's durability these records were not acknowledged.
-            if bytes > 0 && self.0.config.durability == Durability::Wal {
-                let image = self.0.metadata.image();
-                let serves = |broker: &Broker| broker.epoch == self.0.broker_epoch && broker.is_live();
-                match image.broker(self.0.node).is_some_and(serves) {
+            if bytes > 0 && self.0.context.config.durability == Durability::Wal {
+                let image = self.0.context.metadata.image();
+                let serves =
+                    |broker: &Broker| broker.epoch == self.0.context.broker_epoch && broker.is_live();
+                match image.broker(self.0.context.node).is_some_and(serves) {
                     true => {
                         error!(stream = %data, bytes, "another broker leads a partition for which only this broker's WAL has some records");
                     }
@@ -196,14 +166,45 @@ impl Streams {
         }
     }
 
+    /// Checks that the store is the cluster's current one, and that no other cluster has taken it over.
+    ///
+    /// # Errors
+    /// The reason why that is not known.
+    pub async fn check_store(&self) -> Result<(), String> {
+        fence::check(&self.0.tier.access).await.map_err(|error| error.to_string())
+    }
+
+    /// Requests a roll of the WAL to a segment with the same mirrors, except that `joining` replaces `leaving`. Returns immediately.
+    ///
+    /// The request is ignored in these cases:
+    /// - The WAL is not mirrored, or `segment` is not its open segment.
+    /// - `leaving` is not a mirror of the segment, or `joining` already is one.
+    /// - `joining` or one of the remaining mirrors is out of service or has no free slot.
+    /// - The log is recovering from a mirror failure, is about to roll anyway, or has not yet uploaded an earlier segment.
+    /// - A recent replacement with `joining` failed, and that broker has neither restarted nor been marked as degraded since.
+    pub fn replace_mirror(&self, segment: SegmentId, leaving: NodeId, joining: NodeId) {
+        self.0.signals.replacement.send_replace(Some(Replacement { segment, leaving, joining }));
+    }
+
+    /// Sets the function that derives a topic's merge policy from its configuration. Only the first call has an effect. Without it, all
+    /// topics are merged as if they had unlimited retention.
+    pub fn set_merge_policy(&self, policy: impl Fn(&Image, &Topic) -> MergePolicy + Send + Sync + 'static) {
+        self.0.tier.merging.set_policy(Box::new(policy));
+    }
+
+    /// The handles of the objects below the streams, for their maintenance.
+    pub fn tier(&self) -> &Tier {
+        &self.0.tier
+    }
+
     /// The object stores.
     pub fn stores(&self) -> &StoreSet {
-        &self.0.stores
+        &self.0.tier.access.stores
     }
 
     /// This node and its registration.
     pub fn registration(&self) -> (NodeId, BrokerEpoch) {
-        (self.0.node, self.0.broker_epoch)
+        (self.0.context.node, self.0.context.broker_epoch)
     }
 
     /// Raises the starts of many streams in one command, for retention. Streams that another broker leads now are skipped.
@@ -226,22 +227,27 @@ impl Streams {
 
     /// For how long the store has been unavailable to this broker, or has not been the cluster's current store. `None` otherwise.
     pub fn outage(&self) -> Option<Duration> {
-        self.0.outage.lasts().or_else(|| self.0.fence.mismatch().map(|(lasts, _)| lasts))
+        self.0
+            .tier
+            .access
+            .outage
+            .lasts()
+            .or_else(|| self.0.tier.access.fence.mismatch().map(|(lasts, _)| lasts))
     }
 
     /// The reason for the [outage](Self::outage), with its remedy.
     pub fn outage_reason(&self) -> Option<String> {
-        self.store_mismatch().or_else(|| self.0.outage.reason())
+        self.store_mismatch().or_else(|| self.0.tier.access.outage.reason())
     }
 
     /// Why the store that answers is not the cluster's current store: it is empty, outdated or another cluster's.
     pub fn store_mismatch(&self) -> Option<String> {
-        self.0.fence.mismatch().map(|(_, reason)| reason)
+        self.0.tier.access.fence.mismatch().map(|(_, reason)| reason)
     }
 
     /// The numbers of the spool, if there is one.
     pub fn spool_status(&self) -> Option<SpoolStatus> {
-        let status = self.0.spool.as_ref()?.status();
+        let status = self.0.tier.access.spool.as_ref()?.status();
         // Retention makes the backlog shrink too.
         Some(SpoolStatus { stored_in: status.stored_in.filter(|_| self.outage().is_none()), ..status })
     }
@@ -249,8 +255,9 @@ impl Streams {
     /// Whether enough spools have room for what this broker's WAL holds, so that a broker can stop without the store.
     pub async fn can_stop_without_store(&self) -> bool {
         let Streams(shared) = self;
-        let needed = shared.gauges.unoffloaded_bytes.load(Ordering::Relaxed) + 2 * shared.config.upload_bytes;
-        let Some(spool) = &shared.spool else { return false };
+        let needed =
+            shared.gauges.unoffloaded_bytes.load(Ordering::Relaxed) + 2 * shared.context.config.upload_bytes;
+        let Some(spool) = &shared.tier.access.spool else { return false };
         spool.could_park(needed).await
     }
 
@@ -308,7 +315,7 @@ impl Streams {
     /// Some records could not be offloaded within `limit`. The next start recovers them from the WAL.
     pub async fn shutdown(&self, limit: Duration) -> Result<(), ShutdownError> {
         let Streams(shared) = self;
-        if shared.closed.swap(true, Ordering::AcqRel) {
+        if shared.signals.closed.swap(true, Ordering::AcqRel) {
             return Ok(());
         }
         let flushed =
@@ -320,8 +327,8 @@ impl Streams {
         if flushed.is_ok() {
             shared.cover_all().await;
         }
-        if let Some(spool) = &shared.spool {
-            let _ = timeout(CATCH_UP_LIMIT, catch_up::until_idle(shared, spool)).await;
+        if let Some(spool) = &shared.tier.access.spool {
+            let _ = timeout(CATCH_UP_LIMIT, catch_up::until_idle(&shared.tier.access, spool)).await;
         }
         let nothing_left = flushed.is_ok() && shared.dirty.lock().is_empty();
         if nothing_left {
@@ -336,7 +343,7 @@ impl Streams {
                 shared.wal.close().await
             }
         };
-        shared.stop.cancel();
+        shared.context.stop.cancel();
         match closed {
             Ok(()) => {}
             // A missing acknowledgement loses nothing, as everything is offloaded.
@@ -352,8 +359,13 @@ impl Streams {
             );
         }
         let segments = shared.segments.all(shared.wal.usage().appended.0);
-        let objects = shared.spool.as_ref().map_or(0, |spool| spool.held(&shared.metadata.image()).count());
-        match segment::release(shared, &segments).await {
+        let objects = shared
+            .tier
+            .access
+            .spool
+            .as_ref()
+            .map_or(0, |spool| spool.held(&shared.context.metadata.image()).count());
+        match segment::release(&shared.context, &segments).await {
             Ok(()) if objects > 0 => {
                 warn!(
                     objects,
@@ -384,7 +396,7 @@ impl Streams {
 
     fn left_over(&self, reason: String) -> ShutdownError {
         let unoffloaded_bytes = self.0.gauges.unoffloaded_bytes.load(Ordering::Relaxed);
-        ShutdownError { unoffloaded_bytes, durability: self.0.config.durability, reason }
+        ShutdownError { unoffloaded_bytes, durability: self.0.context.config.durability, reason }
     }
 
     /// How long frames of the WAL took until they were synced to this broker's disk, and until they were committed.
@@ -399,21 +411,21 @@ impl Streams {
 
     /// Why the last upload failed, if it did.
     pub fn store_refusal(&self) -> Option<StoreError> {
-        self.0.store().refusal()
+        self.0.tier.access.store().refusal()
     }
 
     /// Counters and gauges.
     pub fn stats(&self) -> StreamStats {
         let Streams(shared) = self;
         let read = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
-        let (gauges, cold) = (&shared.gauges, &shared.cold.counters);
-        let (block_cache_bytes, index_cache_bytes) = shared.cold.cached_bytes();
+        let (gauges, cold, maintenance) = (&shared.gauges, &shared.tier.cold.counters, &shared.tier.counters);
+        let (block_cache_bytes, index_cache_bytes) = shared.tier.cold.cached_bytes();
         StreamStats {
             unoffloaded_bytes: read(&gauges.unoffloaded_bytes),
-            unoffloaded_limit_bytes: shared.config.unoffloaded_max_bytes,
+            unoffloaded_limit_bytes: shared.context.config.unoffloaded_max_bytes,
             wal_copies: u64::try_from(shared.segments.copies()).unwrap_or(0),
             wal_rolls: shared.segments.rolls(),
-            wal_stalled_seconds: shared.stall.lock().duration.as_secs(),
+            wal_stalled_seconds: shared.gauges.stall.lock().duration.as_secs(),
             tail_cache_bytes: read(&gauges.tail_cache_bytes) + shared.moved_tails.bytes(),
             block_cache_bytes,
             index_cache_bytes,
@@ -421,17 +433,47 @@ impl Streams {
             object_bytes_committed: read(&gauges.object_bytes_committed),
             upload_failures: read(&gauges.upload_failures),
             caught_up_bytes: read(&gauges.caught_up_bytes),
-            objects_deleted: read(&gauges.objects_deleted),
-            ranges_merged: read(&gauges.ranges_merged),
-            merged_bytes: read(&gauges.merged_bytes),
-            merge_failures: read(&gauges.merge_failures),
-            merge_backlog_seconds: shared.merging.backlog().as_secs(),
-            ranges_sealed: read(&gauges.ranges_sealed),
+            objects_deleted: read(&maintenance.objects_deleted),
+            ranges_merged: read(&maintenance.ranges_merged),
+            merged_bytes: read(&maintenance.merged_bytes),
+            merge_failures: read(&maintenance.merge_failures),
+            merge_backlog_seconds: shared.tier.merging.backlog().as_secs(),
+            ranges_sealed: read(&maintenance.ranges_sealed),
             block_hits: read(&cold.block_hits),
             block_misses: read(&cold.block_misses),
             fetches: read(&cold.fetches),
             fetched_bytes: read(&cold.fetched_bytes),
             damaged: read(&cold.damaged),
+        }
+    }
+}
+
+impl OpenStreams for Streams {
+    fn ids(&self) -> Vec<StreamId> {
+        self.0.streams.lock().keys().copied().collect()
+    }
+
+    fn are_uploads_behind(&self) -> bool {
+        self.is_store_busy()
+    }
+
+    fn is_wal_full(&self) -> bool {
+        self.backpressure() == Backpressure::Refuse
+    }
+
+    fn is_dirty(&self, stream: StreamId) -> bool {
+        self.0.dirty.lock().contains_key(&stream)
+    }
+
+    fn remove_purged(&self) {
+        let Streams(shared) = self;
+        let deleted: Vec<_> = {
+            let mut streams = shared.streams.lock();
+            let image = shared.context.metadata.image();
+            streams.extract_if(|data, _| image.stream(*data).is_none()).collect()
+        };
+        for (_, stream) in deleted {
+            stream.remove();
         }
     }
 }

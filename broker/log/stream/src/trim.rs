@@ -55,13 +55,13 @@ pub(crate) async fn propose(
 ) -> Result<(), TrimError> {
     while let Some(&(first, _)) = part.first() {
         let command = TrimStreams {
-            node: shared.node,
-            broker_epoch: shared.broker_epoch,
-            now_ms: shared.clock.wall_ms(),
+            node: shared.context.node,
+            broker_epoch: shared.context.broker_epoch,
+            now_ms: shared.context.clock.wall_ms(),
             trims: part.clone(),
         };
         // Idempotent, as a start never goes back: the caller can repeat a trim whose outcome is unknown.
-        match shared.metadata.propose(command).await {
+        match shared.context.metadata.propose(command).await {
             Ok(_) => return Ok(()),
             Err(ProposeError::Rejected(Rejection::NotStreamLeader { stream, .. })) => {
                 part.retain(|(id, _)| *id != stream);

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use aquifer_cli::Table;
 use aquifer_image::{Image, is_internal};
 use aquifer_recovery::{RestorePlan, RestoreTarget};
-use aquifer_stream::object_key;
+use aquifer_tier::object_key;
 use aquifer_types::{Counted, LogIndex, NodeId, ObjectId};
 use humantime::{format_duration, format_rfc3339_seconds};
 use serde::Serialize;

@@ -30,6 +30,8 @@ use aquifer_share_state::ShareStates;
 use aquifer_shares::Shares;
 use aquifer_spool::{Spool, SpoolFiles, SpoolParts};
 use aquifer_stream::{LostSpool, Mirroring, Recoverer, StoreSet, Streams, StreamsParts};
+use aquifer_tier::generation::accept_store_state;
+use aquifer_tier::marker::{until_answered, until_answered_or_missed};
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
 use aquifer_wal::WalConfig;
@@ -221,8 +223,8 @@ impl<H: Host> Start<'_, H> {
         if wal.as_ref().is_none_or(|wal| wal.blank) {
             let (store, limit) = (stores.current(&image), config.streams.store_wait);
             match spool.as_ref().is_some_and(|files| files.limit_bytes() > 0) {
-                true => _ = aquifer_stream::until_answered_or_missed(store, &joined.metadata, limit).await?,
-                false => aquifer_stream::until_answered(store, limit).await?,
+                true => _ = until_answered_or_missed(store, &joined.metadata, limit).await?,
+                false => until_answered(store, limit).await?,
             }
         }
         Ok(Recovered { joined, stores, spool, disk, disk_id, wal })
@@ -260,7 +262,7 @@ impl<H: Host> Start<'_, H> {
         let Registered { joined, stores, spool, disk, disk_id, epoch, heartbeats, wal } = registered;
         let BrokerDeps { config, clock, port, tasks, .. } = self.deps;
         let (node, metadata) = (config.node, &joined.metadata);
-        aquifer_stream::accept_store_state(&config.streams, &stores, metadata, (node, epoch)).await;
+        accept_store_state(&config.streams, &stores, metadata, (node, epoch)).await;
         let spool = self.start_spool(spool, metadata, epoch).await?;
         let (mut takeovers, digests) = (None, watch::Sender::default());
         if let Some(port) = port {
@@ -300,6 +302,7 @@ impl<H: Host> Start<'_, H> {
         };
         let opening = Streams::open(config.streams.clone(), parts);
         let streams = self.waiting_for_quorum("the object store and its first WAL segment", opening).await?;
+        aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
         if config.streams.accept_blank_wal {
             streams.give_up(LostSpool::Own, aquifer_partition::filler).await?;
         }

@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_image::{Image, ObjectState};
-use aquifer_stream::{JOURNAL_FOLDER, object_key};
+use aquifer_tier::{JOURNAL_FOLDER, object_key};
 use aquifer_types::ObjectId;
 
 use super::{Checker, Observation};

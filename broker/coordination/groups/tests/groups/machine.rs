@@ -144,6 +144,7 @@ impl Machine {
             tasks: tasks.clone(),
         };
         let streams = Streams::open(StreamsConfig::default(), parts).await.expect("streams");
+        aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
         let partitions = Partitions::start(
             PartitionsConfig::new(NODE),
             streams.clone(),

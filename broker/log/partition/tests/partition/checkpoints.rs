@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_format::{ObjectWriter, Origin, StreamKind};
 use aquifer_image::{MergeRanges, MergedRange, Outcome, PrepareObjects, Stream, objects_read};
 use aquifer_partition::{Partition, PartitionsConfig};
 use aquifer_stream::Batch;
-use aquifer_stream::format::{ObjectWriter, Origin, StreamKind};
 use bytes::Bytes;
 use tokio::time::sleep;
 

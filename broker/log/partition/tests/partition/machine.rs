@@ -146,6 +146,7 @@ impl Machine {
             tasks: tasks.clone(),
         };
         let streams = Streams::open(self.streams.clone(), parts).await.unwrap();
+        aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
         if let Some(id) = self.deleted_during_start {
             assert!(streams.stats().unoffloaded_bytes > 0, "the WAL had no records to recover");
             metadata.propose(DeleteTopic { id, now_ms: START_MS }).await.unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aquifer_image::{COPY_LANES, Image, StoreCopy, StoreStep};
 use aquifer_objects::{Download, ErrorKind, Store, StoreError};
 use aquifer_runtime::RateLimiter;
-use aquifer_stream::{is_responsible, object_key};
+use aquifer_tier::{is_responsible, object_key};
 use aquifer_types::ObjectId;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -132,7 +132,7 @@ impl Recovery {
         let (store, stores) = (self.other_store(image)?, self.parts.streams.stores());
         stores.identify(image).await;
         let Some(change) = image.store_change().filter(|_| stores.is_other_identified(image)) else {
-            aquifer_stream::Marker::read(store).await?;
+            aquifer_tier::marker::Marker::read(store).await?;
             return Err(format!(
                 "{} is not the second store of this cluster; check store.secondary.url",
                 store.url()

@@ -16,7 +16,7 @@ use aquifer_image::{Image, decode_delta, decode_snapshot};
 use aquifer_objects::{Store, StoreError};
 use aquifer_options::Secret;
 use aquifer_runtime::{Random, blocking};
-use aquifer_stream::JOURNAL_FOLDER;
+use aquifer_tier::JOURNAL_FOLDER;
 use aquifer_types::LogIndex;
 use bytes::Bytes;
 

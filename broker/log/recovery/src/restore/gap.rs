@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use aquifer_format::{ObjectWriter, Origin, StreamKind, WrittenRange};
 use aquifer_image::{Command, CommitObject, Image, PrepareObjects, StreamRange, is_internal};
 use aquifer_objects::Store;
-use aquifer_stream::format::{ObjectWriter, Origin, StreamKind, WrittenRange};
-use aquifer_stream::object_key;
+use aquifer_tier::object_key;
 use aquifer_types::{NodeId, StreamId};
 use bytes::Bytes;
 

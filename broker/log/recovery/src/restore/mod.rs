@@ -9,9 +9,10 @@ use aquifer_image::{Generation, Image, Point, Restore, encode_snapshot};
 use aquifer_objects::{ErrorKind, Store};
 use aquifer_options::Secret;
 use aquifer_runtime::{Clock, Random};
-use aquifer_stream::{
-    Filler, Marker, StoreSet, fence_other_clusters, newest_generation, object_key, write_generation,
-};
+use aquifer_stream::{Filler, StoreSet};
+use aquifer_tier::generation::{fence_other_clusters, newest_generation, write_generation};
+use aquifer_tier::marker::Marker;
+use aquifer_tier::object_key;
 use aquifer_types::{Counted, LogIndex, NodeId, ObjectId};
 use futures::TryStreamExt as _;
 

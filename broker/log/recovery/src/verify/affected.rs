@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use aquifer_image::{Extent, Image, Manifest, ObjectState, Stream, StreamKind};
-use aquifer_stream::{StoreSet, decode_manifest, object_key};
+use aquifer_stream::StoreSet;
+use aquifer_tier::manifest::codec::decode_manifest;
+use aquifer_tier::object_key;
 use aquifer_types::ObjectId;
 use serde::{Deserialize, Serialize};
 

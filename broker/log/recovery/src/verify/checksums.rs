@@ -1,9 +1,9 @@
 //! Reads a whole object, and checks the checksums of its footer, its index and its blocks.
 
+use aquifer_format::{Block, FOOTER_BYTES, Footer, ObjectIndex};
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_runtime::RateLimiter;
-use aquifer_stream::format::{Block, FOOTER_BYTES, Footer, ObjectIndex};
-use aquifer_stream::object_key;
+use aquifer_tier::object_key;
 use aquifer_types::{ClusterId, ObjectId};
 
 enum Failure {

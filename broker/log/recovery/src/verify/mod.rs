@@ -10,7 +10,7 @@ use std::time::Duration;
 use aquifer_image::Image;
 use aquifer_objects::Store;
 use aquifer_runtime::RateLimiter;
-use aquifer_stream::object_key;
+use aquifer_tier::object_key;
 use aquifer_types::ObjectId;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};

@@ -1,10 +1,10 @@
 //! Reads attachments of checkpoints. They share the block cache with records.
 
+use aquifer_tier::RangeLocation;
+use aquifer_tier::cold::index;
 use aquifer_types::StreamId;
 use bytes::Bytes;
 
-use super::RangeLocation;
-use super::indexes::index;
 use crate::stream::StreamInner;
 use crate::{ReadError, Stream};
 
@@ -28,7 +28,7 @@ impl StreamInner {
     }
 
     async fn read_attachment(&self, meta: StreamId, entry: u64) -> Result<Option<Bytes>, ReadError> {
-        let image = self.shared.metadata.image();
+        let image = self.shared.context.metadata.image();
         let (start, end) =
             image.stream(meta).map(|it| (it.start, it.end)).ok_or(ReadError::Closed(self.data))?;
         let Some(range) = image.range_at(meta, entry) else {
@@ -37,7 +37,7 @@ impl StreamInner {
         };
         let hole = || ReadError::Hole { stream: meta, offset: entry, start, end };
         let place = RangeLocation::of(&image, range).ok_or_else(hole)?;
-        let index = index(&self.shared, &place).await?;
+        let index = index(&self.shared.tier.cold, &place).await?;
         let number = index.block_at(meta.get(), entry).ok_or_else(hole)?;
         let block = self.block_of(&place, &index, number).await?;
         let batch = block.batches.iter().find(|batch| entry < batch.end).ok_or_else(hole)?;

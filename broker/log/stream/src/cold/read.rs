@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 
+use aquifer_format::{Block, ObjectIndex};
 use aquifer_image::{CommittedRange, ObjectState};
 use aquifer_runtime::OnEnd;
+use aquifer_tier::cold::{NARROWEST_WINDOW, WIDEST_WINDOW, block, cached_block, index};
+use aquifer_tier::manifest::locate;
+use aquifer_tier::{RangeLocation, object_of};
 use aquifer_types::StreamId;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::try_join_all;
 
-use super::blocks::{block, cached_block};
-use super::indexes::index;
-use super::{RangeLocation, read_ahead};
-use crate::format::{Block, ObjectIndex};
-use crate::manifest::locate;
-use crate::shared::object_of;
 use crate::stream::StreamInner;
 use crate::{Batch, ReadError, ReadRequest};
 
@@ -32,7 +30,7 @@ impl StreamInner {
         let mut missing = None;
         for _ in 0..LOOKS {
             // The image has the range of every evicted batch, as batches are evicted only after their commit was applied here.
-            let image = self.shared.metadata.image();
+            let image = self.shared.context.metadata.image();
             let (start, end) = image.stream(self.data).map_or((0, 0), |stream| (stream.start, stream.end));
             // A trim may have taken effect although its answer was lost.
             if start > self.start() {
@@ -41,7 +39,7 @@ impl StreamInner {
             if let Some(answer) = self.read_cached(request) {
                 return answer;
             }
-            let read = match locate(&self.shared, &image, self.data, request.offset, 1).await {
+            let read = match locate(&self.shared.tier.cold, &image, self.data, request.offset, 1).await {
                 Ok(mut found) => match found.pop() {
                     Some((_, place)) => self.read_place(request, place).await,
                     None => return Err(self.hole(request.offset, end)),
@@ -58,7 +56,7 @@ impl StreamInner {
     }
 
     fn is_needed(&self, key: &str) -> bool {
-        let image = self.shared.metadata.image();
+        let image = self.shared.context.metadata.image();
         object_of(key)
             .is_none_or(|object| matches!(image.object(object), Some(ObjectState::Committed { .. })))
     }
@@ -73,17 +71,17 @@ impl StreamInner {
         mut place: RangeLocation,
     ) -> Result<Vec<Batch>, ReadError> {
         let shared = &self.shared;
-        let share = shared.cold.readers.share(self.data);
+        let share = shared.readers.share(self.data);
         let (window, goes_on) = self.read_ahead.lock().window(request.offset);
         let window = window.min(share);
 
-        let mut index = index(shared, &place).await?;
+        let mut index = index(&shared.tier.cold, &place).await?;
         let Some(number) = index.block_at(self.data.get(), request.offset) else {
             let reason = format!("the object's index does not contain offset {}", request.offset);
             return Err(place.damaged(None, reason));
         };
         let mut taker = BatchCollector::new(request, self.committed_end());
-        let mut current = block(shared, &place, &index, number, window).await?;
+        let mut current = block(&shared.tier.cold, &place, &index, number, window).await?;
         // Only cached blocks follow, because the reader has something to go on with. It gets any error when it asks for that block.
         while taker.take(&current) {
             if current.end() == place.end {
@@ -93,7 +91,8 @@ impl StreamInner {
             }
             let next =
                 index.block_at(self.data.get(), current.end()).map(|number| index.entries[number].position);
-            let Some(Ok(next)) = next.and_then(|position| cached_block(shared, place.object, position))
+            let Some(Ok(next)) =
+                next.and_then(|position| cached_block(&shared.tier.cold, place.object, position))
             else {
                 break;
             };
@@ -103,7 +102,7 @@ impl StreamInner {
         let next = taker.taken.last().map_or(request.offset, |batch| batch.end);
         self.read_ahead.lock().note(request.offset, next);
         // With less room, what is fetched ahead would push out what other readers are about to get to.
-        if goes_on && share >= read_ahead::NARROWEST_WINDOW {
+        if goes_on && share >= NARROWEST_WINDOW {
             self.read_ahead(&place, &index, next, window);
         }
         Ok(taker.taken)
@@ -111,10 +110,10 @@ impl StreamInner {
 
     /// The range that begins where `place` ends. There is none if a merge or a compaction has joined both ranges during the read.
     async fn range_after(&self, place: &RangeLocation) -> Option<(RangeLocation, Arc<ObjectIndex>)> {
-        let image = self.shared.metadata.image();
-        let mut found = locate(&self.shared, &image, self.data, place.end, 1).await.ok()?;
+        let image = self.shared.context.metadata.image();
+        let mut found = locate(&self.shared.tier.cold, &image, self.data, place.end, 1).await.ok()?;
         let (_, following) = found.pop().filter(|(range, _)| range.first == place.end)?;
-        let index = index(&self.shared, &following).await.ok()?;
+        let index = index(&self.shared.tier.cold, &following).await.ok()?;
         Some((following, index))
     }
 
@@ -127,16 +126,16 @@ impl StreamInner {
             if ahead >= window {
                 return;
             }
-            if !shared.cold.blocks.is_expected(place.object, entry.position) {
+            if !shared.tier.cold.expects_block(place.object, entry.position) {
                 break;
             }
             (offset, ahead) = (entry.end, ahead + entry.size);
         }
-        let Ok(permit) = Arc::clone(&shared.cold.read_aheads).try_acquire_owned() else { return };
+        let Ok(permit) = Arc::clone(&shared.readers.read_aheads).try_acquire_owned() else { return };
         let stream = Arc::clone(self);
-        let window = window.max(read_ahead::NARROWEST_WINDOW);
-        shared.tasks.spawn("read-ahead", OnEnd::Continue, async move {
-            let stop = stream.shared.stop.clone();
+        let window = window.max(NARROWEST_WINDOW);
+        shared.context.tasks.spawn("read-ahead", OnEnd::Continue, async move {
+            let stop = stream.shared.context.stop.clone();
             // The reader gets the error when it asks for the same blocks.
             let _ = stop.run_until_cancelled(stream.fetch_ahead(offset, window)).await;
             drop(permit);
@@ -147,17 +146,19 @@ impl StreamInner {
     /// Fetches about `window` bytes from `offset` on. Small ranges lie in different objects, and are fetched concurrently.
     async fn fetch_ahead(&self, offset: u64, window: u64) -> Result<(), ReadError> {
         let shared = &self.shared;
-        let ranges = locate(shared, &shared.metadata.image(), self.data, offset, RANGES_AHEAD).await?;
+        let ranges =
+            locate(&shared.tier.cold, &shared.context.metadata.image(), self.data, offset, RANGES_AHEAD)
+                .await?;
         let mut bytes = 0;
         let fetch = |(range, place): (CommittedRange, RangeLocation)| {
             let room = window.checked_sub(bytes).filter(|room| *room > 0)?;
             bytes += range.bytes;
             Some(async move {
-                let index = index(shared, &place).await?;
+                let index = index(&shared.tier.cold, &place).await?;
                 if let Some(number) = index.block_at(self.data.get(), offset.max(place.first))
-                    && !shared.cold.blocks.is_expected(place.object, index.entries[number].position)
+                    && !shared.tier.cold.expects_block(place.object, index.entries[number].position)
                 {
-                    block(shared, &place, &index, number, room.max(read_ahead::NARROWEST_WINDOW)).await?;
+                    block(&shared.tier.cold, &place, &index, number, room.max(NARROWEST_WINDOW)).await?;
                 }
                 Ok(())
             })
@@ -173,7 +174,7 @@ impl StreamInner {
         index: &Arc<ObjectIndex>,
         number: usize,
     ) -> Result<Block, ReadError> {
-        block(&self.shared, place, index, number, read_ahead::NARROWEST_WINDOW).await
+        block(&self.shared.tier.cold, place, index, number, NARROWEST_WINDOW).await
     }
 
     /// The payload of the newest committed entry of the meta stream.
@@ -189,14 +190,14 @@ impl StreamInner {
     }
 
     async fn read_checkpoint(&self, meta: StreamId) -> Result<Option<Bytes>, ReadError> {
-        let image = self.shared.metadata.image();
+        let image = self.shared.context.metadata.image();
         let Some(range) = image.last_range(meta) else { return Ok(None) };
         let hole = ReadError::Hole { stream: meta, offset: range.first, start: range.first, end: range.end };
         let place = RangeLocation::of(&image, range).ok_or_else(|| hole.clone())?;
-        let index = index(&self.shared, &place).await?;
+        let index = index(&self.shared.tier.cold, &place).await?;
         let number = index.block_at(meta.get(), range.end - 1).ok_or(hole)?;
         // The blocks behind it are other partitions' checkpoints, which a starting broker asks for next.
-        let block = block(&self.shared, &place, &index, number, read_ahead::WIDEST_WINDOW).await?;
+        let block = block(&self.shared.tier.cold, &place, &index, number, WIDEST_WINDOW).await?;
         // An empty one stands for one that was given up.
         Ok(block
             .batches

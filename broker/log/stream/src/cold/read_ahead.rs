@@ -1,9 +1,7 @@
 //! Recognises sequential readers of a stream, and decides how far ahead of them to read. Pure.
 
-/// Size of a ranged read for a new reader.
-pub(crate) const NARROWEST_WINDOW: u64 = 1 << 20;
-/// Size of a ranged read for a reader that has read sequentially for a while.
-pub(crate) const WIDEST_WINDOW: u64 = 4 << 20;
+use aquifer_tier::cold::{NARROWEST_WINDOW, WIDEST_WINDOW};
+
 /// Maximum number of sequential readers that are remembered for a stream. Of more, the least recent ones count as new.
 const CURSORS: usize = 8;
 

@@ -1,8 +1,10 @@
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_types::StreamId;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// A stream that was not read from objects for so long has no share of the cache.
@@ -10,13 +12,16 @@ const IDLE: Duration = Duration::from_secs(2);
 /// Each reader has up to this many runs in the cache: the one that it reads, the next one, the last one, which leaves the cache only after
 /// what is older, and one to spare.
 const RUNS: u64 = 4;
+/// Maximum number of concurrent read-aheads. Beyond it none is started, and the reader fetches when it gets there.
+const READ_AHEADS_IN_FLIGHT: usize = 8;
 
 /// The streams that are read from objects now, which share the block cache.
 ///
 /// Of a run that leaves the cache before its reader gets there, all was fetched for nothing. So the more streams are read, the less is
 /// fetched at a time.
 #[derive(Debug)]
-pub(super) struct Readers {
+pub(crate) struct Readers {
+    pub(super) read_aheads: Arc<Semaphore>,
     cache_bytes: u64,
     active: Mutex<Active>,
 }
@@ -29,9 +34,13 @@ struct Active {
 }
 
 impl Readers {
-    pub(super) fn new(cache_bytes: u64) -> Self {
+    pub(crate) fn new(cache_bytes: u64) -> Self {
         let active = Active { last_reads: HashMap::new(), checked: Instant::now() };
-        Readers { cache_bytes, active: Mutex::new(active) }
+        Readers {
+            read_aheads: Arc::new(Semaphore::new(READ_AHEADS_IN_FLIGHT)),
+            cache_bytes,
+            active: Mutex::new(active),
+        }
     }
 
     /// Notes a read of the stream. Gives how many bytes may be fetched at a time for it.

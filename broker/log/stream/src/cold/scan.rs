@@ -5,18 +5,15 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use aquifer_format::ObjectIndex;
 use aquifer_image::retention::time_ms;
 use aquifer_image::{CommittedRange, Image};
+use aquifer_tier::cold::{WIDEST_WINDOW, holds, index, read_run};
+use aquifer_tier::manifest::locate;
+use aquifer_tier::{RangeLocation, Tier};
 use aquifer_types::{ObjectId, StreamId};
 use futures::StreamExt;
 
-use super::RangeLocation;
-use super::blocks::read_run;
-use super::indexes::{holds, index};
-use super::read_ahead::WIDEST_WINDOW;
-use crate::format::ObjectIndex;
-use crate::manifest::locate;
-use crate::shared::Shared;
 use crate::{Batch, ReadError, Stream};
 
 /// The maximum number of ranges in a run, because each of them may need its own request.
@@ -32,7 +29,7 @@ type Located = (CommittedRange, RangeLocation);
 
 /// A read of a *run*: adjacent committed ranges that may become one range.
 pub struct Scan {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) tier: Tier,
     /// At least one.
     pub(crate) ranges: Vec<Located>,
     /// Blocks outside of these offsets are skipped.
@@ -62,13 +59,13 @@ impl Stream {
     /// # Errors
     /// A manifest cannot be read.
     pub async fn scan(&self, from: u64, to: u64) -> Result<Option<Scan>, ReadError> {
-        let shared = &self.0.shared;
-        let image = shared.metadata.image();
+        let tier = &self.0.shared.tier;
+        let image = tier.context.metadata.image();
         let mut ranges =
-            locate(shared, &image, self.id(), self.clamp_to_start(&image, from), RANGES_PER_RUN).await?;
+            locate(&tier.cold, &image, self.id(), self.clamp_to_start(&image, from), RANGES_PER_RUN).await?;
         ranges.retain(|(range, _)| range.first < to);
-        ranges.truncate(run_length(shared, &image, &ranges, true));
-        Ok((!ranges.is_empty()).then(|| Scan::new(shared, ranges)))
+        ranges.truncate(run_length(tier, &image, &ranges, true));
+        Ok((!ranges.is_empty()).then(|| Scan::new(tier, ranges)))
     }
 
     /// Divides all ranges from the one containing offset `from` up to `to` into runs. This is meant for small streams.
@@ -78,18 +75,18 @@ impl Stream {
     /// # Errors
     /// A manifest cannot be read.
     pub async fn scans(&self, from: u64, to: u64, expire: bool) -> Result<Vec<Scan>, ReadError> {
-        let shared = &self.0.shared;
-        let image = shared.metadata.image();
+        let tier = &self.0.shared.tier;
+        let image = tier.context.metadata.image();
         let (mut ranges, mut next) = (Vec::new(), self.clamp_to_start(&image, from));
         while next < to {
-            let more = locate(shared, &image, self.id(), next, RANGES_PER_RUN).await?;
+            let more = locate(&tier.cold, &image, self.id(), next, RANGES_PER_RUN).await?;
             next = more.last().map_or(to, |(range, _)| range.end);
             ranges.extend(more.into_iter().filter(|(range, _)| range.first < to));
         }
         let mut scans = Vec::new();
         while !ranges.is_empty() {
-            let length = run_length(shared, &image, &ranges, expire);
-            scans.push(Scan::new(shared, ranges.drain(..length).collect()));
+            let length = run_length(tier, &image, &ranges, expire);
+            scans.push(Scan::new(tier, ranges.drain(..length).collect()));
         }
         Ok(scans)
     }
@@ -105,8 +102,8 @@ impl Stream {
 /// Retention deletes a range by its newest record. If records `expire`, a run therefore lies within one period that is at most half as
 /// long as its age. The time of a range's oldest record is unknown, so periods are aligned, as those of merges are. Otherwise each
 /// compaction could add slightly newer records to the same range, and the range would never expire.
-fn run_length(shared: &Shared, image: &Image, ranges: &[Located], expire: bool) -> usize {
-    let (limit, now_ms) = (shared.config.upload_bytes / RUNS_PER_UPLOAD, shared.clock.wall_ms());
+fn run_length(tier: &Tier, image: &Image, ranges: &[Located], expire: bool) -> usize {
+    let (limit, now_ms) = (tier.context.config.upload_bytes / RUNS_PER_UPLOAD, tier.context.clock.wall_ms());
     let (mut oldest_ms, mut newest_ms, mut bytes) = (i64::MAX, i64::MIN, 0);
     let fits = |(range, _): &&Located| {
         let at_ms = time_ms(image, range);
@@ -118,8 +115,8 @@ fn run_length(shared: &Shared, image: &Image, ranges: &[Located], expire: bool) 
 }
 
 impl Scan {
-    fn new(shared: &Arc<Shared>, ranges: Vec<Located>) -> Self {
-        Self { shared: Arc::clone(shared), ranges, wanted: 0..u64::MAX, begun: 0, current: None }
+    fn new(tier: &Tier, ranges: Vec<Located>) -> Self {
+        Self { tier: tier.clone(), ranges, wanted: 0..u64::MAX, begun: 0, current: None }
     }
 
     /// First offset of the ranges.
@@ -157,7 +154,7 @@ impl Scan {
                 && let Some(blocks) = reads.pop_front()
             {
                 let run =
-                    read_run(&self.shared, &self.ranges[self.begun - 1].1, index, blocks.clone()).await?;
+                    read_run(&self.tier.cold, &self.ranges[self.begun - 1].1, index, blocks.clone()).await?;
                 let mut batches = Vec::new();
                 for number in blocks {
                     batches.extend(run.block(number)?.batches.iter().cloned());
@@ -165,7 +162,7 @@ impl Scan {
                 return Ok(Some(batches));
             }
             let Some((range, place)) = self.ranges.get(self.begun) else { return Ok(None) };
-            let index = index(&self.shared, place).await?;
+            let index = index(&self.tier.cold, place).await?;
             let blocks = index.blocks_of(range.stream.get()).filter(|number| {
                 let entry = &index.entries[*number];
                 entry.first < self.wanted.end && entry.end > self.wanted.start
@@ -192,7 +189,7 @@ impl Scan {
         }
         let mut reads = Vec::new();
         for wanted in objects.into_values() {
-            reads.push(Box::pin(read_object(&scans[0].shared, wanted)));
+            reads.push(Box::pin(read_object(&scans[0].tier, wanted)));
         }
         let mut reads = futures::stream::iter(reads).buffered(OBJECTS_IN_FLIGHT);
         let mut results: Vec<Result<Vec<Batch>, ReadError>> = vec![Ok(Vec::new()); scans.len()];
@@ -220,14 +217,11 @@ struct Wanted<'a> {
 }
 
 /// Reads ranges of one object. Returns the batches of each block, or an error, together with the number of the scan.
-async fn read_object(
-    shared: &Arc<Shared>,
-    wanted: Vec<Wanted<'_>>,
-) -> Vec<(usize, Result<Vec<Batch>, ReadError>)> {
+async fn read_object(tier: &Tier, wanted: Vec<Wanted<'_>>) -> Vec<(usize, Result<Vec<Batch>, ReadError>)> {
     // The index entries from a manifest cover only one range.
     let own_index = wanted[0].place.index.clone().filter(|_| wanted.len() == 1);
     let place = &RangeLocation { index: own_index, ..wanted[0].place.clone() };
-    let index = match index(shared, place).await {
+    let index = match index(&tier.cold, place).await {
         Ok(index) => index,
         Err(error) => return wanted.iter().map(|range| (range.scan, Err(error.clone()))).collect(),
     };
@@ -244,7 +238,7 @@ async fn read_object(
     for blocks in requests {
         let run = match &failure {
             Some(error) => Err(error.clone()),
-            None => read_run(shared, place, &index, blocks.clone()).await,
+            None => read_run(&tier.cold, place, &index, blocks.clone()).await,
         };
         failure = run.as_ref().err().cloned();
         for (&number, &scan) in scan_of_block.range(blocks) {

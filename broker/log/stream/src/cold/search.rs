@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use aquifer_format::IndexEntry;
 use aquifer_image::{CommittedRange, Extent};
+use aquifer_tier::RangeLocation;
+use aquifer_tier::cold::index;
+use aquifer_tier::manifest::expand;
 
-use super::RangeLocation;
-use super::indexes::index;
-use crate::format::IndexEntry;
-use crate::manifest::expand;
 use crate::stream::{Evicted, StreamInner};
 use crate::{Batch, ReadError, TimeQuery};
 
@@ -36,7 +36,7 @@ impl StreamInner {
     }
 
     async fn find_at_or_after(&self, timestamp_ms: i64) -> Result<Result<Option<Batch>, Evicted>, ReadError> {
-        let image = self.shared.metadata.image();
+        let image = self.shared.context.metadata.image();
         let start = self.start();
         let mut from = start;
         let wanted = |newest: i64| newest >= timestamp_ms;
@@ -46,7 +46,7 @@ impl StreamInner {
                 continue;
             }
             let is_candidate = |range: &CommittedRange| range.end > start && wanted(range.max_timestamp_ms);
-            for (_, place) in expand(&self.shared, &image, extent, is_candidate).await? {
+            for (_, place) in expand(&self.shared.tier.cold, &image, extent, is_candidate).await? {
                 if let Some(batch) = self.first_in(&place, start, wanted).await? {
                     return Ok(Ok(Some(batch)));
                 }
@@ -57,7 +57,7 @@ impl StreamInner {
     }
 
     async fn find_largest(&self) -> Result<Result<Option<Batch>, Evicted>, ReadError> {
-        let image = self.shared.metadata.image();
+        let image = self.shared.context.metadata.image();
         let start = self.start();
         let mut extents: Vec<Extent> = image.extents(self.data, start).collect();
         let from = extents.last().map_or(start, Extent::end);
@@ -78,7 +78,8 @@ impl StreamInner {
             if !beats(&best, max_timestamp_ms(&extent), extent.first()) {
                 break;
             }
-            let mut ranges = expand(&self.shared, &image, extent, |range| range.end > start).await?;
+            let mut ranges =
+                expand(&self.shared.tier.cold, &image, extent, |range| range.end > start).await?;
             ranges.sort_by_key(|(range, _)| Reverse(range.max_timestamp_ms));
             for (range, place) in ranges {
                 if !beats(&best, range.max_timestamp_ms, range.first) {
@@ -98,7 +99,7 @@ impl StreamInner {
         start: u64,
         wanted: impl Fn(i64) -> bool,
     ) -> Result<Option<Batch>, ReadError> {
-        let index = index(&self.shared, place).await?;
+        let index = index(&self.shared.tier.cold, place).await?;
         for number in index.blocks_of(self.data.get()) {
             let entry = &index.entries[number];
             if entry.end <= start || !wanted(entry.max_timestamp_ms) {
@@ -115,7 +116,7 @@ impl StreamInner {
 
     /// The batch with the largest timestamp in a range, of those that end after `start`. Of equal ones, the first.
     async fn largest_in(&self, place: &RangeLocation, start: u64) -> Result<Option<Batch>, ReadError> {
-        let index = index(&self.shared, place).await?;
+        let index = index(&self.shared.tier.cold, place).await?;
         let blocks = index.blocks_of(self.data.get());
         // The index entry of the block that contains `start` may name a timestamp of a batch before it. So blocks are read until no other
         // one can have a larger timestamp.

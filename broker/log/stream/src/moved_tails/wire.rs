@@ -1,10 +1,10 @@
 //! The messages between the next leader and the former leader. All integers are little-endian.
 
+use aquifer_format::{Block, encode_block};
 use aquifer_types::StreamId;
 use bytes::Bytes;
 
 use crate::Batch;
-use crate::format::{Block, encode_block};
 
 /// The maximum payload size that a request asks for. Responses share their connection with the reads that open partitions.
 pub(super) const MAX_READ_BYTES: usize = 1 << 20;

@@ -108,7 +108,7 @@ impl Stream {
 
     /// The offsets between `from` and `end` at which the stream continues in another object. A replay reads these parts concurrently.
     pub fn boundaries(&self, from: u64, end: u64) -> Vec<u64> {
-        let image = self.0.shared.metadata.image();
+        let image = self.0.shared.context.metadata.image();
         let ends = image.ranges(self.id(), from).map(|range| range.end);
         ends.skip_while(|offset| *offset <= from).take_while(|offset| *offset < end).collect()
     }

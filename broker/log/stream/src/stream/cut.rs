@@ -109,14 +109,14 @@ impl StreamInner {
     /// Whether the next cut must have a checkpoint, however few batches it has.
     fn needs_checkpoint(&self, coverage: &Coverage) -> bool {
         let has_many_ranges = || {
-            let image = self.shared.metadata.image();
+            let image = self.shared.context.metadata.image();
             image.ranges(self.data, coverage.cut).nth(MAX_REPLAYED_RANGES).is_some()
         };
         coverage.is_wanted()
             || self.start() > coverage.cut
-            || self.shared.closed.load(Ordering::Acquire)
+            || self.shared.signals.closed.load(Ordering::Acquire)
             // A spooled object cannot leave the spool while it has batches that no checkpoint covers.
-            || (self.shared.outage.is_on() && self.shared.can_park())
+            || (self.shared.tier.access.outage.is_on() && self.shared.tier.access.can_park())
             || ((coverage.deferrals + 1).is_multiple_of(COUNT_RANGES_EVERY) && has_many_ranges())
     }
 

@@ -42,7 +42,7 @@ impl Stream {
         }
         let cut_end = log.meta_next;
         drop(log);
-        self.0.shared.metadata.image().stream(self.meta_id()).is_some_and(|meta| meta.end < cut_end)
+        self.0.shared.context.metadata.image().stream(self.meta_id()).is_some_and(|meta| meta.end < cut_end)
     }
 
     /// Ends [`suspend_renewals`](Self::suspend_renewals), because this broker remains the leader.

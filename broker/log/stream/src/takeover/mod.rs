@@ -26,25 +26,24 @@ use std::future::Future;
 
 use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_controller::LoadDigest;
+use aquifer_format::{Origin, StreamKind};
 use aquifer_image::{
     Command, CommitRecovered, Image, Outcome, PrepareObjects, RecoveredObject, Rejection, SegmentEnd,
     TakeOver,
 };
 use aquifer_runtime::Clock;
 use aquifer_spool::{Quota, Spool};
+use aquifer_tier::marker::StoreCheck;
+use aquifer_tier::put::{Draft, Target, commit_ranges};
+use aquifer_tier::{object_key, state};
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, SegmentId, TopicId};
 use aquifer_wal::{CopyOf, Lsn, Member, Record, SealedTail};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 pub use self::report::{Blocked, DiscardedTail, TakeOverError};
-use crate::StoreSet;
-use crate::format::{Origin, StreamKind};
-use crate::marker::StoreCheck;
 use crate::recovery::{self, Gaps, Tails};
-use crate::shared::object_key;
-use crate::upload::{Draft, Target, commit_ranges};
-use crate::{Describe, excerpts};
+use crate::{Describe, StoreSet};
 
 /// How long an object of a takeover may stay uncommitted: the store may be slow, and much may have waited for it. Not longer than
 /// `StreamsConfig::prepared_limit`, after which the sweep takes an upload for a left-over.
@@ -272,7 +271,7 @@ impl<C: Copies> Recoverer<C> {
         let batches = tails.into_iter().flat_map(|(stream, tail)| {
             tail.into_iter().map(move |(_, batch)| (StreamKind::Data, stream.get(), batch))
         });
-        let excerpted = spool.map(|_| excerpts::internal_streams(image));
+        let excerpted = spool.map(|_| state::internal_streams(image));
         let draft = Draft {
             target: Target { store: check.store, spool, origin, excerpted },
             batches: batches.collect(),

@@ -5,11 +5,10 @@ use std::fmt;
 use aquifer_client::ProposeError;
 use aquifer_image::{Image, Level, Segment};
 use aquifer_objects::StoreError;
+use aquifer_tier::UnusableStore;
+use aquifer_tier::marker::CheckError;
 use aquifer_types::{NodeId, SegmentId};
 use aquifer_wal::{Lsn, Member, Undecided};
-
-use crate::OpenError;
-use crate::marker::CheckError;
 
 /// Maximum number of partitions that a report names. The others are counted.
 const NAMED: usize = 8;
@@ -56,7 +55,7 @@ pub enum TakeOverError {
     Store(#[from] StoreError),
     /// The store belongs to another cluster.
     #[error(transparent)]
-    NotOurs(OpenError),
+    NotOurs(UnusableStore),
     /// The metadata did not answer, or refuses this broker.
     #[error("could not commit a takeover to the metadata: {0}")]
     Metadata(#[from] ProposeError),

@@ -1,10 +1,11 @@
 use std::time::Duration;
 
 use aquifer_image::ConfigResource;
+use aquifer_tier::UnusableStore;
+use aquifer_tier::marker::{MARKER, StoreCheck};
 use bytes::Bytes;
 
 use super::world::{NOON_MS, OTHERS, World, memory_store};
-use crate::marker::{MARKER, StoreCheck};
 use crate::{AppendError, OpenError, ReadError, ReadRequest, TimeQuery};
 
 #[tokio::test(start_paused = true)]
@@ -141,7 +142,7 @@ async fn another_clusters_store_is_refused() {
     stranger.stop(node).await;
     world.store = stranger.store.clone();
     let error = world.try_start().await.err().expect("refused");
-    assert!(matches!(error, OpenError::ForeignStore { .. }), "{error}");
+    assert!(matches!(error, OpenError::Store(UnusableStore::ForeignStore { .. })), "{error}");
     assert!(error.to_string().contains("store.url"), "{error}");
 }
 
@@ -154,7 +155,7 @@ async fn a_blank_store_behind_known_objects_is_refused() {
     world.stop(node).await;
     world.store = memory_store(&world.clock, 9).await;
     let error = world.try_start().await.err().expect("refused");
-    assert!(matches!(error, OpenError::BlankStore { objects: 1, .. }), "{error}");
+    assert!(matches!(error, OpenError::Store(UnusableStore::BlankStore { objects: 1, .. })), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,10 +175,10 @@ async fn brokers_that_see_different_stores_are_noticed() {
 
     world.store = memory_store(&world.clock, 13).await;
     let error = world.try_start().await.err().expect("refused");
-    assert!(matches!(error, OpenError::BlankStore { objects: 0, .. }), "{error}");
+    assert!(matches!(error, OpenError::Store(UnusableStore::BlankStore { objects: 0, .. })), "{error}");
     world.store.put_new(MARKER, vec![first]).await.expect("written");
     let error = world.try_start().await.err().expect("refused");
-    assert!(matches!(error, OpenError::OtherStore { .. }), "{error}");
+    assert!(matches!(error, OpenError::Store(UnusableStore::OtherStore { .. })), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -198,7 +199,10 @@ async fn new_metadata_do_not_take_over_a_store_with_objects() {
             world.store.put_new(MARKER, vec![marker.into()]).await.expect("written");
         }
         let error = world.try_start().await.err().expect("refused");
-        assert!(matches!(&error, OpenError::UnknownObjects { key, .. } if key == left), "{error}");
+        assert!(
+            matches!(&error, OpenError::Store(UnusableStore::UnknownObjects { key, .. }) if key == left),
+            "{error}"
+        );
     }
 }
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
 use aquifer_runtime::Random;
 use aquifer_spool::{Quota, SpoolConfig};
+use aquifer_tier::object_key;
+use aquifer_tier::put::prepare_object;
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
 use super::world::{NOON_MS, Node, Owner, World, batch};
-use crate::shared::object_key;
-use crate::upload::prepare_object;
 use crate::{AppendError, Batch, LostRecords, LostSpool, ReadError, ReadRequest};
 
 const MIB: u64 = 1 << 20;
@@ -210,8 +210,9 @@ async fn an_abandoned_object_leaves_the_spool_immediately_and_a_committed_one_ca
     owner.write(10, 20_000).await;
     node.streams.flush().await.expect("spooled");
     let committed = node.metadata.image().backlog().next().map(|(object, _)| object).expect("one object");
-    let (spool, before) = (node.streams.0.spool.as_ref().expect("there is a spool"), whole_copies(&world));
-    let object = prepare_object(&node.streams.0).await.expect("prepared");
+    let (spool, before) =
+        (node.streams.0.tier.access.spool.as_ref().expect("there is a spool"), whole_copies(&world));
+    let object = prepare_object(&node.streams.0.context).await.expect("prepared");
     spool.park(object, vec![Bytes::from_static(b"records")], Quota::Reserve).await.expect("spooled");
     sleep(SOON).await;
     assert_eq!(whole_copies(&world).len(), before.len() + 1, "it may still be committed");
@@ -231,9 +232,9 @@ async fn an_abandoned_object_leaves_the_spool_immediately_and_a_committed_one_ca
 async fn a_large_replica_is_read_and_verified_in_pieces() {
     let (world, _store) = world(103, 64 * MIB).await;
     let node = world.start().await;
-    let (spool, size) = (node.streams.0.spool.as_ref().expect("there is a spool"), 3 * MIB + 100);
+    let (spool, size) = (node.streams.0.tier.access.spool.as_ref().expect("there is a spool"), 3 * MIB + 100);
     let bytes: Bytes = (0..size).map(|at| (at % 251) as u8).collect();
-    let object = prepare_object(&node.streams.0).await.expect("prepared");
+    let object = prepare_object(&node.streams.0.context).await.expect("prepared");
     spool.park(object, vec![bytes.clone()], Quota::Ordinary).await.expect("spooled");
     for range in [0..size, 7..MIB + 7, 7..MIB + 8] {
         let expected = bytes.slice(range.start as usize..range.end as usize);

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use aquifer_tier::UnusableStore;
 use tokio::time::{Instant, sleep};
 
 use super::Stage;
@@ -105,7 +106,7 @@ async fn a_first_start_waits_for_the_store_until_its_limit() {
     std::fs::write(&here, b"not a directory").expect("written");
     let began = tokio::time::Instant::now();
     let error = world.try_start().await.err().expect("the store is silent");
-    assert!(matches!(error, OpenError::SilentStore { .. }), "{error}");
+    assert!(matches!(error, OpenError::Store(UnusableStore::SilentStore { .. })), "{error}");
     assert!(error.to_string().contains("store.start.wait.ms"), "{error}");
     assert!(began.elapsed() >= Duration::from_secs(20));
 

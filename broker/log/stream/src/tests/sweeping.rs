@@ -133,9 +133,9 @@ async fn a_trim_whose_outcome_was_lost_is_found_out_by_who_reads_before_it() {
     let shared = &node.streams.0;
     let trims = vec![(owner.stream.id(), 12)];
     let trim = TrimStreams {
-        node: shared.node,
-        broker_epoch: shared.broker_epoch,
-        now_ms: shared.clock.wall_ms(),
+        node: shared.context.node,
+        broker_epoch: shared.context.broker_epoch,
+        now_ms: shared.context.clock.wall_ms(),
         trims,
     };
     node.metadata.propose(trim).await.expect("taken");
@@ -254,14 +254,14 @@ async fn a_backlog_of_deletions_is_cleared_without_pauses_and_its_folders_are_re
     let prepare = PrepareObjects { node: broker, broker_epoch, count: 3_500, now_ms, time_limit_ms: 1_000 };
     node.metadata.propose(prepare).await.expect("prepared");
     world.hand.advance(2_000);
-    crate::sweep::round(&node.streams.0).await;
+    aquifer_maintenance::sweep_once(node.streams.tier()).await;
     assert_eq!(node.metadata.image().marked_count(), 3_500);
 
     // The metrics count the removal of a folder as a deletion.
     let deletes = || world.store.metrics().operations[aquifer_objects::Operation::Delete as usize].attempts;
     let before = deletes() - simulated.traffic().deletes;
     world.hand.advance(600_000);
-    crate::sweep::round(&node.streams.0).await;
+    aquifer_maintenance::sweep_once(node.streams.tier()).await;
     assert_eq!(node.metadata.image().marked_count(), 0);
     assert_eq!(deletes() - simulated.traffic().deletes - before, 3);
     world.stop(node).await;
@@ -282,7 +282,7 @@ async fn a_folder_goes_when_its_objects_have_gone_and_no_more_can_come() {
     let owner = node.open(topic, 0).await;
     owner.write(10, 1_000).await;
     node.streams.flush().await.expect("flushed");
-    let folder = |number: u64| directory.path().join(crate::shared::object_folder(number));
+    let folder = |number: u64| directory.path().join(aquifer_tier::object_folder(number));
     assert!(folder(0).exists());
     // The ids of more than the first folder are given out, and never used.
     let (broker, broker_epoch) = node.streams.registration();

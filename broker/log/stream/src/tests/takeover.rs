@@ -10,6 +10,8 @@ use aquifer_image::{
 use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_spool::SpoolConfig;
+use aquifer_tier::UnusableStore;
+use aquifer_tier::marker::MARKER;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId, TopicId};
 use aquifer_wal::{
     CopyOf, Ensemble, Identity, Lsn, Member, Mirror, MirrorAcks, MirrorCopy, MirrorError, MirrorStore,
@@ -19,8 +21,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::world::{NOON_MS, Node, World, batch, describe};
-use crate::marker::MARKER;
-use crate::{Copies, CopyError, Loss, OpenError, Recoverer, TakeOverError};
+use crate::{Copies, CopyError, Loss, Recoverer, TakeOverError};
 
 mod parts;
 
@@ -323,8 +324,10 @@ async fn a_takeover_needs_neither_the_store_nor_free_space_in_the_spool() {
     owner.write(0, 3, 70_000).await;
     owner.fence().await;
     store.set_faults(StoreFaults { down: true, ..StoreFaults::default() });
-    let recoverer =
-        Recoverer { spool: node.streams.0.spool.clone(), ..owner.recoverer(&world, owner.stores.clone()) };
+    let recoverer = Recoverer {
+        spool: node.streams.0.tier.access.spool.clone(),
+        ..owner.recoverer(&world, owner.stores.clone())
+    };
     let taking = recoverer.take_over(OWNER, Loss::Refused);
     let taken =
         tokio::time::timeout(std::time::Duration::from_secs(3), taking).await.expect("it does not wait");
@@ -366,8 +369,10 @@ async fn the_recoverer_that_loses_abandons_its_spooled_object() {
     let mut owner = Owner::new(&node, 0).await;
     owner.write(0, 3, 70_000).await;
     owner.fence().await;
-    let recoverer =
-        Recoverer { spool: node.streams.0.spool.clone(), ..owner.recoverer(&world, owner.stores.clone()) };
+    let recoverer = Recoverer {
+        spool: node.streams.0.tier.access.spool.clone(),
+        ..owner.recoverer(&world, owner.stores.clone())
+    };
     let (one, other) =
         tokio::join!(recoverer.take_over(OWNER, Loss::Refused), recoverer.take_over(OWNER, Loss::Refused));
     assert!(one.is_ok() != other.is_ok(), "{one:?}, {other:?}");
@@ -472,7 +477,10 @@ async fn nothing_is_taken_over_into_another_clusters_store() {
     mark(Bytes::from("cluster.id=another")).await;
     let recoverer = owner.recoverer(&world, owner.stores.clone());
     let refused = recoverer.take_over(OWNER, Loss::Refused).await;
-    assert!(matches!(refused, Err(TakeOverError::NotOurs(OpenError::ForeignStore { .. }))), "{refused:?}");
+    assert!(
+        matches!(refused, Err(TakeOverError::NotOurs(UnusableStore::ForeignStore { .. }))),
+        "{refused:?}"
+    );
     assert_eq!(world.objects().await, [""; 0]);
 
     mark(ours).await;

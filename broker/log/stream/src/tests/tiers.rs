@@ -8,12 +8,12 @@ use aquifer_image::retention::{Retention, expiry};
 use aquifer_image::{Image, Level, ObjectState};
 use aquifer_objects::{SimulatedStore, StoreFaults};
 use aquifer_runtime::Random;
+use aquifer_tier::object_key;
 use aquifer_types::TopicId;
 use tokio::time::sleep;
 
 use super::outages::{self, SILENT};
 use super::world::{NOON_MS, Node, Owner, World, check};
-use crate::shared::object_key;
 use crate::{MergePolicy, ReadError, ReadRequest, TimeQuery};
 
 const UPLOADS_PER_PASS: usize = 4;

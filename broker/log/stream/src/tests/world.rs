@@ -119,7 +119,13 @@ impl World {
                 metadata.propose(offer).await.expect("taken");
             }
         }
-        crate::accept_store_state(&self.config, &self.store.clone().into(), &metadata, (NODE, epoch)).await;
+        aquifer_tier::generation::accept_store_state(
+            &self.config,
+            &self.store.clone().into(),
+            &metadata,
+            (NODE, epoch),
+        )
+        .await;
         let disk = self.disk.attach().expect("nobody else has the disk");
         let identity = Identity { cluster: 7, disk: self.disk_id.get().as_u128(), owner: NODE.get() };
         let wal = WalConfig { needed: crate::not_offloaded(&metadata.image()), ..self.wal.clone() };
@@ -139,6 +145,7 @@ impl World {
         };
         match Streams::open(self.config.clone(), parts).await {
             Ok(streams) => {
+                aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
                 let owners = Mutex::default();
                 Ok(Node { tasks, quorum, metadata, streams, owners })
             }
@@ -288,7 +295,7 @@ impl Node {
     /// Drops all that is cached of offloaded records.
     pub(super) fn empty_caches(&self) {
         let shared = &self.streams.0;
-        shared.cold.clear();
+        shared.tier.cold.clear();
         for stream in shared.streams.lock().values() {
             let freed = stream.evict(u64::MAX, u64::MAX);
             shared.gauges.tail_cache_bytes.fetch_sub(freed, std::sync::atomic::Ordering::Relaxed);

@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use aquifer_image::{Generation, Level};
 use aquifer_objects::{SimulatedStore, StoreFaults};
+use aquifer_tier::marker::{MARKER, StoreCheck};
+use aquifer_tier::{UnusableStore, generation};
 use aquifer_types::TopicId;
 use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::outages::{SILENT, begun, parked, produce, stored_objects, until_stored, world};
 use super::world::{Node, OTHERS, World};
-use crate::marker::{MARKER, StoreCheck};
-use crate::{OpenError, ReadError, generation};
+use crate::{OpenError, ReadError};
 
 const SPOOL_BYTES: u64 = 64 << 20;
 const MINUTE: Duration = Duration::from_secs(60);
@@ -130,7 +131,7 @@ async fn an_outdated_copy_of_the_store_is_refused_until_its_state_is_accepted() 
         store.substitute(|key| copy.contains_key(key));
         world.config.accept_store_state = Some("99-0".to_owned());
         let error = world.try_start().await.err().expect("refused");
-        let OpenError::StaleStore { state, .. } = error else { panic!("{error}") };
+        let OpenError::Store(UnusableStore::StaleStore { state, .. }) = error else { panic!("{error}") };
 
         world.config.accept_store_state = Some(state);
         world.stop(world.start().await).await;
@@ -158,7 +159,7 @@ async fn a_store_may_lose_its_last_generations_in_a_power_cut_but_no_more() {
         kept.iter().rev().take(lost).for_each(|key| store.remove(key));
         match world.try_start().await {
             Ok(node) if starts => world.stop(node).await,
-            Err(OpenError::StaleStore { .. }) if !starts => {}
+            Err(OpenError::Store(UnusableStore::StaleStore { .. })) if !starts => {}
             other => panic!("{lost} lost: {:?}", other.err()),
         }
     }
@@ -171,7 +172,9 @@ async fn metadata_that_is_behind_the_store_is_refused_until_the_state_is_accepte
     world.stop(node).await;
     write_foreign_generation(&world, 50).await;
     let error = world.try_start().await.err().expect("refused");
-    let OpenError::Superseded { found: 50, state, .. } = error else { panic!("{error}") };
+    let OpenError::Store(UnusableStore::Superseded { found: 50, state, .. }) = error else {
+        panic!("{error}")
+    };
 
     world.config.accept_store_state = Some(state);
     let node = world.start().await;
@@ -179,7 +182,10 @@ async fn metadata_that_is_behind_the_store_is_refused_until_the_state_is_accepte
     check_nothing_is_lost(&world, node, topic, 100).await;
     // The option was left in the configuration.
     write_foreign_generation(&world, 500).await;
-    assert!(matches!(world.try_start().await.err(), Some(OpenError::Superseded { .. })));
+    assert!(matches!(
+        world.try_start().await.err(),
+        Some(OpenError::Store(UnusableStore::Superseded { .. }))
+    ));
 }
 
 #[tokio::test(start_paused = true)]
@@ -188,7 +194,7 @@ async fn a_broker_whose_store_was_taken_over_deletes_nothing_and_exits() {
     let (node, topic, _) = begun(&world).await;
     node.delete_topic(topic, 0).await;
     write_foreign_generation(&world, 50).await;
-    crate::sweep::round(&node.streams.0).await;
+    aquifer_maintenance::sweep_once(node.streams.tier()).await;
     sleep(MINUTE).await;
     let failure = node.tasks.failure().expect("the broker exits");
     assert!(failure.reason.contains("generation 50"), "{failure}");
@@ -232,7 +238,7 @@ async fn only_a_broker_with_a_wal_starts_while_the_store_denies_access() {
     let (world, store) = world(208, SPOOL_BYTES).await;
     let denied = || StoreFaults { denied: true, ..StoreFaults::default() };
     store.set_faults(denied());
-    assert!(matches!(world.try_start().await.err(), Some(OpenError::Store(_))));
+    assert!(matches!(world.try_start().await.err(), Some(OpenError::Store(UnusableStore::Store(_)))));
     store.set_faults(StoreFaults::default());
     let (node, topic, _) = begun(&world).await;
     world.stop(node).await;
@@ -258,7 +264,7 @@ async fn only_one_of_several_founders_writes_the_marker() {
         founders.push(StoreCheck::new(&stores, &node.metadata, other, broker_epoch));
     }
     // A new registration of the first node has seen no store, so the cluster has none.
-    node.streams.0.stop.cancel();
+    node.streams.0.context.stop.cancel();
     world.register(&node.metadata, node.streams.registration().0).await;
     store.substitute(|_| false);
     store.set_faults(StoreFaults { latency_ms: 50, ..StoreFaults::default() });

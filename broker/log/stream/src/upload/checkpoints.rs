@@ -84,13 +84,13 @@ impl Cleanup {
         let Some(checkpoint) = &cut.checkpoint else { return };
         let meta = checkpoint.meta;
         if let Some(start) = checkpoint.keeps_from
-            && shared.metadata.image().stream(meta).is_some_and(|stream| stream.start < start)
+            && shared.context.metadata.image().stream(meta).is_some_and(|stream| stream.start < start)
         {
             self.trims.push((meta, start));
         }
         let entries = cut.stream.checkpoint_committed(cut.end, checkpoint.end_entry());
         // During an outage, a rewrite would move attachments from the store to the spool.
-        if !shared.outage.is_on() {
+        if !shared.tier.access.outage.is_on() {
             self.loads.extend(entries.into_iter().map(|entry| (Arc::clone(&cut.stream), meta, entry)));
         }
     }
@@ -101,8 +101,8 @@ impl Cleanup {
             return;
         }
         let task = Arc::clone(shared);
-        shared.tasks.spawn("checkpoint-cleanup", OnEnd::Continue, async move {
-            task.stop.run_until_cancelled(Box::pin(self.run(&task))).await;
+        shared.context.tasks.spawn("checkpoint-cleanup", OnEnd::Continue, async move {
+            task.context.stop.run_until_cancelled(Box::pin(self.run(&task))).await;
             Ok::<_, Infallible>(())
         });
     }

@@ -6,21 +6,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_client::ProposeError;
-use aquifer_image::{CommitObject, ObjectState, Outcome, PrepareObjects, Rejection, StreamRange};
+use aquifer_format::StreamKind;
+use aquifer_image::{CommitObject, ObjectState, Outcome, Rejection, StreamRange};
 use aquifer_objects::{Effect, ErrorKind};
 use aquifer_runtime::Backoff;
+use aquifer_tier::fence;
+use aquifer_tier::put::{Draft, PutError, WrittenObject, commit_ranges, prepare_object, put_or_park};
 use aquifer_types::{LogIndex, ObjectId, StreamId};
 use aquifer_wal::{Lsn, WalDead};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::put::{Draft, PutError, WrittenObject, commit_ranges};
-use crate::format::StreamKind;
-use crate::outage::put_or_park;
+use crate::Batch;
 use crate::shared::Shared;
 use crate::stream::Cut;
-use crate::{Batch, fence};
 
 /// Pause after the first failed attempt. It doubles up to [`LONGEST_PAUSE`]. The store has done its own retries before.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -66,7 +66,7 @@ impl Job {
     fn draft<'a>(&self, shared: &'a Shared, object: ObjectId) -> Draft<'a> {
         let replayed =
             self.cuts.iter().filter(|cut| cut.checkpoint.is_none()).map(|cut| cut.stream.data.get());
-        Draft { replayed: replayed.collect(), ..Draft::new(shared, object, self.batches()) }
+        Draft { replayed: replayed.collect(), ..Draft::new(&shared.tier.access, object, self.batches()) }
     }
 
     /// The batches in the order of the format: data streams, then meta streams, each by id.
@@ -138,7 +138,11 @@ pub(crate) async fn run(
         wait_for(&mut turn).await;
         match commit(&shared, object, &written, job.ranges(&written)).await? {
             Committed::Yes { gone } => {
-                break (gone, Some(written.object_bytes), shared.metadata.image().parked(object).is_some());
+                break (
+                    gone,
+                    Some(written.object_bytes),
+                    shared.context.metadata.image().parked(object).is_some(),
+                );
             }
             Committed::GivenUp => {
                 warn!(%object, "the object expired before it was committed; uploading it again");
@@ -155,7 +159,7 @@ pub(crate) async fn run(
     fault!(shared, Committed);
     if let Some(point) = job.point.take() {
         // The point may have been abandoned.
-        let _ = point.send(shared.metadata.image().applied());
+        let _ = point.send(shared.context.metadata.image().applied());
     }
     // The receiver is gone if this was the last job.
     let _ = committed.send(());
@@ -213,8 +217,8 @@ async fn store_object(
 ) -> Result<(ObjectId, WrittenObject), UploadError> {
     let mut prepared = None;
     loop {
-        if !shared.can_park()
-            && let Err(reason) = fence::ensure_ours(shared).await
+        if !shared.tier.access.can_park()
+            && let Err(reason) = fence::ensure_ours(&shared.tier.access).await
         {
             warn!(
                 reason,
@@ -226,7 +230,7 @@ async fn store_object(
         // The same draft for the same id: copies of an earlier attempt may lie in the spool.
         let is_prepared = |draft: &Draft<'_>| {
             matches!(
-                shared.metadata.image().object(draft.target.object()),
+                shared.context.metadata.image().object(draft.target.object()),
                 Some(ObjectState::Prepared { .. })
             )
         };
@@ -236,7 +240,7 @@ async fn store_object(
         };
         let object = draft.target.object();
         fault!(shared, Prepared);
-        match put_or_park(shared, &draft).await {
+        match put_or_park(&shared.tier.access, &draft).await {
             Ok(written) => {
                 fault!(shared, Put);
                 debug!(%object, bytes = written.object_bytes, streams = job.cuts.len(), "uploaded an object");
@@ -258,7 +262,7 @@ async fn store_object(
 
 async fn prepare(shared: &Shared, backoff: &mut UploadBackoff) -> Result<ObjectId, UploadError> {
     loop {
-        match prepare_object(shared).await {
+        match prepare_object(&shared.context).await {
             Ok(object) => return Ok(object),
             Err(ProposeError::Rejected(rejection)) => return Err(UploadError::Refused(rejection)),
             // If the metadata has prepared an id all the same, it expires.
@@ -267,21 +271,6 @@ async fn prepare(shared: &Shared, backoff: &mut UploadBackoff) -> Result<ObjectI
                 backoff.after_failure(shared).await;
             }
         }
-    }
-}
-
-/// Gets the id of a new object from the metadata.
-pub(crate) async fn prepare_object(shared: &Shared) -> Result<ObjectId, ProposeError> {
-    let command = PrepareObjects {
-        node: shared.node,
-        broker_epoch: shared.broker_epoch,
-        count: 1,
-        now_ms: shared.clock.wall_ms(),
-        time_limit_ms: i64::try_from(shared.config.prepared_limit.as_millis()).unwrap_or(i64::MAX),
-    };
-    match shared.metadata.propose(command).await? {
-        Outcome::ObjectsPrepared { first, .. } => Ok(first),
-        other => unreachable!("PrepareObjects is answered by ObjectsPrepared, not {other:?}"),
     }
 }
 
@@ -295,15 +284,15 @@ async fn commit(
     let mut backoff = UploadBackoff::default();
     loop {
         let command = CommitObject {
-            node: shared.node,
-            broker_epoch: shared.broker_epoch,
+            node: shared.context.node,
+            broker_epoch: shared.context.broker_epoch,
             object,
             size_bytes: written.object_bytes,
-            now_ms: shared.clock.wall_ms(),
+            now_ms: shared.context.clock.wall_ms(),
             ranges: ranges.clone(),
-            index_bytes: written.index_bytes(&shared.metadata.image()),
+            index_bytes: written.index_bytes(&shared.context.metadata.image()),
         };
-        match shared.metadata.propose(command).await {
+        match shared.context.metadata.propose(command).await {
             Ok(Outcome::ObjectCommitted { gone }) => {
                 return Ok(Committed::Yes { gone: gone.into_iter().collect() });
             }

@@ -14,13 +14,13 @@
 
 mod checkpoints;
 mod job;
-mod put;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aquifer_tier::put::STREAMS_PER_OBJECT;
 use aquifer_types::SegmentId;
 use aquifer_wal::{Lsn, WalDead};
 use futures::StreamExt;
@@ -31,14 +31,10 @@ use tokio::time::{Instant, sleep_until};
 use tracing::info;
 
 use self::checkpoints::{Cleanup, Deadlines};
-use self::job::{CompletedUpload, Job};
-pub(crate) use self::job::{UploadError, prepare_object};
-pub(crate) use self::put::{
-    Draft, NewObject, PutError, STREAMS_PER_OBJECT, Target, WrittenObject, commit_ranges,
-};
-use crate::points::CutRequest;
+use self::job::{CompletedUpload, Job, UploadError};
 use crate::segment;
 use crate::shared::Shared;
+use crate::signals::CutRequest;
 use crate::stream::{Cut, StreamInner};
 use crate::trim::TrimQueue;
 
@@ -111,7 +107,7 @@ impl Uploader {
 
     /// Runs until the streams stop, or until an error that no retry can solve.
     pub(crate) async fn run(mut self) -> Result<(), UploadError> {
-        let stop = self.shared.stop.clone();
+        let stop = self.shared.context.stop.clone();
         let shared = Arc::clone(&self.shared);
         let working = async {
             tokio::select! {
@@ -147,7 +143,8 @@ impl Uploader {
                 self.cut_durable().await;
                 continue;
             }
-            let free = self.queued.len() + self.in_flight.len() < self.shared.config.uploads_in_flight;
+            let free =
+                self.queued.len() + self.in_flight.len() < self.shared.context.config.uploads_in_flight;
             if free && self.is_due(now) {
                 self.cut().await;
                 continue;
@@ -166,7 +163,7 @@ impl Uploader {
     }
 
     fn has_place(&self) -> bool {
-        self.in_flight.len() < self.shared.config.uploads_in_flight
+        self.in_flight.len() < self.shared.context.config.uploads_in_flight
     }
 
     /// Resolves when the next job can start, if another upload may begin.
@@ -207,12 +204,12 @@ impl Uploader {
             return false;
         }
         let since = *self.waiting_since.get_or_insert(now);
-        let full = uncut >= shared.config.upload_bytes;
+        let full = uncut >= shared.context.config.upload_bytes;
         let age = now.duration_since(since);
         let old = age >= upload_age(shared);
         // Uploads begin early if the WAL is full, but not with a tiny object for each append, and not before all offloaded bytes have been
         // trimmed.
-        let worth_it = uncut >= shared.config.upload_bytes / 8 || age >= BUSY_AGE;
+        let worth_it = uncut >= shared.context.config.upload_bytes / 8 || age >= BUSY_AGE;
         let busy = worth_it
             && self.trims.is_empty()
             && shared.gauges.wal_percent.load(Ordering::Relaxed) >= BUSY_PERCENT;
@@ -291,7 +288,7 @@ impl Uploader {
     /// Cuts all streams for a restore point. The last job reports when everything before it is committed.
     async fn cut_point(&mut self, request: CutRequest) {
         // Jobs pile up while the store is slow, and the point would not be completed in time.
-        let is_behind = self.queued.len() > self.shared.config.uploads_in_flight;
+        let is_behind = self.queued.len() > self.shared.context.config.uploads_in_flight;
         if request.cut.is_closed() || is_behind {
             return;
         }
@@ -373,7 +370,7 @@ impl Uploader {
         let is_idle = self.queued.is_empty()
             && self.in_flight.is_empty()
             && shared.gauges.uncut_bytes.load(Ordering::Relaxed) == 0;
-        let usual_bytes = shared.config.uploads_in_flight as u64 * shared.config.upload_bytes;
+        let usual_bytes = shared.context.config.uploads_in_flight as u64 * shared.context.config.upload_bytes;
         if is_idle && oldest_needed(shared) > self.trim_point && !shared.wal.has_room(usual_bytes) {
             self.update_trim_point(0);
         }
@@ -383,18 +380,18 @@ impl Uploader {
     fn update_trim_point(&mut self, bytes: u64) {
         let floor = oldest_needed(&self.shared);
         self.trim_point = floor;
-        self.trims.push(floor, bytes, Instant::now() + self.shared.config.retain_after_offload);
+        self.trims.push(floor, bytes, Instant::now() + self.shared.context.config.retain_after_offload);
         let old = self.old_segments.take_if(|old| old.end_lsn <= floor).map(|old| old.segments);
         let done: Vec<_> = self.shared.segments.take_closed(floor).chain(old.into_iter().flatten()).collect();
         if !done.is_empty() {
-            segment::release_in_background(&self.shared, done);
+            segment::release_in_background(&self.shared.context, done);
         }
     }
 }
 
 /// Batches are uploaded when the oldest has waited this long.
 fn upload_age(shared: &Shared) -> Duration {
-    shared.config.upload_age * if shared.outage.is_on() { AWAY_AGE_TIMES } else { 1 }
+    shared.context.config.upload_age * if shared.tier.access.outage.is_on() { AWAY_AGE_TIMES } else { 1 }
 }
 
 /// Cuts each stream, and distributes the cuts over jobs. The last job is returned separately, and may be empty.
@@ -408,7 +405,7 @@ async fn pack(
         if let Some(cut) = cut(&stream) {
             job.add(cut);
         }
-        if job.cuts.len() >= STREAMS_PER_OBJECT || job.bytes >= 2 * shared.config.upload_bytes {
+        if job.cuts.len() >= STREAMS_PER_OBJECT || job.bytes >= 2 * shared.context.config.upload_bytes {
             jobs.push(std::mem::take(&mut job));
         }
         if at % 64 == 63 {
@@ -421,7 +418,7 @@ async fn pack(
 /// Resolves when the WAL fails. Never during a shutdown, which gets the error when it closes the WAL.
 async fn dead_while_open(shared: &Shared) -> WalDead {
     let dead = shared.wal.died().await;
-    match shared.closed.load(Ordering::Acquire) {
+    match shared.signals.closed.load(Ordering::Acquire) {
         true => std::future::pending().await,
         false => dead,
     }

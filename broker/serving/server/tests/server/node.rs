@@ -135,6 +135,7 @@ impl Node {
             tasks: tasks.clone(),
         };
         let streams = Streams::open(streams, parts).await.expect("opens");
+        aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
         let partitions =
             Partitions::start(PartitionsConfig::new(node), streams, metadata.clone(), clock.clone(), &tasks);
         let parts = Parts {

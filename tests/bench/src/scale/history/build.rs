@@ -244,7 +244,7 @@ impl History<'_> {
 
 /// The size of an object with these ranges, and of its index. Each block has an entry in the index.
 fn sizes(ranges: &[StreamRange]) -> (u64, u32) {
-    let block_bytes = aquifer_stream::format::BLOCK_TARGET_BYTES as u64;
+    let block_bytes = aquifer_format::BLOCK_TARGET_BYTES as u64;
     let index_bytes =
         INDEX_ENTRY_BYTES * ranges.iter().map(|range| range.bytes.div_ceil(block_bytes)).sum::<u64>();
     (ranges.iter().map(|range| range.bytes).sum::<u64>() + index_bytes, index_bytes as u32)

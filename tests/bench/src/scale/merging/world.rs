@@ -163,8 +163,8 @@ impl World {
             clock: self.clock.clone(),
             tasks: tasks.clone(),
         };
-        let streams =
-            Box::pin(Streams::open(self.config.clone(), parts)).await.map_err(failed("open the streams"))?;
+        let streams = Streams::open(self.config.clone(), parts).await.map_err(failed("open the streams"))?;
+        aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
         let mut partitions = Vec::new();
         for (_, found) in image.partitions_of(self.topic) {
             let stream = streams.stream(found.data, found.meta).map_err(failed("open a stream"))?;

@@ -1,0 +1,57 @@
+//! The background tasks that keep a cluster's objects few, large and referenced.
+//!
+//! | Task | Work |
+//! |---|---|
+//! | `sweeper` | Deletes unreferenced objects, orphaned objects and incomplete uploads |
+//! | `merger` | Merges small ranges, rewrites sparse objects, and seals old ranges into manifests |
+//! | `releaser` | Releases the sealed ranges of trimmed and deleted streams |
+//! | `deleted-topics` | Purges deleted topics |
+//! | `spool-reclaim` | Frees the spool space of deleted records during a store outage |
+//!
+//! This crate does not depend on `aquifer-stream`. Its tasks cannot reach the WAL or the log caches, except through [`OpenStreams`].
+//! The tests of `aquifer-stream` run these tasks together with real streams.
+
+mod merge;
+mod purge;
+mod reclaim;
+mod release;
+mod run;
+mod seal;
+mod sweep;
+
+use std::sync::Arc;
+
+use aquifer_runtime::OnEnd;
+use aquifer_tier::{OpenStreams, Tier};
+use futures::future::BoxFuture;
+
+/// Starts the tasks, each with the handles that it uses. They [stop with the streams](aquifer_tier::Context::stop).
+pub fn start(tier: &Tier, streams: Arc<dyn OpenStreams>) {
+    let tasks = &tier.context.tasks;
+    tasks.spawn("sweeper", OnEnd::StopGroup, sweep::run(sweeper(tier)));
+    tasks.spawn("merger", OnEnd::StopGroup, merge::run(tier.clone(), Arc::clone(&streams)));
+
+    let Tier { context, access, cold, merging, .. } = tier.clone();
+    let releaser = release::Releaser { context, access, cold, merging };
+    tasks.spawn("releaser", OnEnd::StopGroup, release::run(releaser));
+
+    let Tier { context, access, .. } = tier.clone();
+    tasks.spawn("deleted-topics", OnEnd::StopGroup, purge::run(purge::Purger { context, access, streams }));
+
+    if let Some(spool) = &tier.access.spool {
+        let Tier { context, access, cold, .. } = tier.clone();
+        let reclaimer = reclaim::Reclaimer { context, access, cold };
+        tasks.spawn("spool-reclaim", OnEnd::StopGroup, reclaim::run(reclaimer, spool.clone()));
+    }
+}
+
+/// Performs this broker's share of the deletions that are due, without waiting for the sweeper's next round.
+pub fn sweep_once(tier: &Tier) -> BoxFuture<'static, ()> {
+    let sweeper = sweeper(tier);
+    Box::pin(async move { sweep::round(&sweeper).await })
+}
+
+fn sweeper(tier: &Tier) -> sweep::Sweeper {
+    let Tier { context, access, cold, counters, .. } = tier.clone();
+    sweep::Sweeper { context, access, cold, counters }
+}

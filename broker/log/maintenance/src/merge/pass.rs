@@ -1,0 +1,232 @@
+//! Executes a plan: reads all sources side by side in stream order, and streams the merged objects to the store.
+//!
+//! Each source is read once. The memory use depends on the number of sources and open objects, not on their size.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use aquifer_client::ProposeError;
+use aquifer_format::Block;
+use aquifer_image::{CommittedRange, Level, MergeRanges, MergedRange, StreamKind, objects_read};
+use aquifer_runtime::RateLimiter;
+use aquifer_spool::{ParkError, Quota};
+use aquifer_tier::fence::{self, WriteGuard};
+use aquifer_tier::put::{Draft, PutError, Target, WrittenObject, prepare_object};
+use aquifer_tier::{RangeLocation, ReadError, Tier, object_key};
+use aquifer_types::ObjectId;
+use futures::future::{try_join, try_join_all};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, sleep_until};
+use tracing::debug;
+
+use super::plan::{Output, Plan, PlannedRun};
+use super::source::Source;
+
+const INDEX_READS_IN_FLIGHT: usize = 8;
+/// The number of blocks that may wait for the writer of one object.
+const QUEUED_BLOCKS: usize = 4;
+/// A pass runs this many times faster than its sources were written, and twice as fast again while merging is behind. A steady rate
+/// disturbs producers less than bursts do.
+const SPEED_UP: f64 = 2.0;
+/// A pass lets other tasks run after this many bytes.
+const PORTION_BYTES: u64 = 256 << 10;
+/// After a delay, a pass makes up for at most this much time at full speed.
+const LONGEST_BURST: Duration = Duration::from_secs(1);
+
+/// Why a pass failed. Objects that it has committed remain valid, and the other ranges are unchanged.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PassError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Put(#[from] PutError),
+    #[error(transparent)]
+    Park(#[from] ParkError),
+    #[error(transparent)]
+    Metadata(#[from] ProposeError),
+}
+
+/// Where a pass writes its objects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Destination {
+    Store,
+    Spool(Quota),
+}
+
+pub(super) async fn run(tier: &Tier, plan: &Plan, destination: Destination) -> Result<(), PassError> {
+    if destination == Destination::Store {
+        fence::ensure_ours(&tier.access).await.map_err(PutError::Unchecked)?;
+    }
+    let sources = open_sources(tier, plan).await?;
+    let buffers = Semaphore::new(plan.classes + 1);
+    let (mut senders, mut writers) = (Vec::new(), Vec::new());
+    for (at, output) in plan.outputs.iter().enumerate() {
+        let (sender, blocks) = mpsc::channel(QUEUED_BLOCKS);
+        let runs = plan.runs.iter().filter(|run| run.output == at).collect();
+        senders.push(sender);
+        writers.push(Writer { tier, output: *output, runs, blocks, buffers: &buffers }.run(destination));
+    }
+    try_join(read(tier, plan, sources, senders), try_join_all(writers)).await.map(drop)
+}
+
+async fn open_sources(tier: &Tier, plan: &Plan) -> Result<BTreeMap<ObjectId, Source>, ReadError> {
+    let mut wanted = BTreeMap::<ObjectId, Vec<CommittedRange>>::new();
+    for range in plan.runs.iter().flat_map(|run| &run.ranges) {
+        wanted.entry(range.object).or_default().push(*range);
+    }
+    let open = |(object, ranges): (ObjectId, Vec<CommittedRange>)| async move {
+        let place = RangeLocation::required(&tier.context.metadata.image(), ranges[0])?;
+        Ok((object, Source::open(&tier.cold, place, ranges).await?))
+    };
+    stream::iter(wanted).map(open).buffered(INDEX_READS_IN_FLIGHT).try_collect().await
+}
+
+/// Sends the blocks of each run to the writer of its object, followed by `None`.
+async fn read(
+    tier: &Tier,
+    plan: &Plan,
+    mut sources: BTreeMap<ObjectId, Source>,
+    writers: Vec<mpsc::Sender<Option<Block>>>,
+) -> Result<(), PassError> {
+    let speed_up = if plan.is_behind { 2.0 * SPEED_UP } else { SPEED_UP };
+    let rate = (plan.source_rate * speed_up).max(tier.context.config.min_merge_rate as f64);
+    let (limiter, mut portion) = (RateLimiter::new(rate).with_burst(LONGEST_BURST), 0);
+    for run in &plan.runs {
+        // A send fails only if the writer has failed, and the writer's error ends the pass.
+        let send = async |block| drop(writers[run.output].send(block).await);
+        for range in &run.ranges {
+            let source = sources.get_mut(&range.object).expect("all sources were opened");
+            while let Some(block) = source.next_block(&tier.cold, range.stream).await? {
+                portion += block.batches.iter().map(|batch| batch.payload.len() as u64).sum::<u64>();
+                send(Some(block)).await;
+                if portion >= PORTION_BYTES {
+                    throttle(&limiter, std::mem::take(&mut portion)).await;
+                }
+            }
+        }
+        send(None).await;
+    }
+    Ok(())
+}
+
+/// Waits until `bytes` are within the rate. Lets other tasks run even if they already are.
+async fn throttle(limiter: &RateLimiter, bytes: u64) {
+    match limiter.reserve(bytes) {
+        due if due > Instant::now() => sleep_until(due).await,
+        _ => tokio::task::yield_now().await,
+    }
+}
+
+/// Writes one merged object and commits it.
+struct Writer<'a> {
+    tier: &'a Tier,
+    output: Output,
+    runs: Vec<&'a PlannedRun>,
+    blocks: mpsc::Receiver<Option<Block>>,
+    /// An object for the spool is collected in memory. These permits stop the reader while the spool is slower than the reader.
+    buffers: &'a Semaphore,
+}
+
+impl Writer<'_> {
+    async fn run(mut self, destination: Destination) -> Result<(), PassError> {
+        // The object is prepared when its first block arrives, so that its time limit does not run while it waits for its turn.
+        let mut remaining = self.runs.len();
+        let Some(first) = next_block(&mut self.blocks, &mut remaining).await else { return Ok(()) };
+        let object = prepare_object(&self.tier.context).await?;
+        let written = match destination {
+            Destination::Store => self.upload(object, first, remaining).await?,
+            Destination::Spool(quota) => self.park(object, first, remaining, quota).await?,
+        };
+        self.commit(object, &written).await
+    }
+
+    async fn upload(
+        &mut self,
+        object: ObjectId,
+        first: Block,
+        mut remaining: usize,
+    ) -> Result<WrittenObject, PutError> {
+        let data = self.runs.iter().filter(|run| self.output.is_state && run.kind == StreamKind::Data);
+        let excerpted: Vec<_> = data.map(|run| run.ranges[0].stream.get()).collect();
+        let guard = WriteGuard::new(self.tier.access.store());
+        let mut new =
+            Target::new(&self.tier.access, object).begin_in_background(self.output.bytes, &excerpted).await?;
+        let mut next = Some(first);
+        while let Some(Block { stream, kind, batches }) = next {
+            for batch in batches {
+                new.add(kind, stream, batch).await?;
+            }
+            next = tokio::select! {
+                biased;
+                error = new.send_in_background() => return Err(error.into()),
+                block = next_block(&mut self.blocks, &mut remaining) => block,
+            };
+        }
+        let written = new.finish().await?;
+        guard.confirm(&self.tier.access, &object_key(object)).await.map_err(PutError::Unchecked)?;
+        Ok(written)
+    }
+
+    async fn park(
+        &mut self,
+        object: ObjectId,
+        first: Block,
+        mut remaining: usize,
+        quota: Quota,
+    ) -> Result<WrittenObject, ParkError> {
+        let _buffer = self.buffers.acquire().await.expect("the semaphore is never closed");
+        let (mut all, mut next) = (Vec::new(), Some(first));
+        while let Some(Block { stream, kind, batches }) = next {
+            all.extend(batches.into_iter().map(|batch| (kind, stream, batch)));
+            next = next_block(&mut self.blocks, &mut remaining).await;
+        }
+        Draft { quota, ..Draft::new(&self.tier.access, object, all) }.park().await
+    }
+
+    async fn commit(&self, object: ObjectId, written: &WrittenObject) -> Result<(), PassError> {
+        let tier = self.tier;
+        // Below this level nothing is compacted, and an older release may have to read the command.
+        let names_sources = tier.context.metadata.image().level() >= Level::TRANSACTIONS;
+        assert_eq!(written.ranges.len(), self.runs.len(), "each run becomes one range");
+        let merged = self.runs.iter().zip(&written.ranges).map(|(run, written)| MergedRange {
+            stream: run.ranges[0].stream,
+            first: written.first,
+            end: written.end,
+            read: if names_sources { objects_read(run.ranges.iter().map(|range| range.object)) } else { 0 },
+            kept: None,
+        });
+        let command = MergeRanges {
+            node: tier.context.node,
+            broker_epoch: tier.context.broker_epoch,
+            object,
+            size_bytes: written.object_bytes,
+            now_ms: tier.context.clock.wall_ms(),
+            ranges: merged.collect(),
+            index_bytes: written.index_bytes(&tier.context.metadata.image()),
+        };
+        // A retry is much cheaper than another pass.
+        let outcome =
+            tier.context.metadata.propose_until_known(command, "the commit of a merged object").await;
+        outcome.map_err(ProposeError::Rejected)?;
+        let ranges = self.runs.iter().map(|run| run.ranges.len() as u64).sum();
+        tier.counters.ranges_merged.fetch_add(ranges, Ordering::Relaxed);
+        tier.counters.merged_bytes.fetch_add(written.object_bytes, Ordering::Relaxed);
+        debug!(%object, ranges, streams = self.runs.len(), bytes = written.object_bytes, "merged ranges into one object");
+        Ok(())
+    }
+}
+
+/// The next block, or `None` after the `remaining` runs. It is cancel safe.
+async fn next_block(blocks: &mut mpsc::Receiver<Option<Block>>, remaining: &mut usize) -> Option<Block> {
+    while *remaining > 0 {
+        match blocks.recv().await {
+            Some(Some(block)) => return Some(block),
+            Some(None) => *remaining -= 1,
+            // The reader has failed, and its error ends the pass. An incomplete object must not be committed meanwhile.
+            None => std::future::pending().await,
+        }
+    }
+    None
+}

@@ -1,0 +1,195 @@
+//! Selects sparse objects, whose few live ranges are copied so that the objects can be deleted.
+//!
+//! An object may have ranges of partitions that many brokers lead by now. One broker is responsible for all of them, so the object is read
+//! once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use aquifer_image::{Image, ObjectState};
+use aquifer_tier::manifest::{self, UnsealError};
+use aquifer_tier::{RangeLocation, ReadError, Tier, is_responsible};
+use aquifer_types::{ObjectId, StreamId};
+use futures::{StreamExt as _, stream};
+use tokio::time::Instant;
+
+use super::lost_object;
+
+/// The number of sparse objects that a broker tracks at a time.
+const TRACKED_OBJECTS: usize = 10_000;
+/// One broker is responsible for this many consecutive object ids, as a binary logarithm, so that it can merge adjacent ranges.
+const IDS_PER_BROKER: u32 = 16;
+/// An object is nearly empty if at most one in this many of its bytes is live.
+const NEARLY_EMPTY: u64 = 20;
+const INDEX_READS_IN_FLIGHT: usize = 8;
+
+/// The sparse objects that this broker is responsible for.
+#[derive(Debug, Default)]
+pub(super) struct Vacuum {
+    /// When each of them is to be rewritten.
+    due_at: BTreeMap<ObjectId, Instant>,
+    /// Those that are not rewritten early, because an attempt found nothing to copy.
+    postponed: BTreeSet<ObjectId>,
+}
+
+/// Objects to rewrite together, and the streams that have listed ranges in them.
+#[derive(Debug, Default)]
+pub(super) struct Selection {
+    pub(super) objects: BTreeSet<ObjectId>,
+    pub(super) streams: BTreeSet<StreamId>,
+}
+
+impl Vacuum {
+    /// Selects the next objects, and unseals their live ranges. Objects that cannot be read are added to `unreadable`.
+    pub(super) async fn select(
+        &mut self,
+        tier: &Tier,
+        unreadable: &mut BTreeSet<ObjectId>,
+    ) -> Result<Selection, UnsealError> {
+        let due = self.due(tier, &tier.context.metadata.image(), unreadable);
+        let objects = match due.first() {
+            Some(&first) if has_sealed_ranges(&tier.context.metadata.image(), first) => {
+                // If this fails, the other objects must still get their turn.
+                self.postpone(tier, &BTreeSet::from([first]));
+                related(tier, first, &due).await?
+            }
+            _ => {
+                let image = tier.context.metadata.image();
+                let listed = due.into_iter().filter(|object| !has_sealed_ranges(&image, *object));
+                listed.take(tier.context.config.max_merge_sources()).collect()
+            }
+        };
+        let live_bytes = |object| match tier.context.metadata.image().object(object) {
+            Some(ObjectState::Committed { live_bytes, .. }) => *live_bytes,
+            _ => 0,
+        };
+        let objects = first_objects(objects, live_bytes, tier.context.config.merged_object_bytes);
+        let (mut streams, mut manifests) = (BTreeSet::new(), BTreeMap::new());
+        let reads = stream::iter(objects.clone()).map(|object| ranges_in(tier, object));
+        let reads = reads.buffered(INDEX_READS_IN_FLIGHT).collect::<Vec<_>>().await;
+        for (object, read) in objects.iter().zip(reads) {
+            let ranges = read.inspect_err(|error| unreadable.extend(lost_object(error)))?;
+            let image = tier.context.metadata.image();
+            streams.extend(ranges.iter().map(|(stream, _)| *stream));
+            // Otherwise a manifest at these offsets lists only the ranges that have replaced the object's.
+            if !has_sealed_ranges(&image, *object) {
+                continue;
+            }
+            for (stream, first) in ranges {
+                manifests.extend(
+                    image.manifest_at(stream, first).map(|found| ((stream, found.summary.first), found)),
+                );
+            }
+        }
+        let manifests: Vec<_> = manifests.into_values().collect();
+        manifest::unseal_where(&tier.cold, &tier.merging, &manifests, |range| {
+            objects.contains(&range.object)
+        })
+        .await?;
+        Ok(Selection { objects, streams })
+    }
+
+    /// Leaves objects alone for a while.
+    pub(super) fn postpone(&mut self, tier: &Tier, objects: &BTreeSet<ObjectId>) {
+        self.due_at.extend(objects.iter().map(|object| (*object, Instant::now() + delay(tier))));
+        self.postponed.extend(objects);
+    }
+
+    /// Makes the ranges that a pass has left in these objects due immediately.
+    pub(super) fn resume(&mut self, objects: &BTreeSet<ObjectId>) {
+        self.due_at.extend(objects.iter().map(|object| (*object, Instant::now())));
+    }
+
+    fn due(&mut self, tier: &Tier, image: &Image, unreadable: &BTreeSet<ObjectId>) -> BTreeSet<ObjectId> {
+        let now = Instant::now();
+        let mut last_answer = None;
+        let is_ours = |object: &ObjectId| {
+            let share = object.get() >> IDS_PER_BROKER;
+            let known = last_answer.filter(|(known, _)| *known == share);
+            last_answer = known.or_else(|| Some((share, is_responsible(image, tier.context.node, share))));
+            last_answer == Some((share, true))
+                && image.parked(*object).is_none()
+                && !unreadable.contains(object)
+        };
+        let due_at = |object| {
+            let known = self.due_at.get(&object).copied().unwrap_or(now + delay(tier));
+            match is_nearly_empty(image, object) && !self.postponed.contains(&object) {
+                true => (object, known.min(now + tier.context.config.merge_interval)),
+                false => (object, known),
+            }
+        };
+        self.due_at = image.sparse_objects().filter(is_ours).take(TRACKED_OBJECTS).map(due_at).collect();
+        self.postponed.retain(|object| self.due_at.contains_key(object));
+        self.due_at.iter().filter(|(_, at)| **at <= now).map(|(object, _)| *object).collect()
+    }
+}
+
+/// The first objects, up to the one with which their live bytes reach `limit`. Uploads are not merged during a pass, so a long pass would
+/// let the metadata grow.
+fn first_objects(
+    objects: BTreeSet<ObjectId>,
+    live_bytes: impl Fn(ObjectId) -> u64,
+    limit: u64,
+) -> BTreeSet<ObjectId> {
+    let mut total = 0;
+    let has_room = |object: &ObjectId| {
+        let before = total;
+        total += live_bytes(*object);
+        before < limit
+    };
+    objects.into_iter().take_while(has_room).collect()
+}
+
+/// How long an object stays sparse before it is rewritten. Most sparse objects are about to expire completely.
+fn delay(tier: &Tier) -> Duration {
+    tier.context.config.leftover_interval / 2
+}
+
+/// Whether a rewrite costs so little that it need not wait.
+fn is_nearly_empty(image: &Image, object: ObjectId) -> bool {
+    matches!(image.object(object), Some(ObjectState::Committed { commit, live_bytes, sealed, .. })
+        if sealed.ranges == 0 && live_bytes * NEARLY_EMPTY <= commit.size_bytes)
+}
+
+fn has_sealed_ranges(image: &Image, object: ObjectId) -> bool {
+    matches!(image.object(object), Some(ObjectState::Committed { sealed, .. }) if sealed.ranges > 0)
+}
+
+/// The stream and first offset of each range that was written to an object. There are none if the object has been deleted.
+async fn ranges_in(tier: &Tier, object: ObjectId) -> Result<Vec<(StreamId, u64)>, ReadError> {
+    let Some(place) = RangeLocation::of_object(&tier.context.metadata.image(), object) else {
+        return Ok(Vec::new());
+    };
+    let index = tier.cold.read_checked_index(&place).await?;
+    let streams = index.entries.chunk_by(|before, next| before.stream == next.stream);
+    Ok(streams.map(|blocks| (StreamId(blocks[0].stream), blocks[0].first)).collect())
+}
+
+/// An object, and the due objects that continue one of its streams. These share most of their manifests, which are then read once.
+async fn related(
+    tier: &Tier,
+    object: ObjectId,
+    due: &BTreeSet<ObjectId>,
+) -> Result<BTreeSet<ObjectId>, ReadError> {
+    let ranges = ranges_in(tier, object).await?;
+    let (image, most) = (tier.context.metadata.image(), tier.context.config.max_merge_sources());
+    let mut related = BTreeSet::from([object]);
+    if let Some(&(stream, first)) =
+        ranges.iter().find(|(stream, first)| image.manifest_at(*stream, *first).is_some())
+    {
+        let following = manifest::locate(&tier.cold, &image, stream, first, most).await?;
+        related.extend(following.iter().map(|(range, _)| range.object).filter(|object| due.contains(object)));
+    }
+    Ok(related)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_copies_about_one_merged_object_and_at_least_one_source() {
+        let count = |live_bytes| first_objects((0..64).map(ObjectId).collect(), |_| live_bytes, 1_000).len();
+        assert_eq!([count(1), count(200), count(5_000)], [64, 5, 1]);
+    }
+}

@@ -1,0 +1,231 @@
+//! Deletes unreferenced objects. `aquifer-controller` decides which objects are due, and which broker deletes them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use aquifer_controller::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search};
+use aquifer_image::{Command, Image, ObjectState};
+use aquifer_objects::{Store, StoreError, VERSIONING_ADVICE};
+use aquifer_tier::cold::ColdReader;
+use aquifer_tier::{
+    Context, JOURNAL_FOLDER, MaintenanceCounters, OBJECTS_PER_FOLDER, StoreAccess, fence, generation, marker,
+    object_folder, object_key, object_of, outage,
+};
+use aquifer_types::ObjectId;
+use futures::StreamExt;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+/// Deletions in flight at once.
+const DELETES_IN_FLIGHT: usize = 8;
+/// How long the previous store may take for a deletion during a change of the store.
+const PREVIOUS_STORE_LIMIT: Duration = Duration::from_secs(2);
+
+/// The handles of the task that deletes objects.
+pub(crate) struct Sweeper {
+    pub(crate) context: Arc<Context>,
+    pub(crate) access: Arc<StoreAccess>,
+    pub(crate) cold: Arc<ColdReader>,
+    pub(crate) counters: Arc<MaintenanceCounters>,
+}
+
+/// Sweeps until the streams stop.
+pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
+    let stop = sweeper.context.stop.clone();
+    let sweeping = async {
+        let mut next_leftovers = Instant::now() + sweeper.context.config.leftover_interval;
+        let mut keeps_versions = warn_of_versioning(&sweeper, false).await;
+        loop {
+            sleep(sweeper.context.config.sweep_interval).await;
+            if !sweeper.access.fence.allows_deletion() {
+                expire(&sweeper).await;
+                // A full store rejects writes until something is deleted, and each rejected write leaves it unverified. So deletions do
+                // not wait for another task's check: they verify the store themselves.
+                if outage::answers(sweeper.access.store()).await.is_ok() {
+                    round(&sweeper).await;
+                }
+                continue;
+            }
+            round(&sweeper).await;
+            if Instant::now() >= next_leftovers {
+                next_leftovers = Instant::now() + sweeper.context.config.leftover_interval;
+                keeps_versions = warn_of_versioning(&sweeper, keeps_versions).await;
+                // No upload in progress is older than the time limit of a prepared object.
+                let is_ours = |key: &str| {
+                    let is_bookkeeping =
+                        [generation::FOLDER, JOURNAL_FOLDER].iter().any(|it| key.starts_with(it));
+                    key == marker::MARKER || is_bookkeeping || object_of(key).is_some()
+                };
+                if let Err(error) =
+                    sweeper.access.store().sweep(sweeper.context.config.prepared_limit, is_ours).await
+                {
+                    warn!(%error, "could not clean up incomplete uploads; retrying later");
+                }
+                if let Err(error) = remove_orphans(&sweeper).await {
+                    warn!(%error, "could not delete orphaned objects; retrying later");
+                }
+            }
+        }
+    };
+    stop.run_until_cancelled(sweeping).await;
+    Ok(())
+}
+
+/// Warns if the bucket keeps deleted objects as versions, unless it `kept` them at the last check. Returns whether it does.
+async fn warn_of_versioning(sweeper: &Sweeper, kept: bool) -> bool {
+    let keeps = sweeper.access.store().keeps_versions().await.and_then(Result::ok).unwrap_or(kept);
+    if keeps && !kept {
+        warn!(store = sweeper.access.store().url(), "{VERSIONING_ADVICE}");
+    }
+    keeps
+}
+
+/// Gives up objects that were prepared and never committed, which needs no store. Their copies in the spool are deleted then.
+async fn expire(sweeper: &Sweeper) {
+    for duty in duties(sweeper) {
+        if let Duty::Propose(command) = duty {
+            propose(sweeper, command).await;
+        }
+    }
+}
+
+fn duties(sweeper: &Sweeper) -> Vec<Duty> {
+    let policy = Policy {
+        removal_delay_ms: sweeper.context.config.removal_delay_ms,
+        keeps_restore_point: !sweeper.access.is_store_full(),
+    };
+    due(&sweeper.context.metadata.image(), &policy, sweeper.context.node, sweeper.context.clock.wall_ms())
+}
+
+/// Performs this broker's share of the deletions that are due, until none is left or the store fails.
+pub(crate) async fn round(sweeper: &Sweeper) {
+    let mut continues = true;
+    while std::mem::take(&mut continues) {
+        for duty in duties(sweeper) {
+            match duty {
+                Duty::Propose(command) => propose(sweeper, command).await,
+                Duty::DeleteObjects(objects) => {
+                    continues = delete_marked(sweeper, objects).await >= MAX_DELETES_PER_ROUND / 2;
+                }
+            }
+        }
+    }
+}
+
+/// Deletes objects from the store and then from the metadata, and removes the folders that this leaves empty. Returns the number of
+/// objects that are gone from both.
+async fn delete_marked(sweeper: &Sweeper, objects: Vec<ObjectId>) -> usize {
+    let mut deleted = delete(sweeper, objects).await;
+    if deleted.is_empty() {
+        return 0;
+    }
+    sweeper.counters.objects_deleted.fetch_add(deleted.len() as u64, Ordering::Relaxed);
+    propose(sweeper, Duty::deleted(deleted.clone())).await;
+    // If several brokers empty a folder together, the one whose entry is applied last finds it unused.
+    let image = sweeper.context.metadata.image();
+    deleted.retain(|object| image.object(*object).is_none());
+    let mut folders: Vec<_> = deleted.iter().map(|object| object.get() / OBJECTS_PER_FOLDER).collect();
+    folders.sort_unstable();
+    folders.dedup();
+    for folder in folders.into_iter().filter(|folder| is_unused_folder(&image, *folder)) {
+        if let Err(error) = sweeper.access.store().remove_empty_folder(&object_folder(folder)).await {
+            debug!(%error, "could not remove an empty folder; the search for orphaned objects will retry");
+            break;
+        }
+    }
+    deleted.len()
+}
+
+/// Whether all ids of a folder have been assigned and removed again, so that no object will be written to it.
+fn is_unused_folder(image: &Image, folder: u64) -> bool {
+    let mut ids = folder * OBJECTS_PER_FOLDER..(folder + 1) * OBJECTS_PER_FOLDER;
+    ids.end <= image.next_object().get() && ids.all(|id| image.object(ObjectId(id)).is_none())
+}
+
+/// Deletes objects that the metadata does not know, in this broker's share of the folders. A PUT may take effect after its object was
+/// given up and deleted, for example if the process was suspended for hours. It also removes folders that will stay empty, as HDFS
+/// limits their number.
+async fn remove_orphans(sweeper: &Sweeper) -> Result<(), StoreError> {
+    let image = sweeper.context.metadata.image();
+    // Ids are given out once and in order: one that this image knew and knows no more never comes back.
+    let known = image.next_object().get();
+    let interval_ms = sweeper.context.config.leftover_interval.as_millis().max(1) as u64;
+    let search = sweeper.context.clock.wall_ms().unsigned_abs() / interval_ms;
+    for folder in folders_to_search(&image, sweeper.context.node, known.div_ceil(OBJECTS_PER_FOLDER), search)
+    {
+        let stored = sweeper.access.store().list(&object_folder(folder)).await?;
+        let ids = stored.iter().filter_map(|object| object_of(&object.key));
+        let strays: Vec<_> = ids.filter(|id| id.get() < known && image.object(*id).is_none()).collect();
+        if !strays.is_empty() {
+            let deleted = delete(sweeper, strays).await.len();
+            info!(deleted, folder, "deleted orphaned objects that the metadata no longer references");
+            sweeper.counters.objects_deleted.fetch_add(deleted as u64, Ordering::Relaxed);
+        }
+        if stored.is_empty() && is_unused_folder(&image, folder) {
+            sweeper.access.store().remove_empty_folder(&object_folder(folder)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes objects from a store that has just passed a check: in any other store, these ids may name objects that are needed. Returns
+/// the objects that are gone.
+async fn delete(sweeper: &Sweeper, objects: Vec<ObjectId>) -> Vec<ObjectId> {
+    if let Err(error) = fence::check(&sweeper.access).await {
+        debug!(%error, "deletions are postponed until the object store has been verified");
+        return Vec::new();
+    }
+    let allowed = objects.into_iter().take_while(|_| sweeper.access.fence.allows_deletion());
+    let deletions = allowed.map(|object| async move {
+        let key = object_key(object);
+        // Only an upload that was never committed is likely to have left parts behind. The periodic cleanup finds all others.
+        let was_committed = matches!(
+            sweeper.context.metadata.image().object(object),
+            Some(ObjectState::Marked { commit: Some(_), .. })
+        );
+        let deleted = if was_committed {
+            sweeper.access.store().delete(&key).await
+        } else {
+            sweeper.access.store().discard(&key).await
+        };
+        match deleted {
+            Ok(()) => {
+                sweeper.cold.forget(object);
+                debug!(key, "deleted an object");
+                Some(object)
+            }
+            Err(error) => {
+                warn!(%error, "could not delete an unreferenced object; retrying");
+                None
+            }
+        }
+    });
+    let deletions = futures::stream::iter(deletions).buffer_unordered(DELETES_IN_FLIGHT);
+    let deleted: Vec<_> = deletions.filter_map(|deleted| async move { deleted }).collect().await;
+    if let Some(previous) = sweeper.access.stores.previous(&sweeper.context.metadata.image()) {
+        Box::pin(delete_from_previous(previous, &deleted)).await;
+    }
+    // If the store was replaced meanwhile, the real one still has them.
+    match marker::is_current(sweeper.access.store(), &sweeper.context.metadata.image()).await {
+        Ok(true) => deleted,
+        Ok(false) | Err(_) => Vec::new(),
+    }
+}
+
+/// Deletes objects from the store that the cluster is leaving, until a deletion fails. That store must not delay the current one.
+async fn delete_from_previous(previous: &Store, objects: &[ObjectId]) {
+    let keys: Vec<_> = objects.iter().copied().map(object_key).collect();
+    for keys in keys.chunks(DELETES_IN_FLIGHT) {
+        let deletions = futures::future::try_join_all(keys.iter().map(|key| previous.delete(key)));
+        if !matches!(tokio::time::timeout(PREVIOUS_STORE_LIMIT, deletions).await, Ok(Ok(_))) {
+            return debug!(store = previous.url(), "could not delete objects from the previous store");
+        }
+    }
+}
+
+async fn propose(sweeper: &Sweeper, command: Command) {
+    if let Err(error) = sweeper.context.metadata.propose(command).await {
+        debug!(%error, "could not record an object deletion in the metadata; retrying in the next round");
+    }
+}

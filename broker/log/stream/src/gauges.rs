@@ -1,0 +1,65 @@
+//! The measurements of the write path, and the backpressure that results from them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::StreamsConfig;
+
+/// The longest throttle time, reached just before appends are refused.
+pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// What producers should do, given the WAL's filling.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Backpressure {
+    /// Nothing.
+    Free,
+    /// From 70 % on: wait this long before the next append of the same connection.
+    Throttle(Duration),
+    /// From 90 % on: appends are refused with a retriable error.
+    Refuse,
+}
+
+impl Backpressure {
+    /// How long a producer should pause before its next append.
+    pub fn pause(self) -> Duration {
+        match self {
+            Self::Free => Duration::ZERO,
+            Self::Throttle(pause) => pause,
+            Self::Refuse => LONGEST_PAUSE,
+        }
+    }
+}
+
+/// A period in which a commit is due and none happens.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Stall {
+    pub(crate) duration: Duration,
+    pub(crate) cause: String,
+}
+
+/// Counters and gauges; see [`crate::StreamStats`].
+#[derive(Debug, Default)]
+pub(crate) struct Gauges {
+    pub(crate) unoffloaded_bytes: AtomicU64,
+    pub(crate) uncut_bytes: AtomicU64,
+    /// Bytes of all [reservations](crate::Reservation).
+    pub(crate) reserved_bytes: AtomicU64,
+    pub(crate) tail_cache_bytes: AtomicU64,
+    /// How full the WAL is, as the uploader has seen last.
+    pub(crate) wal_percent: AtomicU64,
+    pub(crate) objects_committed: AtomicU64,
+    pub(crate) object_bytes_committed: AtomicU64,
+    pub(crate) upload_failures: AtomicU64,
+    pub(crate) caught_up_bytes: AtomicU64,
+    /// The result of the last sample of the commit progress.
+    pub(crate) stall: Mutex<Stall>,
+}
+
+impl Gauges {
+    /// Whether more waits for upload than two uploads take.
+    pub(crate) fn is_uploading_late(&self, config: &StreamsConfig) -> bool {
+        self.unoffloaded_bytes.load(Ordering::Relaxed) > 2 * config.upload_bytes
+    }
+}

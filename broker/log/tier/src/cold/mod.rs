@@ -1,0 +1,128 @@
+//! Reads from objects, for consumers that lag behind the log cache.
+//!
+//! ```text
+//!   read(offset) ─> image or manifest ───> index cache ─> which block ─> block cache ─> batches
+//!                                              │ miss                        │ miss
+//!                                              └── last bytes of object      └── one ranged read of 1-4 MiB
+//!                          readers of the same blocks share one fetch; read-ahead fetches before they ask
+//! ```
+//!
+//! These caches have memory of their own, so that a consumer that reads the whole history does not evict recent batches.
+
+mod blocks;
+mod indexes;
+mod pages;
+mod source;
+mod whole;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use aquifer_image::ObjectState;
+use aquifer_spool::Spool;
+use aquifer_types::ObjectId;
+
+use self::blocks::BlockCache;
+pub use self::blocks::{BlockRun, block, cached_block, decode as decode_block, read_run};
+use self::indexes::IndexCache;
+pub use self::indexes::{check_range, holds, index};
+pub(crate) use self::pages::Page;
+use self::pages::PageCache;
+pub use self::source::read_excerpt;
+pub use self::whole::read_whole;
+use crate::{Context, ReadError, StoreSet, object_of};
+
+/// Size of a ranged read for a new reader.
+pub const NARROWEST_WINDOW: u64 = 1 << 20;
+/// Size of a ranged read for a reader that has read sequentially for a while.
+pub const WIDEST_WINDOW: u64 = 4 << 20;
+
+/// The caches and counters of cold reads.
+#[derive(Debug)]
+pub struct ColdReader {
+    /// The broker's identity and services.
+    pub context: Arc<Context>,
+    /// The configured object stores.
+    pub stores: StoreSet,
+    spool: Option<Spool>,
+    indexes: IndexCache,
+    blocks: BlockCache,
+    pub(crate) pages: PageCache,
+    /// The counters since the start.
+    pub counters: Counters,
+}
+
+/// The counters of cold reads, for the metrics.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// Blocks that were found in the cache.
+    pub block_hits: AtomicU64,
+    /// Blocks that had to be fetched.
+    pub block_misses: AtomicU64,
+    /// Ranged reads.
+    pub fetches: AtomicU64,
+    /// The bytes of those reads.
+    pub fetched_bytes: AtomicU64,
+    /// Damaged blocks, indexes and footers that were read.
+    pub damaged: AtomicU64,
+}
+
+impl ColdReader {
+    pub(crate) fn new(context: &Arc<Context>, stores: StoreSet, spool: Option<Spool>) -> Self {
+        let config = &context.config;
+        ColdReader {
+            context: Arc::clone(context),
+            stores,
+            spool,
+            indexes: IndexCache::new(config.index_cache_bytes),
+            blocks: BlockCache::new(config.block_cache_bytes),
+            pages: PageCache::new(config.manifest_cache_bytes),
+            counters: Counters::default(),
+        }
+    }
+
+    /// Whether the block at this position is cached or being fetched.
+    pub fn expects_block(&self, object: ObjectId, position: u64) -> bool {
+        self.blocks.is_expected(object, position)
+    }
+
+    /// Drops the cached index of a deleted object.
+    pub fn forget(&self, object: ObjectId) {
+        self.indexes.forget(object);
+    }
+
+    /// Memory of the block cache and the index cache.
+    pub fn cached_bytes(&self) -> (u64, u64) {
+        (self.blocks.bytes(), self.indexes.bytes() + self.pages.bytes())
+    }
+
+    /// Empties the caches, so that the next reads go to the store.
+    pub fn clear(&self) {
+        self.blocks.clear();
+        self.indexes.clear();
+        self.pages.clear();
+    }
+
+    fn fetched(&self, bytes: u64) {
+        self.counters.fetches.fetch_add(1, Ordering::Relaxed);
+        self.counters.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Counts and logs damage once per fetch, however many readers share it.
+    pub(crate) fn count_damage(&self, error: ReadError) -> ReadError {
+        // A parked object is deleted as soon as nobody needs it.
+        let is_needed = |object| {
+            matches!(self.context.metadata.image().object(object), Some(ObjectState::Committed { .. }))
+        };
+        let is_damage = match &error {
+            ReadError::Damaged(_) => true,
+            ReadError::Missing { key, .. } => object_of(key).is_none_or(is_needed),
+            _ => false,
+        };
+        if is_damage {
+            self.counters.damaged.fetch_add(1, Ordering::Relaxed);
+            tracing::error!(%error, "could not read an object");
+        }
+        error
+    }
+}

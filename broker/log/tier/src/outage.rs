@@ -1,0 +1,130 @@
+//! Detects that the object store is unavailable. Uploads go to the spool during an outage.
+//!
+//! ```text
+//!   PUT in progress ── the store fails or does not respond ──> outage: this object and the next ones are spooled
+//!         ^                                                       │
+//!         └────────── the store has accepted an object ───────────┘
+//! ```
+//!
+//! A slow store causes no outage: producers are throttled to its speed. A false alarm costs some disk writes, and loses no records.
+
+use std::time::Duration;
+
+use aquifer_objects::{ErrorKind, Store};
+use futures::TryFutureExt as _;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use crate::marker::MARKER;
+
+/// While a PUT is under way, the store is asked at this interval whether it answers.
+const LOOK: Duration = Duration::from_millis(300);
+/// How long it may take for that. At 100 MB/s the WAL takes records for 1.8 s before producers are throttled.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+/// A store that answers is unavailable all the same if it has finished no upload for this long.
+const UPLOAD_LIMIT: Duration = Duration::from_secs(10);
+/// Or if so many attempts to write have failed since it finished one.
+const FAILED_WRITES: u64 = 3;
+/// Number of objects that are parked at a time. Each may be in memory a second time meanwhile.
+const PARKED_AT_ONCE: usize = 2;
+
+/// The availability of the store, as this broker observes it.
+#[derive(Debug)]
+pub struct Outage {
+    /// Since when it is unavailable.
+    since: watch::Sender<Option<Instant>>,
+    /// The latest reason for that.
+    reason: Mutex<String>,
+    /// When it last took an object.
+    last_upload: Mutex<Instant>,
+    pub(crate) parking: Semaphore,
+}
+
+impl Outage {
+    pub(crate) fn new() -> Self {
+        let (last_upload, parking) = (Mutex::new(Instant::now()), Semaphore::new(PARKED_AT_ONCE));
+        Self { since: watch::Sender::new(None), reason: Mutex::default(), last_upload, parking }
+    }
+
+    /// For how long the store has been unavailable; `None` if it is not.
+    pub fn lasts(&self) -> Option<Duration> {
+        self.since.borrow().map(|since| since.elapsed())
+    }
+
+    /// Why the store is unavailable; `None` if it is not.
+    pub fn reason(&self) -> Option<String> {
+        self.is_on().then(|| self.reason.lock().clone())
+    }
+
+    /// Whether the store is unavailable.
+    pub fn is_on(&self) -> bool {
+        self.since.borrow().is_some()
+    }
+
+    /// Notes that the store is unavailable.
+    pub fn begin(&self, reason: &str) {
+        reason.clone_into(&mut self.reason.lock());
+        if self.since.send_if_modified(|since| since.is_none() && since.replace(Instant::now()).is_none()) {
+            warn!(
+                reason,
+                "the object store is unavailable; new objects are spooled on the brokers' disks until it is available again"
+            );
+        }
+    }
+
+    /// Notes that the store has taken an object, or may be given one.
+    pub fn end(&self) {
+        *self.last_upload.lock() = Instant::now();
+        if let Some(since) = self.since.send_replace(None) {
+            info!(away_s = since.elapsed().as_secs(), "the object store is available again");
+        }
+    }
+
+    /// Resolves when the store is unavailable. To be awaited beside a PUT.
+    pub async fn noticed(&self, store: &Store) {
+        let mut since = self.since.subscribe();
+        let known = async { drop(since.wait_for(Option::is_some).await) };
+        tokio::select! {
+            biased;
+            () = known => {}
+            reason = self.look(store) => self.begin(&reason),
+        }
+    }
+
+    /// Resolves with the reason when the store seems to be unavailable.
+    async fn look(&self, store: &Store) -> String {
+        let (mut since, mut failed) = (Instant::now(), store.failed_writes());
+        loop {
+            sleep(LOOK).await;
+            // A single refusal says little.
+            let silent = |_| Err(format!("{} did not respond within {ANSWER_LIMIT:?}", store.url()));
+            let answer = timeout(ANSWER_LIMIT, answers(store).or_else(|_| answers(store)))
+                .await
+                .unwrap_or_else(silent);
+            let last_upload = *self.last_upload.lock();
+            if last_upload > since {
+                (since, failed) = (last_upload, store.failed_writes());
+            } else if let Err(reason) = answer {
+                return reason;
+            } else if store.failed_writes() >= failed + FAILED_WRITES {
+                return "the object store responds, but uploads fail".to_owned();
+            } else if since.elapsed() >= UPLOAD_LIMIT {
+                return format!(
+                    "the object store responds, but no upload has completed for {UPLOAD_LIMIT:?}"
+                );
+            }
+        }
+    }
+}
+
+/// Checks that the store responds within its own time limit.
+pub async fn answers(store: &Store) -> Result<(), String> {
+    match store.head_once(MARKER).await {
+        Err(error) if matches!(error.kind, ErrorKind::Timeout | ErrorKind::Unavailable) => {
+            Err(error.to_string())
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,354 @@
+//! Writes an object to the store or to the spool.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use aquifer_checksum::SummedBytes;
+use aquifer_client::ProposeError;
+use aquifer_format::{Batch, Finished, IndexEntry, ObjectWriter, Origin, StreamKind, WrittenRange};
+use aquifer_image::{Image, Level, Outcome, PrepareObjects, StreamRange};
+use aquifer_objects::{ErrorKind, Store, StoreError};
+use aquifer_runtime::Backoff;
+use aquifer_spool::{Excerpt, ParkError, Quota, Spool};
+use aquifer_types::{ObjectId, StreamId};
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use crate::fence::{self, WriteGuard};
+use crate::marker::CheckReason;
+use crate::{Context, Durability, StoreAccess, object_key, state};
+
+/// Maximum number of streams in an object, so that their ranges fit into one metadata command.
+pub const STREAMS_PER_OBJECT: usize = 8_000;
+/// Larger objects are uploaded in parts.
+const SINGLE_PUT_BYTES: u64 = 128 << 20;
+/// The same for objects of small batches. These are copied into larger buffers, and a whole object of copies would take too much memory.
+const SINGLE_PUT_SMALL_BATCHES_BYTES: u64 = 8 << 20;
+/// Batches below this average size count as small.
+const SMALL_BATCH_BYTES: u64 = 8 << 10;
+/// Bytes that are laid out at a time.
+const PORTION_BYTES: usize = 1 << 20;
+/// The first and the longest pause after an object could not be parked.
+const PARK_PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
+/// How often the log repeats that.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// An object in the store or in the spool that is not committed yet.
+pub struct WrittenObject {
+    /// The object's size.
+    pub object_bytes: u64,
+    /// One range for each stream.
+    pub ranges: Vec<WrittenRange>,
+    /// The entries of the object's index.
+    pub blocks: Vec<IndexEntry>,
+}
+
+impl WrittenObject {
+    /// The size of the index and the footer, for the commit. It is 0 while the cluster's level does not allow this field.
+    pub fn index_bytes(&self, image: &Image) -> u32 {
+        let bytes = self.object_bytes - self.blocks.last().map_or(0, |last| last.position + last.size);
+        u32::try_from(bytes).ok().filter(|_| image.level() >= Level::SCALE).unwrap_or(0)
+    }
+}
+
+/// Why an object is not in the store.
+#[derive(Debug, thiserror::Error)]
+pub enum PutError {
+    /// Nothing was written, or the object may have gone to the wrong store.
+    #[error("the object store has not been verified to belong to this cluster: {0}")]
+    Unchecked(String),
+    /// A request to the store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Where a new object goes, and what is known of it before its batches.
+pub struct Target<'a> {
+    /// The current store.
+    pub store: &'a Store,
+    /// The spool, if the object or its excerpt may be written to one.
+    pub spool: Option<&'a Spool>,
+    /// The ids of the object and its writer.
+    pub origin: Origin,
+    /// The data streams whose blocks belong into its excerpt, beside the checkpoints. `None`: its writer hands out no excerpt.
+    pub excerpted: Option<BTreeSet<u64>>,
+}
+
+impl<'a> Target<'a> {
+    /// For an object that this process writes now.
+    pub fn new(access: &'a StoreAccess, object: ObjectId) -> Self {
+        let origin = Origin {
+            object: object.get(),
+            cluster: *access.context.cluster.get().as_bytes(),
+            node: u64::from(access.context.node.get()),
+            broker_epoch: access.context.broker_epoch.get(),
+            created_ms: access.context.clock.wall_ms(),
+        };
+        let spool = access.spool.as_ref();
+        // Where producers wait for each upload, they do not wait for excerpts too.
+        let hands_out =
+            spool.is_some_and(Spool::is_known) && access.context.config.durability == Durability::Wal;
+        let excerpted = hands_out.then(|| state::internal_streams(&access.context.metadata.image()));
+        Self { store: access.store(), spool, origin, excerpted }
+    }
+
+    /// The object's id.
+    pub fn object(&self) -> ObjectId {
+        ObjectId(self.origin.object)
+    }
+
+    /// Begins an object of about `bytes` bytes in the store. It is uploaded in parts if these are more than `limit`. The streams that are
+    /// `replayed` belong into its excerpt too.
+    pub async fn begin(&self, bytes: u64, limit: u64, replayed: &[u64]) -> Result<NewObject, StoreError> {
+        let key = object_key(self.object());
+        let sink = match bytes <= limit {
+            true => Sink::Single { store: self.store.clone(), key, parts: Vec::new() },
+            false => Sink::Streamed(Box::new(self.store.upload(&key, bytes).await?)),
+        };
+        Ok(self.with_sink(sink, replayed))
+    }
+
+    /// As [`begin`](Self::begin), for an object of any size that must not delay uploads.
+    pub async fn begin_in_background(&self, bytes: u64, replayed: &[u64]) -> Result<NewObject, StoreError> {
+        if bytes <= SINGLE_PUT_SMALL_BATCHES_BYTES {
+            return self.begin(bytes, SINGLE_PUT_SMALL_BATCHES_BYTES, replayed).await;
+        }
+        let upload = self.store.background_upload(&object_key(self.object()), bytes).await?;
+        Ok(self.with_sink(Sink::Streamed(Box::new(upload)), replayed))
+    }
+
+    fn with_sink(&self, sink: Sink, replayed: &[u64]) -> NewObject {
+        NewObject { writer: self.writer(replayed), sink, object: self.object(), spool: self.spool.cloned() }
+    }
+
+    fn writer(&self, replayed: &[u64]) -> ObjectWriter {
+        let writer = ObjectWriter::new(self.origin);
+        match &self.excerpted {
+            Some(streams) => writer.with_excerpt(streams.iter().chain(replayed).copied().collect()),
+            None => writer,
+        }
+    }
+}
+
+/// An object that is to be written. Each attempt gives the same bytes, wherever they go.
+pub struct Draft<'a> {
+    /// Where the object is written.
+    pub target: Target<'a>,
+    /// In the order of the format.
+    pub batches: Vec<(StreamKind, u64, Batch)>,
+    /// The data streams whose new batches no checkpoint covers.
+    pub replayed: Vec<u64>,
+    /// The capacity that it may use in the spool.
+    pub quota: Quota,
+}
+
+impl<'a> Draft<'a> {
+    /// An object that this process writes now.
+    pub fn new(access: &'a StoreAccess, object: ObjectId, batches: Vec<(StreamKind, u64, Batch)>) -> Self {
+        Self { target: Target::new(access, object), batches, replayed: Vec::new(), quota: Quota::Ordinary }
+    }
+
+    /// Writes it to the store.
+    pub async fn put(&self) -> Result<WrittenObject, StoreError> {
+        let bytes: u64 = self.batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
+        let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
+        let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
+        let mut object = self.target.begin(bytes, limit, &self.replayed).await?;
+        for (kind, stream, batch) in &self.batches {
+            object.add(*kind, *stream, batch.clone()).await?;
+        }
+        object.finish().await
+    }
+
+    /// Parks it in the spool. It stays there as long as batches of it are replayed, so that its excerpt need not have those.
+    pub async fn park(&self) -> Result<WrittenObject, ParkError> {
+        let spool = self.target.spool.filter(|spool| spool.is_on()).ok_or(ParkError::Off)?;
+        let (object, mut writer, mut parts) = (self.target.object(), self.target.writer(&[]), Vec::new());
+        for (kind, stream, batch) in &self.batches {
+            writer.add(*kind, *stream, batch.clone());
+            parts.extend(next_portion(&mut writer).await.into_iter().flatten());
+        }
+        let Finished { parts: last, object_bytes, ranges, blocks, excerpt } = writer.finish();
+        spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect(), self.quota).await?;
+        // The copies go when the store has the object, the excerpt stays.
+        spool.keep(object, to_excerpt(excerpt)).await;
+        Ok(WrittenObject { object_bytes, ranges, blocks })
+    }
+
+    /// Spools the object, and retries until that succeeds.
+    pub async fn park_until_done(&self) -> WrittenObject {
+        let (mut backoff, mut logged) = (Backoff::new(PARK_PAUSES.0, PARK_PAUSES.1), None::<Instant>);
+        loop {
+            match self.park().await {
+                Ok(written) => return written,
+                Err(error) if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) => {
+                    logged = Some(Instant::now());
+                    warn!(%error, "could not spool an object; retrying, and the records remain in the WAL");
+                }
+                Err(_) => {}
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+}
+
+/// Takes what was laid out, once that is a portion.
+async fn next_portion(writer: &mut ObjectWriter) -> Option<Vec<SummedBytes>> {
+    if writer.ready_bytes() < PORTION_BYTES {
+        return None;
+    }
+    // Checksums take time: let producers' requests run in between.
+    tokio::task::yield_now().await;
+    Some(writer.take_parts())
+}
+
+/// An object that is being written to the store, batch after batch.
+pub struct NewObject {
+    writer: ObjectWriter,
+    sink: Sink,
+    object: ObjectId,
+    spool: Option<Spool>,
+}
+
+impl NewObject {
+    /// Adds a batch, in the order of the format.
+    pub async fn add(&mut self, kind: StreamKind, stream: u64, batch: Batch) -> Result<(), StoreError> {
+        self.writer.add(kind, stream, batch);
+        match next_portion(&mut self.writer).await {
+            Some(portion) => self.sink.write(portion).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Sends the parts that are in flight while the caller waits for more batches. It resolves only if that fails, and is cancel safe.
+    pub async fn send_in_background(&mut self) -> StoreError {
+        if let Sink::Streamed(upload) = &mut self.sink
+            && let Err(error) = upload.drain().await
+        {
+            return error;
+        }
+        std::future::pending().await
+    }
+
+    /// Ends the object, which is in the store then. Its excerpt is handed out meanwhile.
+    pub async fn finish(self) -> Result<WrittenObject, StoreError> {
+        let Self { writer, mut sink, object, spool } = self;
+        let Finished { parts, object_bytes, ranges, blocks, excerpt } = writer.finish();
+        let stored = async {
+            sink.write(parts).await?;
+            sink.finish().await
+        };
+        let kept = async {
+            if let Some(spool) = spool {
+                spool.keep(object, to_excerpt(excerpt)).await;
+            }
+        };
+        futures::future::join(stored, kept).await.0?;
+        Ok(WrittenObject { object_bytes, ranges, blocks })
+    }
+}
+
+/// The written ranges as the metadata's commands have them.
+pub fn commit_ranges(written: &[WrittenRange]) -> Vec<StreamRange> {
+    let range = |range: &WrittenRange| StreamRange {
+        stream: StreamId(range.stream),
+        first: range.first,
+        end: range.end,
+        records: range.records,
+        bytes: range.bytes,
+        max_timestamp_ms: range.max_timestamp_ms,
+        replaces_older: range.kind == StreamKind::Meta,
+    };
+    written.iter().map(range).collect()
+}
+
+enum Sink {
+    Single { store: Store, key: String, parts: Vec<Bytes> },
+    Streamed(Box<aquifer_objects::Upload>),
+}
+
+impl Sink {
+    async fn write(&mut self, new: Vec<SummedBytes>) -> Result<(), StoreError> {
+        match self {
+            Sink::Single { parts, .. } => parts.extend(new.into_iter().map(Bytes::from)),
+            Sink::Streamed(upload) => {
+                for part in new {
+                    upload.write(part).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish(self) -> Result<(), StoreError> {
+        match self {
+            Sink::Single { store, key, parts } => store.put_new(&key, parts).await,
+            Sink::Streamed(upload) => upload.finish().await,
+        }
+    }
+}
+
+/// Gets the id of a new object from the metadata.
+pub async fn prepare_object(context: &Context) -> Result<ObjectId, ProposeError> {
+    let command = PrepareObjects {
+        node: context.node,
+        broker_epoch: context.broker_epoch,
+        count: 1,
+        now_ms: context.clock.wall_ms(),
+        time_limit_ms: i64::try_from(context.config.prepared_limit.as_millis()).unwrap_or(i64::MAX),
+    };
+    match context.metadata.propose(command).await? {
+        Outcome::ObjectsPrepared { first, .. } => Ok(first),
+        other => unreachable!("PrepareObjects is answered by ObjectsPrepared, not {other:?}"),
+    }
+}
+
+/// Writes an object to the store, and checks that the store is the cluster's current one.
+pub async fn put_checked(access: &StoreAccess, draft: &Draft<'_>) -> Result<WrittenObject, PutError> {
+    fence::ensure_ours(access).await.map_err(PutError::Unchecked)?;
+    let guard = WriteGuard::new(access.store());
+    let written = draft.put().await.inspect_err(|_| access.fence.distrust(CheckReason::Outage))?;
+    guard.confirm(access, &object_key(draft.target.object())).await.map_err(PutError::Unchecked)?;
+    Ok(written)
+}
+
+/// Writes an object to the store, or to the spool while the store is unavailable. With a full spool it waits for whichever takes it first.
+pub async fn put_or_park(access: &StoreAccess, draft: &Draft<'_>) -> Result<WrittenObject, PutError> {
+    let put = Box::pin(put_checked(access, draft));
+    if !access.can_park() {
+        return put.await;
+    }
+    let outage = &access.outage;
+    let turn = async || outage.parking.acquire().await.expect("never closed");
+    if outage.is_on() {
+        let _turn = turn().await;
+        if let Ok(written) = draft.park().await {
+            return Ok(written);
+        }
+    }
+    let parked = async {
+        outage.noticed(access.store()).await;
+        let _turn = turn().await;
+        draft.park_until_done().await
+    };
+    let written = tokio::select! {
+        biased;
+        written = put => written,
+        written = parked => return Ok(written),
+    };
+    match &written {
+        Ok(_) => outage.end(),
+        Err(PutError::Store(error)) if error.kind == ErrorKind::AlreadyExists => {}
+        Err(error) => outage.begin(&error.to_string()),
+    }
+    written
+}
+
+fn to_excerpt(parts: Vec<(u64, Bytes)>) -> Excerpt {
+    let mut excerpt = Excerpt::default();
+    for (position, bytes) in parts {
+        excerpt.push(position, bytes);
+    }
+    excerpt
+}

@@ -1,0 +1,69 @@
+//! All handles of the object tier, and its view of the streams above it.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use aquifer_spool::Spool;
+use aquifer_types::StreamId;
+
+use crate::cold::ColdReader;
+use crate::outage::Outage;
+use crate::{Context, Fence, MergeQueue, StoreAccess, StoreSet};
+
+/// All handles of a broker's objects. Cheap to clone. A task keeps only the handles that it uses.
+#[derive(Debug, Clone)]
+pub struct Tier {
+    /// The broker's identity and services.
+    pub context: Arc<Context>,
+    /// Writes and deletes objects.
+    pub access: Arc<StoreAccess>,
+    /// Reads objects.
+    pub cold: Arc<ColdReader>,
+    /// Requests merges.
+    pub merging: Arc<MergeQueue>,
+    /// Counts the work of the maintenance tasks.
+    pub counters: Arc<MaintenanceCounters>,
+}
+
+impl Tier {
+    /// A tier with empty caches, whose store has not been verified yet. It starts no task.
+    pub fn new(context: Arc<Context>, stores: StoreSet, spool: Option<Spool>) -> Self {
+        let cold = Arc::new(ColdReader::new(&context, stores.clone(), spool.clone()));
+        let (outage, fence) = (Outage::new(), Fence::new());
+        let access = Arc::new(StoreAccess { context: Arc::clone(&context), stores, spool, outage, fence });
+        Self { context, access, cold, merging: Arc::default(), counters: Arc::default() }
+    }
+}
+
+/// The work of the maintenance tasks since the start, for the metrics.
+#[derive(Debug, Default)]
+pub struct MaintenanceCounters {
+    /// Objects that were deleted from the store.
+    pub objects_deleted: AtomicU64,
+    /// Small ranges that became part of larger ones.
+    pub ranges_merged: AtomicU64,
+    /// The bytes of the objects that merges have written.
+    pub merged_bytes: AtomicU64,
+    /// Rounds of merging or sealing that failed.
+    pub merge_failures: AtomicU64,
+    /// Ranges that were moved from the metadata to manifests.
+    pub ranges_sealed: AtomicU64,
+}
+
+/// The only access of the maintenance tasks to a broker's open streams. No method waits.
+pub trait OpenStreams: Send + Sync {
+    /// The open data streams, in no particular order.
+    fn ids(&self) -> Vec<StreamId>;
+
+    /// Whether uploads from the WAL or from the spool are behind, so that background work should wait.
+    fn are_uploads_behind(&self) -> bool;
+
+    /// Whether producers are blocked because the WAL is full.
+    fn is_wal_full(&self) -> bool;
+
+    /// Whether a stream has batches that wait for their upload.
+    fn is_dirty(&self, stream: StreamId) -> bool;
+
+    /// Closes all streams that the metadata no longer has, and discards their batches.
+    fn remove_purged(&self);
+}
