@@ -16,6 +16,7 @@ use aquifer_stream::{Durability, StoreSet, StreamsConfig};
 use aquifer_transactions::TransactionConfig;
 use aquifer_types::DiskId;
 use aquifer_wal::{MirrorStoreConfig, OpenError, WalConfig};
+use futures::future::BoxFuture;
 
 use crate::groups;
 use crate::idle_compaction::FORGET_ABORTED_AFTER;
@@ -39,8 +40,8 @@ pub(crate) struct SimulatedHost<'a> {
 }
 
 impl Host for SimulatedHost<'_> {
-    async fn open_stores(&self) -> Result<StoreSet> {
-        Ok(self.store.clone().into())
+    fn open_stores(&self) -> BoxFuture<'_, Result<StoreSet>> {
+        Box::pin(async move { Ok(self.store.clone().into()) })
     }
 
     /// A machine keeps its `wal.mode`, and object mode creates neither a mirror nor a spool.
@@ -48,13 +49,15 @@ impl Host for SimulatedHost<'_> {
         directory == Directory::Wal || self.machine.wal_mode != WalMode::Object
     }
 
-    async fn open_disk(&self, directory: Directory) -> Result<Arc<dyn Disk>> {
-        let disk = match directory {
-            Directory::Wal => self.machine.wal_disk().0,
-            Directory::Mirror => self.machine.mirror_disk().0,
-            Directory::Spool => self.machine.spool().disk.clone(),
-        };
-        Ok(disk.attach()?)
+    fn open_disk(&self, directory: Directory) -> BoxFuture<'_, Result<Arc<dyn Disk>>> {
+        Box::pin(async move {
+            let disk = match directory {
+                Directory::Wal => self.machine.wal_disk().0,
+                Directory::Mirror => self.machine.mirror_disk().0,
+                Directory::Spool => self.machine.spool().disk.clone(),
+            };
+            Ok(disk.attach()?)
+        })
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {

@@ -93,7 +93,7 @@ pub(crate) async fn start(
         source,
         tasks: tasks.clone(),
     };
-    let opened = Box::pin(open_broker(&deps, &host)).await?;
+    let opened = open_broker(&deps, &host).await?;
     // The boastful release must be found by what it cannot read in the metadata.
     if first_release && machine.planted != Some(Planted::BoastfulRelease) {
         machine.releases.decline_newer_channels(node, &port.listener);

@@ -6,6 +6,7 @@ use aquifer_runtime::Random;
 use aquifer_stream::StoreSet;
 use aquifer_tier::generation::{fence_other_clusters, newest_generation};
 use aquifer_tier::marker::Marker;
+use futures::future::BoxFuture;
 
 use crate::error::Result;
 
@@ -14,24 +15,32 @@ use crate::error::Result;
 ///
 /// # Errors
 /// The store is unavailable, or is not the one that the image names.
-pub async fn generations_behind(stores: &StoreSet, image: &Image) -> Result<u64> {
-    let newest = newest_generation(current_store(stores, image).await?).await?;
-    let newest = newest.map_or(0, |(generation, _)| generation.number);
-    Ok(newest.saturating_sub(image.generations().reserved_number()))
+pub fn generations_behind<'a>(stores: &'a StoreSet, image: &'a Image) -> BoxFuture<'a, Result<u64>> {
+    Box::pin(async move {
+        let newest = newest_generation(current_store(stores, image).await?).await?;
+        let newest = newest.map_or(0, |(generation, _)| generation.number);
+        Ok(newest.saturating_sub(image.generations().reserved_number()))
+    })
 }
 
 /// Fences the old quorum in the store, if there is one, and turns the image into the first one of the new quorum.
 ///
 /// # Errors
 /// As for [`generations_behind`]. The image is unchanged then.
-pub async fn prepare_survivor(stores: Option<&StoreSet>, image: &mut Image, random: &Random) -> Result<()> {
-    let mut generation = None;
-    if let Some(stores) = stores.filter(|_| image.level() >= Level::GENERATIONS) {
-        let (store, known) = (current_store(stores, image).await?, image.generations().reserved_number());
-        generation = Some(fence_other_clusters(store, known, random.uuid()).await?);
-    }
-    image.survive(generation);
-    Ok(())
+pub fn prepare_survivor<'a>(
+    stores: Option<&'a StoreSet>,
+    image: &'a mut Image,
+    random: &'a Random,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let mut generation = None;
+        if let Some(stores) = stores.filter(|_| image.level() >= Level::GENERATIONS) {
+            let (store, known) = (current_store(stores, image).await?, image.generations().reserved_number());
+            generation = Some(fence_other_clusters(store, known, random.uuid()).await?);
+        }
+        image.survive(generation);
+        Ok(())
+    })
 }
 
 async fn current_store<'a>(stores: &'a StoreSet, image: &Image) -> Result<&'a Store> {

@@ -14,6 +14,7 @@ use aquifer_tier::replace::{first_runs, replace};
 use aquifer_tier::{RangeLocation, Tier, fence, object_key};
 use aquifer_types::{NodeId, ObjectId, StreamId};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -55,33 +56,39 @@ impl Streams {
     ///
     /// # Errors
     /// Neither the store nor the spool takes what replaces them, or the metadata fails. It can be repeated.
-    pub async fn give_up(&self, whose: LostSpool, filler: Filler) -> Result<Vec<LostRecords>, String> {
-        let tier = self.tier();
-        check_unlisted(tier).await;
-        find_stored(tier, whose).await?;
-        let mut given_up = Vec::new();
-        loop {
-            let image = tier.context.metadata.image();
-            let runs = first_runs(&image, &lost(tier, &image, whose));
-            if runs.is_empty() {
-                return Ok(given_up);
+    pub fn give_up(
+        &self,
+        whose: LostSpool,
+        filler: Filler,
+    ) -> BoxFuture<'_, Result<Vec<LostRecords>, String>> {
+        Box::pin(async move {
+            let tier = self.tier();
+            check_unlisted(tier).await;
+            find_stored(tier, whose).await?;
+            let mut given_up = Vec::new();
+            loop {
+                let image = tier.context.metadata.image();
+                let runs = first_runs(&image, &lost(tier, &image, whose));
+                if runs.is_empty() {
+                    return Ok(given_up);
+                }
+                let (mut batches, mut gaps) = (Vec::new(), Vec::new());
+                for run in &runs {
+                    batches.extend(substitute(tier, &image, run, filler, &mut gaps).await);
+                }
+                replace(&tier.access, &image, &runs, batches).await?;
+                for lost in gaps {
+                    let LostRecords { topic, partition, offsets } = &lost;
+                    warn!(
+                        topic,
+                        partition,
+                        ?offsets,
+                        "accepted data loss: discarded records whose only replicas were in a lost spool"
+                    );
+                    given_up.push(lost);
+                }
             }
-            let (mut batches, mut gaps) = (Vec::new(), Vec::new());
-            for run in &runs {
-                batches.extend(substitute(tier, &image, run, filler, &mut gaps).await);
-            }
-            replace(&tier.access, &image, &runs, batches).await?;
-            for lost in gaps {
-                let LostRecords { topic, partition, offsets } = &lost;
-                warn!(
-                    topic,
-                    partition,
-                    ?offsets,
-                    "accepted data loss: discarded records whose only replicas were in a lost spool"
-                );
-                given_up.push(lost);
-            }
-        }
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use aquifer_tier::marker::{StoreCheck, until_answered_or_missed};
 use aquifer_tier::{Context, Tier, fence};
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use aquifer_wal::{Ensemble, Recovered, RecoveredSegment};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -65,7 +66,14 @@ impl Streams {
     ///
     /// # Errors
     /// Each says what is wrong, and what to do.
-    pub async fn open(config: StreamsConfig, parts: StreamsParts) -> Result<Streams, OpenError> {
+    pub fn open(
+        config: StreamsConfig,
+        parts: StreamsParts,
+    ) -> BoxFuture<'static, Result<Streams, OpenError>> {
+        Box::pin(Self::recover_and_start(config, parts))
+    }
+
+    async fn recover_and_start(config: StreamsConfig, parts: StreamsParts) -> Result<Streams, OpenError> {
         let StreamsParts {
             mut wal,
             stores,

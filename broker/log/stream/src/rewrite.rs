@@ -19,6 +19,7 @@ use aquifer_tier::put::{NewObject, STREAMS_PER_OBJECT, Target, prepare_object};
 use aquifer_tier::{Tier, object_key};
 use aquifer_types::{ObjectId, StreamId};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use tracing::debug;
 
 use crate::cold::scan::Scan;
@@ -75,16 +76,19 @@ impl Streams {
     ///
     /// # Errors
     /// The call can be repeated.
-    pub async fn rewrite(&self, bytes: u64) -> Result<Rewrite, RewriteError> {
-        Rewrite::begin(&self.0.tier, bytes).await
+    pub fn rewrite(&self, bytes: u64) -> BoxFuture<'_, Result<Rewrite, RewriteError>> {
+        Box::pin(Rewrite::begin(&self.0.tier, bytes))
     }
 
     /// Does [`Stream::mark_compacted`] for several streams, with one command.
     ///
     /// # Errors
     /// The call can be repeated.
-    pub async fn mark_compacted(&self, marks: &[(Stream, u64)]) -> Result<(), RewriteError> {
-        mark_compacted(&self.0.tier, marks).await
+    pub fn mark_compacted<'a>(
+        &'a self,
+        marks: &'a [(Stream, u64)],
+    ) -> BoxFuture<'a, Result<(), RewriteError>> {
+        Box::pin(mark_compacted(&self.0.tier, marks))
     }
 }
 
@@ -93,8 +97,8 @@ impl Stream {
     ///
     /// # Errors
     /// The call can be repeated.
-    pub async fn mark_compacted(&self, to: u64) -> Result<(), RewriteError> {
-        mark_compacted(&self.0.shared.tier, &[(self.clone(), to)]).await
+    pub fn mark_compacted(&self, to: u64) -> BoxFuture<'_, Result<(), RewriteError>> {
+        Box::pin(async move { mark_compacted(&self.0.shared.tier, &[(self.clone(), to)]).await })
     }
 
     /// Removes the uploaded batches before an offset from the log cache, so that readers get the rewritten batches.
@@ -126,10 +130,12 @@ impl Scan {
     ///
     /// # Errors
     /// The call can be repeated.
-    pub async fn rewrite(&self) -> Result<Rewrite, RewriteError> {
-        let mut rewrite = Rewrite::begin(&self.tier, self.bytes()).await?;
-        rewrite.begin_range(self);
-        Ok(rewrite)
+    pub fn rewrite(&self) -> BoxFuture<'_, Result<Rewrite, RewriteError>> {
+        Box::pin(async move {
+            let mut rewrite = Rewrite::begin(&self.tier, self.bytes()).await?;
+            rewrite.begin_range(self);
+            Ok(rewrite)
+        })
     }
 }
 

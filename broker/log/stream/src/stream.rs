@@ -10,22 +10,23 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use aquifer_types::StreamId;
 use aquifer_wal::Record;
-pub use aquifer_wal::{Lsn, WalDead};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use self::coverage::Coverage;
-pub(crate) use self::cut::Cut;
 use self::hand_over::Renewals;
-pub use self::owner::{CheckpointReply, CheckpointRequest, NewCheckpoint, StreamOwner};
-
 use crate::cold::read_ahead::ReadAhead;
 use crate::log_cache::{LogCache, Lookup};
 use crate::shared::{Committed, Shared};
 use crate::{
     AppendError, Batch, Durability, OpenError, ReadError, ReadRequest, StreamRange, TimeQuery, TrimError,
 };
+pub use aquifer_wal::{Lsn, WalDead};
+
+pub(crate) use self::cut::Cut;
+pub use self::owner::{CheckpointReply, CheckpointRequest, NewCheckpoint, StreamOwner};
 
 /// A batch is copied out of its buffer if the buffer is more than this many times larger.
 const COPY_WHEN_BUFFER_IS_TIMES: usize = 2;
@@ -518,8 +519,8 @@ impl Stream {
     ///
     /// # Errors
     /// As for a read.
-    pub async fn load_checkpoint(&self) -> Result<Option<Bytes>, ReadError> {
-        self.0.load_checkpoint(self.meta_id()).await
+    pub fn load_checkpoint(&self) -> BoxFuture<'_, Result<Option<Bytes>, ReadError>> {
+        Box::pin(self.0.load_checkpoint(self.meta_id()))
     }
 
     /// The batches that are not in committed objects, to be replayed after the checkpoint.
@@ -551,8 +552,8 @@ impl Stream {
     ///
     /// # Errors
     /// As for a read.
-    pub async fn find(&self, query: TimeQuery) -> Result<Option<Batch>, ReadError> {
-        self.0.find(query).await
+    pub fn find(&self, query: TimeQuery) -> BoxFuture<'_, Result<Option<Batch>, ReadError>> {
+        Box::pin(self.0.find(query))
     }
 
     /// Raises the start of the data stream. Records before it can no longer be read, and objects without other records are deleted. A start
@@ -560,9 +561,11 @@ impl Stream {
     ///
     /// # Errors
     /// The trim can be repeated.
-    pub async fn trim(&self, new_start: u64) -> Result<(), TrimError> {
-        let left_out = crate::trim::trim(&self.0.shared, vec![(self.0.data, new_start)]).await?;
-        left_out.first().map_or(Ok(()), |stream| Err(TrimError::Closed(*stream)))
+    pub fn trim(&self, new_start: u64) -> BoxFuture<'_, Result<(), TrimError>> {
+        Box::pin(async move {
+            let left_out = crate::trim::trim(&self.0.shared, vec![(self.0.data, new_start)]).await?;
+            left_out.first().map_or(Ok(()), |stream| Err(TrimError::Closed(*stream)))
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use aquifer_spool::SpoolStatus;
 use aquifer_tier::{OpenStreams, Tier, fence};
 use aquifer_types::{BrokerEpoch, NodeId, SegmentId, StreamId};
 use aquifer_wal::Record;
+use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
@@ -170,8 +171,8 @@ impl Streams {
     ///
     /// # Errors
     /// The reason why that is not known.
-    pub async fn check_store(&self) -> Result<(), String> {
-        fence::check(&self.0.tier.access).await.map_err(|error| error.to_string())
+    pub fn check_store(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move { fence::check(&self.0.tier.access).await.map_err(|error| error.to_string()) })
     }
 
     /// Requests a roll of the WAL to a segment with the same mirrors, except that `joining` replaces `leaving`. Returns immediately.
@@ -211,8 +212,8 @@ impl Streams {
     ///
     /// # Errors
     /// The trim can be repeated.
-    pub async fn trim(&self, trims: Vec<(StreamId, u64)>) -> Result<(), TrimError> {
-        crate::trim::trim(&self.0, trims).await.map(drop)
+    pub fn trim(&self, trims: Vec<(StreamId, u64)>) -> BoxFuture<'_, Result<(), TrimError>> {
+        Box::pin(async move { crate::trim::trim(&self.0, trims).await.map(drop) })
     }
 
     /// What producers should do now. Cheap.
@@ -253,12 +254,14 @@ impl Streams {
     }
 
     /// Whether enough spools have room for what this broker's WAL holds, so that a broker can stop without the store.
-    pub async fn can_stop_without_store(&self) -> bool {
-        let Streams(shared) = self;
-        let needed =
-            shared.gauges.unoffloaded_bytes.load(Ordering::Relaxed) + 2 * shared.context.config.upload_bytes;
-        let Some(spool) = &shared.tier.access.spool else { return false };
-        spool.could_park(needed).await
+    pub fn can_stop_without_store(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let Streams(shared) = self;
+            let needed = shared.gauges.unoffloaded_bytes.load(Ordering::Relaxed)
+                + 2 * shared.context.config.upload_bytes;
+            let Some(spool) = &shared.tier.access.spool else { return false };
+            spool.could_park(needed).await
+        })
     }
 
     /// Reserves space in the WAL for appends of this many batches and bytes. `None` if it is full. Cheap.
@@ -313,7 +316,11 @@ impl Streams {
     ///
     /// # Errors
     /// Some records could not be offloaded within `limit`. The next start recovers them from the WAL.
-    pub async fn shutdown(&self, limit: Duration) -> Result<(), ShutdownError> {
+    pub fn shutdown(&self, limit: Duration) -> BoxFuture<'_, Result<(), ShutdownError>> {
+        Box::pin(self.flush_and_close(limit))
+    }
+
+    async fn flush_and_close(&self, limit: Duration) -> Result<(), ShutdownError> {
         let Streams(shared) = self;
         if shared.signals.closed.swap(true, Ordering::AcqRel) {
             return Ok(());

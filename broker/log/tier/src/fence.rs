@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use aquifer_image::Level;
 use aquifer_objects::Store;
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
@@ -54,20 +55,22 @@ fn store_check(access: &StoreAccess) -> StoreCheck<'_> {
 }
 
 /// Checks the store now.
-pub async fn check(access: &StoreAccess) -> Result<(), CheckError> {
-    let next = access.fence.next_check();
-    let occasion =
-        if next == CheckReason::Routine && access.outage.is_on() { CheckReason::Outage } else { next };
-    let began = Instant::now();
-    let result = loop {
-        let check = store_check(access);
-        let result = marker::within(CHECK_LIMIT, check.store, check.verify(occasion)).await;
-        if !check.is_outdated() {
-            break result;
-        }
-    };
-    record(access, began, &result);
-    result
+pub fn check(access: &StoreAccess) -> BoxFuture<'_, Result<(), CheckError>> {
+    Box::pin(async move {
+        let next = access.fence.next_check();
+        let occasion =
+            if next == CheckReason::Routine && access.outage.is_on() { CheckReason::Outage } else { next };
+        let began = Instant::now();
+        let result = loop {
+            let check = store_check(access);
+            let result = marker::within(CHECK_LIMIT, check.store, check.verify(occasion)).await;
+            if !check.is_outdated() {
+                break result;
+            }
+        };
+        record(access, began, &result);
+        result
+    })
 }
 
 /// Checks the store before a write, unless it is verified and available.
@@ -118,27 +121,29 @@ impl WriteGuard {
 ///
 /// # Errors
 /// A cluster with other metadata uses the store. This broker must exit.
-pub async fn run(access: Arc<StoreAccess>) -> Result<(), String> {
-    let watching = async {
-        let mut is_verified = access.fence.is_verified();
-        // Every process starts a generation, which locks out the copies of the metadata that were made before its start.
-        let mut seen = None;
-        loop {
-            let confirmed = || access.context.metadata.image().generations().confirmed_number();
-            // One broker is enough: the others see the number change between their rounds.
-            if is_verified && seen.is_none_or(|seen| seen == confirmed()) {
-                // Such a copy knows the generation that was pending at the start.
-                if seen.is_none() && access.context.metadata.image().generations().pending.is_some() {
+pub fn run(access: Arc<StoreAccess>) -> BoxFuture<'static, Result<(), String>> {
+    Box::pin(async move {
+        let watching = async {
+            let mut is_verified = access.fence.is_verified();
+            // Every process starts a generation, which locks out the copies of the metadata that were made before its start.
+            let mut seen = None;
+            loop {
+                let confirmed = || access.context.metadata.image().generations().confirmed_number();
+                // One broker is enough: the others see the number change between their rounds.
+                if is_verified && seen.is_none_or(|seen| seen == confirmed()) {
+                    // Such a copy knows the generation that was pending at the start.
+                    if seen.is_none() && access.context.metadata.image().generations().pending.is_some() {
+                        advance(&access).await;
+                    }
                     advance(&access).await;
                 }
-                advance(&access).await;
+                seen = (is_verified || seen.is_some()).then(confirmed);
+                sleep(access.context.config.sweep_interval).await;
+                is_verified = poll(&access).await?;
             }
-            seen = (is_verified || seen.is_some()).then(confirmed);
-            sleep(access.context.config.sweep_interval).await;
-            is_verified = poll(&access).await?;
-        }
-    };
-    access.context.stop.run_until_cancelled(watching).await.unwrap_or(Ok(()))
+        };
+        access.context.stop.run_until_cancelled(watching).await.unwrap_or(Ok(()))
+    })
 }
 
 /// The periodic check. Returns whether the store is verified.

@@ -20,7 +20,7 @@ use aquifer_image::{ConfirmGeneration, Generation, Image, Level, ReserveGenerati
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId};
 use futures::TryFutureExt as _;
-use futures::future::{try_join, try_join_all};
+use futures::future::{BoxFuture, try_join, try_join_all};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
@@ -100,9 +100,11 @@ impl Listing {
 ///
 /// # Errors
 /// The store failed.
-pub async fn newest_generation(store: &Store) -> Result<Option<(Generation, i64)>, StoreError> {
-    let listing = Listing::read(store).await?;
-    Ok(listing.generations.last().map(|newest| (*newest, listing.written_ms)))
+pub fn newest_generation(store: &Store) -> BoxFuture<'_, Result<Option<(Generation, i64)>, StoreError>> {
+    Box::pin(async move {
+        let listing = Listing::read(store).await?;
+        Ok(listing.generations.last().map(|newest| (*newest, listing.written_ms)))
+    })
 }
 
 /// Writes a generation to a store.
@@ -118,11 +120,17 @@ pub async fn write_generation(store: &Store, generation: Generation) -> Result<(
 ///
 /// # Errors
 /// The store failed.
-pub async fn fence_other_clusters(store: &Store, known: u64, token: Uuid) -> Result<Generation, StoreError> {
-    // A running cluster may write a few more generations before all its brokers have noticed.
-    let number = Listing::read(store).await?.newest_number().max(known).saturating_add(KEPT);
-    let generation = Generation { number, token };
-    write_generation(store, generation).await.map(|()| generation)
+pub fn fence_other_clusters(
+    store: &Store,
+    known: u64,
+    token: Uuid,
+) -> BoxFuture<'_, Result<Generation, StoreError>> {
+    Box::pin(async move {
+        // A running cluster may write a few more generations before all its brokers have noticed.
+        let number = Listing::read(store).await?.newest_number().max(known).saturating_add(KEPT);
+        let generation = Generation { number, token };
+        write_generation(store, generation).await.map(|()| generation)
+    })
 }
 
 impl StoreCheck<'_> {
@@ -241,33 +249,35 @@ impl StoreCheck<'_> {
 
 /// Applies `store.accept.state`, if it is set. Call it after the broker has registered, and before anything uses the store. If the
 /// option does not apply, a warning says why, and the start checks the store as usual.
-pub async fn accept_store_state(
-    config: &StreamsConfig,
-    stores: &StoreSet,
-    metadata: &MetadataClient,
+pub fn accept_store_state<'a>(
+    config: &'a StreamsConfig,
+    stores: &'a StoreSet,
+    metadata: &'a MetadataClient,
     (node, broker_epoch): (NodeId, BrokerEpoch),
-) {
-    let Some(accepted) = &config.accept_store_state else { return };
-    let check = StoreCheck::new(stores, metadata, node, broker_epoch);
-    let store = check.store;
-    let accepting = async {
-        match check.check_once().await {
-            Err(CheckError::NotOurs(
-                UnusableStore::Superseded { state, .. } | UnusableStore::StaleStore { state, .. },
-            )) if state == *accepted => check.accept().await.map(|()| true),
-            checked => checked.map(|()| false),
+) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let Some(accepted) = &config.accept_store_state else { return };
+        let check = StoreCheck::new(stores, metadata, node, broker_epoch);
+        let store = check.store;
+        let accepting = async {
+            match check.check_once().await {
+                Err(CheckError::NotOurs(
+                    UnusableStore::Superseded { state, .. } | UnusableStore::StaleStore { state, .. },
+                )) if state == *accepted => check.accept().await.map(|()| true),
+                checked => checked.map(|()| false),
+            }
+        };
+        match marker::within(ACCEPT_LIMIT, store, accepting).await {
+            Ok(true) => warn!(
+                store = store.url(),
+                "accepted an object store that did not match the metadata; records in missing objects are lost. Remove store.accept.state now"
+            ),
+            Ok(false) => {
+                warn!(
+                    "store.accept.state is not needed, because the object store matches the metadata; remove the option"
+                );
+            }
+            Err(error) => warn!(%error, accepted, "store.accept.state was not applied"),
         }
-    };
-    match marker::within(ACCEPT_LIMIT, store, accepting).await {
-        Ok(true) => warn!(
-            store = store.url(),
-            "accepted an object store that did not match the metadata; records in missing objects are lost. Remove store.accept.state now"
-        ),
-        Ok(false) => {
-            warn!(
-                "store.accept.state is not needed, because the object store matches the metadata; remove the option"
-            );
-        }
-        Err(error) => warn!(%error, accepted, "store.accept.state was not applied"),
-    }
+    })
 }

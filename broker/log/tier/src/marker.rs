@@ -7,6 +7,7 @@ use aquifer_image::{AdoptStore, Image, Outcome};
 use aquifer_objects::{Effect, ErrorKind, Operation, Store, StoreError};
 use aquifer_types::{BrokerEpoch, ClusterId, LogIndex, NodeId, ObjectId, StoreId};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -93,38 +94,40 @@ pub(crate) async fn within<T>(
 ///
 /// # Errors
 /// [`UnusableStore::SilentStore`] after `limit`.
-pub async fn until_answered(store: &Store, limit: Duration) -> Result<(), UnusableStore> {
-    let began = Instant::now();
-    let mut words = tokio::time::interval_at(began + LOG_INTERVAL, LOG_INTERVAL);
-    let mut last = None;
-    loop {
-        let pause = if last.is_none() { Duration::ZERO } else { RETRY_INTERVAL };
-        let answer = async {
-            tokio::time::sleep(pause).await;
-            store.head_once(MARKER).await
-        };
-        tokio::pin!(answer);
-        let error = loop {
-            let waited_s = || began.elapsed().as_secs();
-            tokio::select! {
-                answer = &mut answer => match answer {
-                    Err(error) if error.kind.is_transient() => break error,
-                    _ => return Ok(()),
-                },
-                _ = words.tick() => {
-                    warn!(store = store.url(), waited_s = waited_s(), reason = last, "waiting for the object store to respond");
+pub fn until_answered(store: &Store, limit: Duration) -> BoxFuture<'_, Result<(), UnusableStore>> {
+    Box::pin(async move {
+        let began = Instant::now();
+        let mut words = tokio::time::interval_at(began + LOG_INTERVAL, LOG_INTERVAL);
+        let mut last = None;
+        loop {
+            let pause = if last.is_none() { Duration::ZERO } else { RETRY_INTERVAL };
+            let answer = async {
+                tokio::time::sleep(pause).await;
+                store.head_once(MARKER).await
+            };
+            tokio::pin!(answer);
+            let error = loop {
+                let waited_s = || began.elapsed().as_secs();
+                tokio::select! {
+                    answer = &mut answer => match answer {
+                        Err(error) if error.kind.is_transient() => break error,
+                        _ => return Ok(()),
+                    },
+                    _ = words.tick() => {
+                        warn!(store = store.url(), waited_s = waited_s(), reason = last, "waiting for the object store to respond");
+                    }
+                    () = tokio::time::sleep_until(began + limit) => {
+                        let reason = last.unwrap_or_else(|| "no response".to_owned());
+                        return Err(UnusableStore::SilentStore { store: store.url().to_owned(), waited: limit, reason });
+                    }
                 }
-                () = tokio::time::sleep_until(began + limit) => {
-                    let reason = last.unwrap_or_else(|| "no response".to_owned());
-                    return Err(UnusableStore::SilentStore { store: store.url().to_owned(), waited: limit, reason });
-                }
+            };
+            if last.is_none() {
+                warn!(%error, "the object store is not responding yet");
             }
-        };
-        if last.is_none() {
-            warn!(%error, "the object store is not responding yet");
+            last = Some(error.to_string());
         }
-        last = Some(error.to_string());
-    }
+    })
 }
 
 /// The same for a broker with a spool: it stops waiting when other brokers miss the store too. Until then a wrong `store.url` is more

@@ -12,6 +12,7 @@ use aquifer_runtime::Backoff;
 use aquifer_spool::{Excerpt, ParkError, Quota, Spool};
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -162,18 +163,20 @@ impl<'a> Draft<'a> {
     }
 
     /// Parks it in the spool. It stays there as long as batches of it are replayed, so that its excerpt need not have those.
-    pub async fn park(&self) -> Result<WrittenObject, ParkError> {
-        let spool = self.target.spool.filter(|spool| spool.is_on()).ok_or(ParkError::Off)?;
-        let (object, mut writer, mut parts) = (self.target.object(), self.target.writer(&[]), Vec::new());
-        for (kind, stream, batch) in &self.batches {
-            writer.add(*kind, *stream, batch.clone());
-            parts.extend(next_portion(&mut writer).await.into_iter().flatten());
-        }
-        let Finished { parts: last, object_bytes, ranges, blocks, excerpt } = writer.finish();
-        spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect(), self.quota).await?;
-        // The copies go when the store has the object, the excerpt stays.
-        spool.keep(object, to_excerpt(excerpt)).await;
-        Ok(WrittenObject { object_bytes, ranges, blocks })
+    pub fn park(&self) -> BoxFuture<'_, Result<WrittenObject, ParkError>> {
+        Box::pin(async move {
+            let spool = self.target.spool.filter(|spool| spool.is_on()).ok_or(ParkError::Off)?;
+            let (object, mut writer, mut parts) = (self.target.object(), self.target.writer(&[]), Vec::new());
+            for (kind, stream, batch) in &self.batches {
+                writer.add(*kind, *stream, batch.clone());
+                parts.extend(next_portion(&mut writer).await.into_iter().flatten());
+            }
+            let Finished { parts: last, object_bytes, ranges, blocks, excerpt } = writer.finish();
+            spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect(), self.quota).await?;
+            // The copies go when the store has the object, the excerpt stays.
+            spool.keep(object, to_excerpt(excerpt)).await;
+            Ok(WrittenObject { object_bytes, ranges, blocks })
+        })
     }
 
     /// Spools the object, and retries until that succeeds.
@@ -305,44 +308,54 @@ pub async fn prepare_object(context: &Context) -> Result<ObjectId, ProposeError>
 }
 
 /// Writes an object to the store, and checks that the store is the cluster's current one.
-pub async fn put_checked(access: &StoreAccess, draft: &Draft<'_>) -> Result<WrittenObject, PutError> {
-    fence::ensure_ours(access).await.map_err(PutError::Unchecked)?;
-    let guard = WriteGuard::new(access.store());
-    let written = draft.put().await.inspect_err(|_| access.fence.distrust(CheckReason::Outage))?;
-    guard.confirm(access, &object_key(draft.target.object())).await.map_err(PutError::Unchecked)?;
-    Ok(written)
+pub fn put_checked<'a>(
+    access: &'a StoreAccess,
+    draft: &'a Draft<'a>,
+) -> BoxFuture<'a, Result<WrittenObject, PutError>> {
+    Box::pin(async move {
+        fence::ensure_ours(access).await.map_err(PutError::Unchecked)?;
+        let guard = WriteGuard::new(access.store());
+        let written = draft.put().await.inspect_err(|_| access.fence.distrust(CheckReason::Outage))?;
+        guard.confirm(access, &object_key(draft.target.object())).await.map_err(PutError::Unchecked)?;
+        Ok(written)
+    })
 }
 
 /// Writes an object to the store, or to the spool while the store is unavailable. With a full spool it waits for whichever takes it first.
-pub async fn put_or_park(access: &StoreAccess, draft: &Draft<'_>) -> Result<WrittenObject, PutError> {
-    let put = Box::pin(put_checked(access, draft));
-    if !access.can_park() {
-        return put.await;
-    }
-    let outage = &access.outage;
-    let turn = async || outage.parking.acquire().await.expect("never closed");
-    if outage.is_on() {
-        let _turn = turn().await;
-        if let Ok(written) = draft.park().await {
-            return Ok(written);
+pub fn put_or_park<'a>(
+    access: &'a StoreAccess,
+    draft: &'a Draft<'a>,
+) -> BoxFuture<'a, Result<WrittenObject, PutError>> {
+    Box::pin(async move {
+        let put = put_checked(access, draft);
+        if !access.can_park() {
+            return put.await;
         }
-    }
-    let parked = async {
-        outage.noticed(access.store()).await;
-        let _turn = turn().await;
-        draft.park_until_done().await
-    };
-    let written = tokio::select! {
-        biased;
-        written = put => written,
-        written = parked => return Ok(written),
-    };
-    match &written {
-        Ok(_) => outage.end(),
-        Err(PutError::Store(error)) if error.kind == ErrorKind::AlreadyExists => {}
-        Err(error) => outage.begin(&error.to_string()),
-    }
-    written
+        let outage = &access.outage;
+        let turn = async || outage.parking.acquire().await.expect("never closed");
+        if outage.is_on() {
+            let _turn = turn().await;
+            if let Ok(written) = draft.park().await {
+                return Ok(written);
+            }
+        }
+        let parked = async {
+            outage.noticed(access.store()).await;
+            let _turn = turn().await;
+            draft.park_until_done().await
+        };
+        let written = tokio::select! {
+            biased;
+            written = put => written,
+            written = parked => return Ok(written),
+        };
+        match &written {
+            Ok(_) => outage.end(),
+            Err(PutError::Store(error)) if error.kind == ErrorKind::AlreadyExists => {}
+            Err(error) => outage.begin(&error.to_string()),
+        }
+        written
+    })
 }
 
 fn to_excerpt(parts: Vec<(u64, Bytes)>) -> Excerpt {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use aquifer_image::Image;
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_types::StoreId;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -78,18 +79,20 @@ impl StoreSet {
     }
 
     /// Reads the markers of both stores. A store that does not respond keeps the id that is known of it.
-    pub async fn identify(&self, image: &Image) {
-        if self.0.secondary.is_none() || !image.has_had_second_store() {
-            return;
-        }
-        let reads = self.all().enumerate().map(|(position, store)| async move {
-            if let Ok(Ok(Some(marker))) = timeout(IDENTIFY_LIMIT, Marker::read(store)).await
-                && marker.cluster == image.cluster_id()
-            {
-                self.0.ids.lock()[position] = Some(marker.store);
+    pub fn identify<'a>(&'a self, image: &'a Image) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if self.0.secondary.is_none() || !image.has_had_second_store() {
+                return;
             }
-        });
-        futures::future::join_all(reads).await;
+            let reads = self.all().enumerate().map(|(position, store)| async move {
+                if let Ok(Ok(Some(marker))) = timeout(IDENTIFY_LIMIT, Marker::read(store)).await
+                    && marker.cluster == image.cluster_id()
+                {
+                    self.0.ids.lock()[position] = Some(marker.store);
+                }
+            });
+            futures::future::join_all(reads).await;
+        })
     }
 
     /// Checks that this broker is configured with all stores that have objects.

@@ -13,6 +13,7 @@ use aquifer_shares::SharesConfig;
 use aquifer_stream::StoreSet;
 use aquifer_types::DiskId;
 use aquifer_wal::{MirrorStoreConfig, OpenError};
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tracing::{error, warn};
 
@@ -26,15 +27,18 @@ const DAMAGED_MIRROR: &str = "mirror.damaged";
 ///
 /// # Errors
 /// The URL or the options of a store cannot be used.
-pub async fn open_stores(
+pub fn open_stores(
     storage: &StorageSettings,
     clock: Clock,
     random: Random,
-) -> std::result::Result<StoreSet, aquifer_objects::OpenError> {
-    let first = aquifer_objects::open(&storage.url, &storage.store, clock.clone(), random.clone()).await?;
-    let Some(secondary) = &storage.secondary else { return Ok(first.into()) };
-    let opened = aquifer_objects::open(&secondary.url, &secondary.store, clock, random).await;
-    Ok(StoreSet::new(first, Some(opened.map_err(with_secondary_names)?)))
+) -> BoxFuture<'_, std::result::Result<StoreSet, aquifer_objects::OpenError>> {
+    Box::pin(async move {
+        let first =
+            aquifer_objects::open(&storage.url, &storage.store, clock.clone(), random.clone()).await?;
+        let Some(secondary) = &storage.secondary else { return Ok(first.into()) };
+        let opened = aquifer_objects::open(&secondary.url, &secondary.store, clock, random).await;
+        Ok(StoreSet::new(first, Some(opened.map_err(with_secondary_names)?)))
+    })
 }
 
 /// The store's client names its options as those of the first store.
@@ -120,21 +124,23 @@ impl Machine<'_> {
 }
 
 impl Host for Machine<'_> {
-    async fn open_stores(&self) -> Result<StoreSet> {
-        Ok(open_stores(self.storage, self.clock.clone(), self.random.clone()).await?)
+    fn open_stores(&self) -> BoxFuture<'_, Result<StoreSet>> {
+        Box::pin(async move { Ok(open_stores(self.storage, self.clock.clone(), self.random.clone()).await?) })
     }
 
     fn exists(&self, directory: Directory) -> bool {
         self.path(directory).exists()
     }
 
-    async fn open_disk(&self, directory: Directory) -> Result<Arc<dyn Disk>> {
-        let options = DiskOptions { engine: self.storage.engine };
-        let disk = aquifer_disk::open(&self.path(directory), &options).await?;
-        if matches!(directory, Directory::Wal) {
-            self.wal_device.get_or_init(|| disk.info().clone());
-        }
-        Ok(disk)
+    fn open_disk(&self, directory: Directory) -> BoxFuture<'_, Result<Arc<dyn Disk>>> {
+        Box::pin(async move {
+            let options = DiskOptions { engine: self.storage.engine };
+            let disk = aquifer_disk::open(&self.path(directory), &options).await?;
+            if matches!(directory, Directory::Wal) {
+                self.wal_device.get_or_init(|| disk.info().clone());
+            }
+            Ok(disk)
+        })
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {

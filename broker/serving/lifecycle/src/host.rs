@@ -9,19 +9,20 @@ use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_stream::{StoreSet, Streams};
 use aquifer_types::{ClusterId, DiskId, NodeId};
 use aquifer_wal::{Identity, OpenError};
+use futures::future::BoxFuture;
 
 use crate::Result;
 
 /// Opens the disks and the object store of a broker. A host never decides *when* something is opened.
 pub trait Host: Sync {
     /// Opens the object stores, without waiting for them to respond.
-    fn open_stores(&self) -> impl Future<Output = Result<StoreSet>> + Send;
+    fn open_stores(&self) -> BoxFuture<'_, Result<StoreSet>>;
 
     /// Whether an earlier process created `directory`.
     fn exists(&self, directory: Directory) -> bool;
 
     /// Opens `directory`, and creates it if necessary.
-    fn open_disk(&self, directory: Directory) -> impl Future<Output = Result<Arc<dyn Disk>>> + Send;
+    fn open_disk(&self, directory: Directory) -> BoxFuture<'_, Result<Arc<dyn Disk>>>;
 
     /// The id of an open directory of WAL files. An empty or replaced directory has a new id.
     fn disk_id(&self, directory: Directory) -> Result<DiskId>;

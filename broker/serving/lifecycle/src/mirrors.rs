@@ -23,7 +23,7 @@ impl Mirror {
     /// only if an earlier process kept them, in another mode.
     pub(crate) async fn open(
         deps: &BrokerDeps,
-        host: &impl Host,
+        host: &dyn Host,
         port: &Port,
         cluster: ClusterId,
         metadata: &MetadataClient,
@@ -47,11 +47,7 @@ impl Mirror {
     }
 }
 
-async fn open_store(
-    deps: &BrokerDeps,
-    host: &impl Host,
-    cluster: ClusterId,
-) -> Result<(MirrorStore, DiskId)> {
+async fn open_store(deps: &BrokerDeps, host: &dyn Host, cluster: ClusterId) -> Result<(MirrorStore, DiskId)> {
     let disk = host.open_disk(Directory::Mirror).await?;
     let id = host.disk_id(Directory::Mirror)?;
     let identity = identity(cluster, id, deps.config.node);

@@ -13,6 +13,7 @@ use aquifer_quorum::{
 use aquifer_rebalancing::{BalancerHandle, HandoverCheck};
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::NodeId;
+use futures::future::BoxFuture;
 
 use crate::Result;
 
@@ -40,33 +41,38 @@ pub fn connect(port: &Port, servers: Vec<String>) -> Source {
 }
 
 /// Decides whether a controller founds a cluster or joins one. A controller that `has_log` never founds one.
-pub async fn formation(port: &Port, servers: &[String], has_log: bool) -> Formation {
-    match has_log {
-        true => Formation::Join,
-        false => agree_on_formation(&port.peers, &port.listener, &port.address(), servers).await,
-    }
+pub fn formation<'a>(port: &'a Port, servers: &'a [String], has_log: bool) -> BoxFuture<'a, Formation> {
+    Box::pin(async move {
+        match has_log {
+            true => Formation::Join,
+            false => agree_on_formation(&port.peers, &port.listener, &port.address(), servers).await,
+        }
+    })
 }
 
 /// Starts a controller's member of the quorum, and keeps it a member.
 ///
 /// # Errors
 /// The metadata log cannot be opened.
-pub async fn start_member(
+pub fn start_member<'a>(
     config: QuorumConfig,
     network: Arc<dyn Network>,
-    port: &Port,
+    port: &'a Port,
     servers: Vec<String>,
-    random: &Random,
-    tasks: &TaskGroup,
-) -> Result<Quorum> {
-    let quorum = Quorum::start(config, network, random, tasks).await?;
-    aquifer_quorum::serve(&quorum, &port.listener);
-    let stopping = tasks.stopping();
-    let joined = stay_joined(quorum.clone(), port.peers.clone(), port.address(), servers, stopping.clone());
-    tasks.spawn("metadata-join", OnEnd::StopGroup, joined);
-    let succession = succeed_dead_leaders(quorum.clone(), port.peers.clone(), stopping.clone());
-    tasks.spawn("metadata-succession", OnEnd::Continue, succession);
-    Ok(quorum)
+    random: &'a Random,
+    tasks: &'a TaskGroup,
+) -> BoxFuture<'a, Result<Quorum>> {
+    Box::pin(async move {
+        let quorum = Quorum::start(config, network, random, tasks).await?;
+        aquifer_quorum::serve(&quorum, &port.listener);
+        let stopping = tasks.stopping();
+        let joined =
+            stay_joined(quorum.clone(), port.peers.clone(), port.address(), servers, stopping.clone());
+        tasks.spawn("metadata-join", OnEnd::StopGroup, joined);
+        let succession = succeed_dead_leaders(quorum.clone(), port.peers.clone(), stopping.clone());
+        tasks.spawn("metadata-succession", OnEnd::Continue, succession);
+        Ok(quorum)
+    })
 }
 
 /// Starts the duties that a member performs while it is the active controller: it fences brokers that are silent for `session`,

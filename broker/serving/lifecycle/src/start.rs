@@ -35,6 +35,7 @@ use aquifer_tier::marker::{until_answered, until_answered_or_missed};
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
 use aquifer_wal::WalConfig;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
@@ -104,8 +105,8 @@ pub struct Broker {
 }
 
 /// A broker whose layers are open, and that clients do not know of yet.
-pub struct OpenBroker<'a, H> {
-    start: Start<'a, H>,
+pub struct OpenBroker<'a> {
+    start: Start<'a>,
     broker: Broker,
 }
 
@@ -113,17 +114,19 @@ pub struct OpenBroker<'a, H> {
 ///
 /// # Errors
 /// The error of the first layer that cannot be opened.
-pub async fn open_broker<'a, H: Host>(deps: &'a BrokerDeps, host: &'a H) -> Result<OpenBroker<'a, H>> {
-    let start = Start { deps, host };
-    let joined = start.join().await?;
-    let recovered = start.recover(joined).await?;
-    let registered = start.register(recovered).await?;
-    let writable = start.open_streams(registered).await?;
-    let broker = start.open_partitions(writable).await;
-    Ok(OpenBroker { start, broker })
+pub fn open_broker<'a>(deps: &'a BrokerDeps, host: &'a dyn Host) -> BoxFuture<'a, Result<OpenBroker<'a>>> {
+    Box::pin(async move {
+        let start = Start { deps, host };
+        let joined = start.join().await?;
+        let recovered = start.recover(joined).await?;
+        let registered = start.register(recovered).await?;
+        let writable = start.open_streams(registered).await?;
+        let broker = start.open_partitions(writable).await;
+        Ok(OpenBroker { start, broker })
+    })
 }
 
-impl<H: Host> OpenBroker<'_, H> {
+impl<'a> OpenBroker<'a> {
     /// Registers the broker as serving, so that clients are sent to it.
     ///
     /// The caller listens before this call, and answers requests only after it. An earlier Metadata response could list no brokers,
@@ -131,18 +134,20 @@ impl<H: Host> OpenBroker<'_, H> {
     ///
     /// # Errors
     /// The quorum rejected the registration.
-    pub async fn announce(self) -> Result<Broker> {
-        let BrokerDeps { config, port, .. } = self.start.deps;
-        let endpoints = config.endpoints.iter().chain(port.as_ref().map(|port| &port.endpoint));
-        let serving = self.start.registration(endpoints.cloned().collect());
-        self.start.propose_registration(&self.broker.metadata, serving).await?;
-        Ok(self.broker)
+    pub fn announce(self) -> BoxFuture<'a, Result<Broker>> {
+        Box::pin(async move {
+            let BrokerDeps { config, port, .. } = self.start.deps;
+            let endpoints = config.endpoints.iter().chain(port.as_ref().map(|port| &port.endpoint));
+            let serving = self.start.registration(endpoints.cloned().collect());
+            self.start.propose_registration(&self.broker.metadata, serving).await?;
+            Ok(self.broker)
+        })
     }
 }
 
-struct Start<'a, H> {
+struct Start<'a> {
     deps: &'a BrokerDeps,
-    host: &'a H,
+    host: &'a dyn Host,
 }
 
 struct Joined {
@@ -183,7 +188,7 @@ struct Writable {
 }
 
 /// The phases.
-impl<H: Host> Start<'_, H> {
+impl Start<'_> {
     async fn join(&self) -> Result<Joined> {
         let BrokerDeps { random, port, source, tasks, .. } = self.deps;
         let defaults = ClientConfig::default();
@@ -390,7 +395,7 @@ impl<H: Host> Start<'_, H> {
 }
 
 /// The steps of the phases.
-impl<H: Host> Start<'_, H> {
+impl Start<'_> {
     async fn waiting_for_quorum<F: Future>(&self, what: &str, step: F) -> F::Output {
         logging_waits(what, || quorum::describe(&self.deps.source), step).await
     }

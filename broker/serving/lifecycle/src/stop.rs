@@ -5,6 +5,7 @@ use std::time::Duration;
 use aquifer_image::FenceBroker;
 use aquifer_quorum::Quorum;
 use aquifer_rebalancing::{depart, until_others_have_stopped};
+use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -46,33 +47,39 @@ impl Layers {
     ///
     /// # Errors
     /// A graceful shutdown could not upload all records. They stay in the WAL for the next start.
-    pub async fn stop(&self, how: Stop) -> Result<()> {
-        match how {
-            Stop::Graceful => self.stop_gracefully().await,
-            Stop::Immediate => {
-                self.stop_immediately().await;
-                Ok(())
+    pub fn stop(&self, how: Stop) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            match how {
+                Stop::Graceful => self.stop_gracefully().await,
+                Stop::Immediate => {
+                    self.stop_immediately().await;
+                    Ok(())
+                }
             }
-        }
+        })
     }
 
     /// Disconnects a failed node from clients and peers. They would otherwise wait for it while its process cannot exit: the kernel
     /// keeps the ports open for as long as a disk does not respond.
-    pub async fn abandon(&self) {
-        // Tasks that do not finish in time end with the process.
-        let _ = self.tasks.serving.shutdown(IMMEDIATE_LIMIT).await;
-        if let Some(broker) = &self.broker
-            && let Some(heartbeats) = &broker.heartbeats
-        {
-            // The fence starts the takeover before the broker's session expires.
-            let _ = heartbeats.shutdown(IMMEDIATE_LIMIT).await;
-            // Without the WAL, no task may be left that learns of the result.
-            match timeout(SELF_FENCE_LIMIT, broker.metadata.propose(broker.fence())).await {
-                Ok(Err(error)) => info!(%error, "other brokers take over when this broker's session expires"),
-                Ok(Ok(_)) | Err(_) => info!("requested a takeover by the other brokers"),
+    pub fn abandon(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // Tasks that do not finish in time end with the process.
+            let _ = self.tasks.serving.shutdown(IMMEDIATE_LIMIT).await;
+            if let Some(broker) = &self.broker
+                && let Some(heartbeats) = &broker.heartbeats
+            {
+                // The fence starts the takeover before the broker's session expires.
+                let _ = heartbeats.shutdown(IMMEDIATE_LIMIT).await;
+                // Without the WAL, no task may be left that learns of the result.
+                match timeout(SELF_FENCE_LIMIT, broker.metadata.propose(broker.fence())).await {
+                    Ok(Err(error)) => {
+                        info!(%error, "other brokers take over when this broker's session expires")
+                    }
+                    Ok(Ok(_)) | Err(_) => info!("requested a takeover by the other brokers"),
+                }
             }
-        }
-        let _ = self.tasks.deciding.shutdown(IMMEDIATE_LIMIT).await;
+            let _ = self.tasks.deciding.shutdown(IMMEDIATE_LIMIT).await;
+        })
     }
 
     /// Resolves when the cluster has removed this node permanently, and no longer needs its vote.

@@ -11,6 +11,7 @@ use aquifer_objects::Store;
 use aquifer_tier::generation::{newest_generation, write_generation};
 use aquifer_tier::marker::Marker;
 use aquifer_types::{Counted, NodeId, ObjectId, StoreId};
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -100,102 +101,113 @@ impl Recovery {
     ///
     /// # Errors
     /// The store is not configured, is unavailable, or is in use.
-    pub async fn add_store(&self) -> Result<StoreStatus> {
-        let image = self.current_image().await?;
-        // Before the store is marked.
-        image
-            .check_level(&self.command(StoreStep::Add(StoreId::default())).into())
-            .map_err(ProposeError::from)?;
-        let store = self.other_store(&image)?;
-        let id = self.mark(store, &image).await?;
-        store.delete(DETACHED).await?;
-        self.propose(StoreStep::Add(id)).await?;
-        info!(store = store.url(), "added a second object store");
-        self.until_confirmed().await;
-        Ok(self.store_status())
+    pub fn add_store(&self) -> BoxFuture<'_, Result<StoreStatus>> {
+        Box::pin(async move {
+            let image = self.current_image().await?;
+            // Before the store is marked.
+            image
+                .check_level(&self.command(StoreStep::Add(StoreId::default())).into())
+                .map_err(ProposeError::from)?;
+            let store = self.other_store(&image)?;
+            let id = self.mark(store, &image).await?;
+            store.delete(DETACHED).await?;
+            self.propose(StoreStep::Add(id)).await?;
+            info!(store = store.url(), "added a second object store");
+            self.until_confirmed().await;
+            Ok(self.store_status())
+        })
     }
 
     /// Makes the store of `store.secondary.url` the current one or, going `back`, that of `store.url`.
     ///
     /// # Errors
     /// The store has not been added, or a broker cannot write to it.
-    pub async fn switch_store(&self, back: bool) -> Result<StoreStatus> {
-        self.until_confirmed().await;
-        let deadline = Instant::now() + WAIT_LIMIT;
-        loop {
-            let image = self.current_image().await?;
-            let (store, status) = (self.other_store(&image)?, self.store_status());
-            if status.is_secondary_current != back {
-                return Ok(status);
-            }
-            let to = image
-                .store_change()
-                .ok_or("the store has not been added; run `aquifer store add` first")?
-                .other;
-            let newest = |image: &Image| image.generations().pending.or(image.generations().confirmed);
-            let generation = newest(&image);
-            if let Some(generation) =
-                generation.filter(|_| self.parts.streams.stores().is_other_identified(&image))
-            {
-                write_generation(store, generation).await?;
-            }
-            let is_advancing = || newest(&self.parts.metadata.image()) != generation;
-            match self.propose(StoreStep::Switch { to, generation, now_ms: self.parts.clock.wall_ms() }).await
-            {
-                Ok(()) => {
-                    info!(store = store.url(), "switched to another object store");
-                    return Ok(self.store_status());
+    pub fn switch_store(&self, back: bool) -> BoxFuture<'_, Result<StoreStatus>> {
+        Box::pin(async move {
+            self.until_confirmed().await;
+            let deadline = Instant::now() + WAIT_LIMIT;
+            loop {
+                let image = self.current_image().await?;
+                let (store, status) = (self.other_store(&image)?, self.store_status());
+                if status.is_secondary_current != back {
+                    return Ok(status);
                 }
-                Err(_) if is_advancing() && Instant::now() < deadline => {}
-                Err(error) => return Err(error),
+                let to = image
+                    .store_change()
+                    .ok_or("the store has not been added; run `aquifer store add` first")?
+                    .other;
+                let newest = |image: &Image| image.generations().pending.or(image.generations().confirmed);
+                let generation = newest(&image);
+                if let Some(generation) =
+                    generation.filter(|_| self.parts.streams.stores().is_other_identified(&image))
+                {
+                    write_generation(store, generation).await?;
+                }
+                let is_advancing = || newest(&self.parts.metadata.image()) != generation;
+                match self
+                    .propose(StoreStep::Switch { to, generation, now_ms: self.parts.clock.wall_ms() })
+                    .await
+                {
+                    Ok(()) => {
+                        info!(store = store.url(), "switched to another object store");
+                        return Ok(self.store_status());
+                    }
+                    Err(_) if is_advancing() && Instant::now() < deadline => {}
+                    Err(error) => return Err(error),
+                }
+                sleep(RETRY_PAUSE).await;
             }
-            sleep(RETRY_PAUSE).await;
-        }
+        })
     }
 
     /// Starts the copy to the current store, or changes its rate. A rate of 0 pauses it. `again` starts from the first object.
     ///
     /// # Errors
     /// There has been no switch.
-    pub async fn copy_store(&self, bytes_per_second: u64, again: bool) -> Result<StoreStatus> {
-        self.propose(StoreStep::Copy { bytes_per_second, again }).await?;
-        Ok(self.store_status())
+    pub fn copy_store(&self, bytes_per_second: u64, again: bool) -> BoxFuture<'_, Result<StoreStatus>> {
+        Box::pin(async move {
+            self.propose(StoreStep::Copy { bytes_per_second, again }).await?;
+            Ok(self.store_status())
+        })
     }
 
     /// Makes the cluster forget the store that is not the current one. Nothing in that store is deleted.
     ///
     /// # Errors
     /// The current store lacks objects, unless the caller accepts their loss.
-    pub async fn detach_store(&self, accept_loss: bool) -> Result<StoreStatus> {
-        let image = self.current_image().await?;
-        let Some(store) = image.store_change().map(|change| change.other) else {
-            return Ok(self.store_status());
-        };
-        if !accept_loss && image.store_copy().is_some_and(StoreCopy::is_complete) {
-            let has_point =
-                |image: &Arc<Image>| image.restore_point().is_none_or(|it| it.id > image.store_switched_at());
-            self.wait_for(has_point).await;
-            let report = Box::pin(self.verify(VerifyOptions::default(), &watch::Sender::default())).await?;
-            if report.totals.bad_objects > 0 {
-                let missing = Counted(report.totals.bad_objects as usize, "object");
-                return Err(format!(
-                    "{} lacks {missing}; see `aquifer store verify`, and run `aquifer store copy --again`",
-                    report.store
-                )
-                .into());
+    pub fn detach_store(&self, accept_loss: bool) -> BoxFuture<'_, Result<StoreStatus>> {
+        Box::pin(async move {
+            let image = self.current_image().await?;
+            let Some(store) = image.store_change().map(|change| change.other) else {
+                return Ok(self.store_status());
+            };
+            if !accept_loss && image.store_copy().is_some_and(StoreCopy::is_complete) {
+                let has_point = |image: &Arc<Image>| {
+                    image.restore_point().is_none_or(|it| it.id > image.store_switched_at())
+                };
+                self.wait_for(has_point).await;
+                let report = self.verify(VerifyOptions::default(), &watch::Sender::default()).await?;
+                if report.totals.bad_objects > 0 {
+                    let missing = Counted(report.totals.bad_objects as usize, "object");
+                    return Err(format!(
+                        "{} lacks {missing}; see `aquifer store verify`, and run `aquifer store copy --again`",
+                        report.store
+                    )
+                    .into());
+                }
+                if let Some(problem) = report.restore_point_problem {
+                    return Err(format!("{} has no usable restore point: {problem}", report.store).into());
+                }
             }
-            if let Some(problem) = report.restore_point_problem {
-                return Err(format!("{} has no usable restore point: {problem}", report.store).into());
+            self.propose(StoreStep::Detach { store, accept_loss }).await?;
+            let stores = self.parts.streams.stores();
+            if let Some(detached) = stores.other(&image).filter(|_| stores.is_other_identified(&image)) {
+                // The store may be switched off or read-only.
+                let _ = timeout(NOTE_LIMIT, detached.create_empty(DETACHED)).await;
             }
-        }
-        self.propose(StoreStep::Detach { store, accept_loss }).await?;
-        let stores = self.parts.streams.stores();
-        if let Some(detached) = stores.other(&image).filter(|_| stores.is_other_identified(&image)) {
-            // The store may be switched off or read-only.
-            let _ = timeout(NOTE_LIMIT, detached.create_empty(DETACHED)).await;
-        }
-        info!(accept_loss, "detached the second object store");
-        Ok(self.store_status())
+            info!(accept_loss, "detached the second object store");
+            Ok(self.store_status())
+        })
     }
 
     /// Writes the cluster's marker to an empty store, and returns the store's id.

@@ -15,6 +15,7 @@ use aquifer_tier::marker::Marker;
 use aquifer_tier::object_key;
 use aquifer_types::{Counted, LogIndex, NodeId, ObjectId};
 use futures::TryStreamExt as _;
+use futures::future::BoxFuture;
 
 use crate::change::DETACHED;
 use crate::error::{RecoveryError, Result};
@@ -88,8 +89,8 @@ impl RestorePlan {
     ///
     /// # Errors
     /// A store fails, or has no usable point.
-    pub async fn new(stores: &StoreSet, options: RestoreOptions) -> Result<Self> {
-        Self::choose(marked_stores(stores).await?, options).await
+    pub fn new(stores: &StoreSet, options: RestoreOptions) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move { Self::choose(marked_stores(stores).await?, options).await })
     }
 
     async fn choose(stores: Vec<(Store, Marker)>, options: RestoreOptions) -> Result<Self> {
@@ -152,29 +153,36 @@ impl RestorePlan {
     ///
     /// # Errors
     /// A store fails, or the old cluster has deleted objects of the point since the plan was made.
-    pub async fn execute(self, target: &RestoreTarget, clock: &Clock, random: &Random) -> Result<Image> {
-        let generation = self.fence(random).await?;
-        let options = RestoreOptions { point: Some(self.point.id), ..self.options };
-        let Self { mut image, store, points, mut newest, stores, options, .. } =
-            Self::choose(self.stores, options).await?;
-        // The newest points may be unreadable, but their ids must not be used again.
-        if let Some(&last) = points.first().filter(|last| **last > newest.applied()) {
-            newest.advance(last);
-        }
-        let (keeps_other_store, now_ms) = (other_store(&image, &stores).is_some(), clock.wall_ms());
-        image.restore(Restore {
-            newest: &newest,
-            brokers: &target.brokers,
-            generation,
-            keeps_other_store,
-            now_ms,
-        });
-        gap::insert(&mut image, &store, target, now_ms).await?;
+    pub fn execute<'a>(
+        self,
+        target: &'a RestoreTarget,
+        clock: &'a Clock,
+        random: &'a Random,
+    ) -> BoxFuture<'a, Result<Image>> {
+        Box::pin(async move {
+            let generation = self.fence(random).await?;
+            let options = RestoreOptions { point: Some(self.point.id), ..self.options };
+            let Self { mut image, store, points, mut newest, stores, options, .. } =
+                Self::choose(self.stores, options).await?;
+            // The newest points may be unreadable, but their ids must not be used again.
+            if let Some(&last) = points.first().filter(|last| **last > newest.applied()) {
+                newest.advance(last);
+            }
+            let (keeps_other_store, now_ms) = (other_store(&image, &stores).is_some(), clock.wall_ms());
+            image.restore(Restore {
+                newest: &newest,
+                brokers: &target.brokers,
+                generation,
+                keeps_other_store,
+                now_ms,
+            });
+            gap::insert(&mut image, &store, target, now_ms).await?;
 
-        let point = image.restore_point().expect("a restored image is a restore point");
-        let journal = Journal { store: &store, secret: options.secret.as_ref() };
-        journal.write(Name::full(point.id), encode_snapshot(&image), random).await?;
-        Ok(image)
+            let point = image.restore_point().expect("a restored image is a restore point");
+            let journal = Journal { store: &store, secret: options.secret.as_ref() };
+            journal.write(Name::full(point.id), encode_snapshot(&image), random).await?;
+            Ok(image)
+        })
     }
 
     /// Writes the same new generation to all stores: the old cluster may have switched to either of them.

@@ -12,6 +12,7 @@ use aquifer_objects::Store;
 use aquifer_runtime::RateLimiter;
 use aquifer_tier::object_key;
 use aquifer_types::ObjectId;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -95,49 +96,51 @@ impl Recovery {
     ///
     /// # Errors
     /// A store or the metadata quorum is unavailable. Missing and damaged objects are not errors.
-    pub async fn verify(
-        &self,
+    pub fn verify<'a>(
+        &'a self,
         options: VerifyOptions,
-        progress: &watch::Sender<VerifyProgress>,
-    ) -> Result<VerifyReport> {
-        let metadata = &self.parts.metadata;
-        metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
-        let (stores, folders, mut report) = self.survey(progress)?;
-        let limiter = transfer_limiter(options.bytes_per_second.unwrap_or(u64::MAX));
-        let limiter = options.checksums.then_some(&limiter);
+        progress: &'a watch::Sender<VerifyProgress>,
+    ) -> BoxFuture<'a, Result<VerifyReport>> {
+        Box::pin(async move {
+            let metadata = &self.parts.metadata;
+            metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
+            let (stores, folders, mut report) = self.survey(progress)?;
+            let limiter = transfer_limiter(options.bytes_per_second.unwrap_or(u64::MAX));
+            let limiter = options.checksums.then_some(&limiter);
 
-        let mut bad = BTreeMap::new();
-        let mut folders = pin!(inventory::find(&stores, folders));
-        while let Some(folder) = folders.try_next().await? {
-            let is_uncopied =
-                |it: &&Found<'_>| it.listed.is_some_and(|(store, _)| !std::ptr::eq(store, stores[0]));
-            report.uncopied_objects += folder.iter().filter(is_uncopied).count() as u64;
-            let checks: Vec<_> = folder.into_iter().map(|found| self.check(found, limiter)).collect();
-            let mut checks = stream::iter(checks).buffer_unordered(READS_IN_FLIGHT);
-            while let Some((object, size, problem)) = checks.try_next().await? {
-                bad.extend(problem.map(|problem| (object, problem)));
-                progress.send_modify(|it| {
-                    (it.checked_objects, it.checked_bytes) =
-                        (it.checked_objects + 1, it.checked_bytes + size);
-                    it.bad_objects = bad.len() as u64;
-                });
+            let mut bad = BTreeMap::new();
+            let mut folders = pin!(inventory::find(&stores, folders));
+            while let Some(folder) = folders.try_next().await? {
+                let is_uncopied =
+                    |it: &&Found<'_>| it.listed.is_some_and(|(store, _)| !std::ptr::eq(store, stores[0]));
+                report.uncopied_objects += folder.iter().filter(is_uncopied).count() as u64;
+                let checks: Vec<_> = folder.into_iter().map(|found| self.check(found, limiter)).collect();
+                let mut checks = stream::iter(checks).buffer_unordered(READS_IN_FLIGHT);
+                while let Some((object, size, problem)) = checks.try_next().await? {
+                    bad.extend(problem.map(|problem| (object, problem)));
+                    progress.send_modify(|it| {
+                        (it.checked_objects, it.checked_bytes) =
+                            (it.checked_objects + 1, it.checked_bytes + size);
+                        it.bad_objects = bad.len() as u64;
+                    });
+                }
             }
-        }
 
-        // Another broker may have deleted an object before this broker's image showed that it was released.
-        metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
-        let image = metadata.image();
-        bad.retain(|object, _| image.is_stored(*object));
-        report.totals = VerifyProgress { bad_objects: bad.len() as u64, ..*progress.borrow() };
-        report.affected = affected::find(&image, self.parts.streams.stores(), &bad).await?;
-        report.unlisted_ranges = report.affected.len().saturating_sub(MAX_LISTED) as u64;
-        report.affected.truncate(MAX_LISTED);
-        let listed = bad.into_iter().take(MAX_LISTED);
-        report.bad_objects =
-            listed.map(|(object, problem)| BadObject { key: object_key(object), problem }).collect();
-        report.restore_point_problem =
-            self.check_restore_point(&image, stores[0]).await.err().map(|it| it.to_string());
-        Ok(report)
+            // Another broker may have deleted an object before this broker's image showed that it was released.
+            metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
+            let image = metadata.image();
+            bad.retain(|object, _| image.is_stored(*object));
+            report.totals = VerifyProgress { bad_objects: bad.len() as u64, ..*progress.borrow() };
+            report.affected = affected::find(&image, self.parts.streams.stores(), &bad).await?;
+            report.unlisted_ranges = report.affected.len().saturating_sub(MAX_LISTED) as u64;
+            report.affected.truncate(MAX_LISTED);
+            let listed = bad.into_iter().take(MAX_LISTED);
+            report.bad_objects =
+                listed.map(|(object, problem)| BadObject { key: object_key(object), problem }).collect();
+            report.restore_point_problem =
+                self.check_restore_point(&image, stores[0]).await.err().map(|it| it.to_string());
+            Ok(report)
+        })
     }
 
     /// The stores to ask, the objects to check by folder, and the beginning of the report.

@@ -4,6 +4,7 @@ use aquifer_tier::RangeLocation;
 use aquifer_tier::cold::index;
 use aquifer_types::StreamId;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 use crate::stream::StreamInner;
 use crate::{ReadError, Stream};
@@ -50,7 +51,7 @@ impl Stream {
     ///
     /// # Errors
     /// As for a read. [`ReadError::Store`] also if a newer checkpoint has deleted or rewritten the attachment.
-    pub async fn load_attachment(&self, entry: u64) -> Result<Option<Bytes>, ReadError> {
-        self.0.load_attachment(self.meta_id(), entry).await
+    pub fn load_attachment(&self, entry: u64) -> BoxFuture<'_, Result<Option<Bytes>, ReadError>> {
+        Box::pin(self.0.load_attachment(self.meta_id(), entry))
     }
 }

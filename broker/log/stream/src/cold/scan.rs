@@ -13,6 +13,7 @@ use aquifer_tier::manifest::locate;
 use aquifer_tier::{RangeLocation, Tier};
 use aquifer_types::{ObjectId, StreamId};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 
 use crate::{Batch, ReadError, Stream};
 
@@ -58,14 +59,17 @@ impl Stream {
     ///
     /// # Errors
     /// A manifest cannot be read.
-    pub async fn scan(&self, from: u64, to: u64) -> Result<Option<Scan>, ReadError> {
-        let tier = &self.0.shared.tier;
-        let image = tier.context.metadata.image();
-        let mut ranges =
-            locate(&tier.cold, &image, self.id(), self.clamp_to_start(&image, from), RANGES_PER_RUN).await?;
-        ranges.retain(|(range, _)| range.first < to);
-        ranges.truncate(run_length(tier, &image, &ranges, true));
-        Ok((!ranges.is_empty()).then(|| Scan::new(tier, ranges)))
+    pub fn scan(&self, from: u64, to: u64) -> BoxFuture<'_, Result<Option<Scan>, ReadError>> {
+        Box::pin(async move {
+            let tier = &self.0.shared.tier;
+            let image = tier.context.metadata.image();
+            let mut ranges =
+                locate(&tier.cold, &image, self.id(), self.clamp_to_start(&image, from), RANGES_PER_RUN)
+                    .await?;
+            ranges.retain(|(range, _)| range.first < to);
+            ranges.truncate(run_length(tier, &image, &ranges, true));
+            Ok((!ranges.is_empty()).then(|| Scan::new(tier, ranges)))
+        })
     }
 
     /// Divides all ranges from the one containing offset `from` up to `to` into runs. This is meant for small streams.
@@ -74,21 +78,23 @@ impl Stream {
     ///
     /// # Errors
     /// A manifest cannot be read.
-    pub async fn scans(&self, from: u64, to: u64, expire: bool) -> Result<Vec<Scan>, ReadError> {
-        let tier = &self.0.shared.tier;
-        let image = tier.context.metadata.image();
-        let (mut ranges, mut next) = (Vec::new(), self.clamp_to_start(&image, from));
-        while next < to {
-            let more = locate(&tier.cold, &image, self.id(), next, RANGES_PER_RUN).await?;
-            next = more.last().map_or(to, |(range, _)| range.end);
-            ranges.extend(more.into_iter().filter(|(range, _)| range.first < to));
-        }
-        let mut scans = Vec::new();
-        while !ranges.is_empty() {
-            let length = run_length(tier, &image, &ranges, expire);
-            scans.push(Scan::new(tier, ranges.drain(..length).collect()));
-        }
-        Ok(scans)
+    pub fn scans(&self, from: u64, to: u64, expire: bool) -> BoxFuture<'_, Result<Vec<Scan>, ReadError>> {
+        Box::pin(async move {
+            let tier = &self.0.shared.tier;
+            let image = tier.context.metadata.image();
+            let (mut ranges, mut next) = (Vec::new(), self.clamp_to_start(&image, from));
+            while next < to {
+                let more = locate(&tier.cold, &image, self.id(), next, RANGES_PER_RUN).await?;
+                next = more.last().map_or(to, |(range, _)| range.end);
+                ranges.extend(more.into_iter().filter(|(range, _)| range.first < to));
+            }
+            let mut scans = Vec::new();
+            while !ranges.is_empty() {
+                let length = run_length(tier, &image, &ranges, expire);
+                scans.push(Scan::new(tier, ranges.drain(..length).collect()));
+            }
+            Ok(scans)
+        })
     }
 
     /// Retention may have deleted the range with an offset since the caller chose it.
@@ -149,63 +155,72 @@ impl Scan {
     /// # Errors
     /// An object cannot be read. [`ReadError::Missing`] also if its ranges were trimmed or replaced in the meantime.
     pub async fn next(&mut self) -> Result<Option<Vec<Batch>>, ReadError> {
-        loop {
-            if let Some(Current { index, reads }) = &mut self.current
-                && let Some(blocks) = reads.pop_front()
-            {
-                let run =
-                    read_run(&self.tier.cold, &self.ranges[self.begun - 1].1, index, blocks.clone()).await?;
-                let mut batches = Vec::new();
-                for number in blocks {
-                    batches.extend(run.block(number)?.batches.iter().cloned());
+        self.read_next().await
+    }
+
+    fn read_next(&mut self) -> BoxFuture<'_, Result<Option<Vec<Batch>>, ReadError>> {
+        Box::pin(async move {
+            loop {
+                if let Some(Current { index, reads }) = &mut self.current
+                    && let Some(blocks) = reads.pop_front()
+                {
+                    let run =
+                        read_run(&self.tier.cold, &self.ranges[self.begun - 1].1, index, blocks.clone())
+                            .await?;
+                    let mut batches = Vec::new();
+                    for number in blocks {
+                        batches.extend(run.block(number)?.batches.iter().cloned());
+                    }
+                    return Ok(Some(batches));
                 }
-                return Ok(Some(batches));
+                let Some((range, place)) = self.ranges.get(self.begun) else { return Ok(None) };
+                let index = index(&self.tier.cold, place).await?;
+                let blocks = index.blocks_of(range.stream.get()).filter(|number| {
+                    let entry = &index.entries[*number];
+                    entry.first < self.wanted.end && entry.end > self.wanted.start
+                });
+                let reads = requests(&index, blocks).into();
+                self.current = Some(Current { index, reads });
+                self.begun += 1;
             }
-            let Some((range, place)) = self.ranges.get(self.begun) else { return Ok(None) };
-            let index = index(&self.tier.cold, place).await?;
-            let blocks = index.blocks_of(range.stream.get()).filter(|number| {
-                let entry = &index.entries[*number];
-                entry.first < self.wanted.end && entry.end > self.wanted.start
-            });
-            let reads = requests(&index, blocks).into();
-            self.current = Some(Current { index, reads });
-            self.begun += 1;
-        }
+        })
     }
 
     /// Reads all batches of many scans into memory, and returns them for each scan. The index and the blocks of each object are read once.
     ///
     /// Damage affects only the scans that need the damaged part. The errors are those of [`next`](Self::next).
-    pub async fn read_together(scans: &[Scan]) -> Vec<Result<Vec<Batch>, ReadError>> {
-        let mut objects = BTreeMap::<ObjectId, Vec<Wanted<'_>>>::new();
-        for (number, scan) in scans.iter().enumerate() {
-            for (range, place) in &scan.ranges {
-                objects.entry(range.object).or_default().push(Wanted {
-                    scan: number,
-                    stream: range.stream,
-                    place,
-                });
-            }
-        }
-        let mut reads = Vec::new();
-        for wanted in objects.into_values() {
-            reads.push(Box::pin(read_object(&scans[0].tier, wanted)));
-        }
-        let mut reads = futures::stream::iter(reads).buffered(OBJECTS_IN_FLIGHT);
-        let mut results: Vec<Result<Vec<Batch>, ReadError>> = vec![Ok(Vec::new()); scans.len()];
-        while let Some(parts) = reads.next().await {
-            for (scan, part) in parts {
-                match (&mut results[scan], part) {
-                    (Ok(batches), Ok(part)) => batches.extend(part),
-                    (result @ Ok(_), Err(error)) => *result = Err(error),
-                    (Err(_), _) => {}
+    pub fn read_together(scans: &[Scan]) -> BoxFuture<'_, Vec<Result<Vec<Batch>, ReadError>>> {
+        Box::pin(async move {
+            let mut objects = BTreeMap::<ObjectId, Vec<Wanted<'_>>>::new();
+            for (number, scan) in scans.iter().enumerate() {
+                for (range, place) in &scan.ranges {
+                    objects.entry(range.object).or_default().push(Wanted {
+                        scan: number,
+                        stream: range.stream,
+                        place,
+                    });
                 }
             }
-        }
-        for batches in results.iter_mut().flatten() {
-            batches.sort_by_key(|batch| batch.first);
-        }
-        results
+            let mut reads = Vec::new();
+            for wanted in objects.into_values() {
+                reads.push(Box::pin(read_object(&scans[0].tier, wanted)));
+            }
+            let mut reads = futures::stream::iter(reads).buffered(OBJECTS_IN_FLIGHT);
+            let mut results: Vec<Result<Vec<Batch>, ReadError>> = vec![Ok(Vec::new()); scans.len()];
+            while let Some(parts) = reads.next().await {
+                for (scan, part) in parts {
+                    match (&mut results[scan], part) {
+                        (Ok(batches), Ok(part)) => batches.extend(part),
+                        (result @ Ok(_), Err(error)) => *result = Err(error),
+                        (Err(_), _) => {}
+                    }
+                }
+            }
+            for batches in results.iter_mut().flatten() {
+                batches.sort_by_key(|batch| batch.first);
+            }
+            results
+        })
     }
 }
 

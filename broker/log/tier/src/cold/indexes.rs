@@ -7,7 +7,7 @@ use aquifer_format::{FOOTER_BYTES, Footer, ObjectIndex};
 use aquifer_runtime::OnEnd;
 use aquifer_types::ObjectId;
 use futures::FutureExt;
-use futures::future::Shared as SharedFuture;
+use futures::future::{BoxFuture, Shared as SharedFuture};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -110,13 +110,18 @@ pub fn check_range(place: &RangeLocation, index: &ObjectIndex) -> Result<(), Rea
 
 impl ColdReader {
     /// Reads the index of an object without the cache.
-    pub async fn read_checked_index(&self, place: &RangeLocation) -> Result<ObjectIndex, ReadError> {
-        let mut fetched = self.read_index(place).await;
-        if matches!(fetched, Err(ReadError::Damaged(_) | ReadError::Missing { .. })) {
-            // The bytes may have been damaged in transit: only damage that a second fetch finds too is reported.
-            fetched = self.read_index(place).await;
-        }
-        fetched.map_err(|error| self.count_damage(error))
+    pub fn read_checked_index<'a>(
+        &'a self,
+        place: &'a RangeLocation,
+    ) -> BoxFuture<'a, Result<ObjectIndex, ReadError>> {
+        Box::pin(async move {
+            let mut fetched = self.read_index(place).await;
+            if matches!(fetched, Err(ReadError::Damaged(_) | ReadError::Missing { .. })) {
+                // The bytes may have been damaged in transit: only damage that a second fetch finds too is reported.
+                fetched = self.read_index(place).await;
+            }
+            fetched.map_err(|error| self.count_damage(error))
+        })
     }
 
     async fn read_index(&self, place: &RangeLocation) -> Result<ObjectIndex, ReadError> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aquifer_format::{IndexEntry, ObjectIndex, StreamKind};
 use aquifer_image::{MAX_RANGES_PER_MANIFEST, Manifest};
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 
 use super::codec::{self, SealedRange};
@@ -42,23 +43,25 @@ pub fn batches(mut manifests: &[Manifest]) -> impl Iterator<Item = &[Manifest]> 
 }
 
 /// The ranges of many manifests, in their order. Manifests that were written together are fetched together, and bypass the cache.
-pub async fn load_all(
-    cold: &Arc<ColdReader>,
-    manifests: &[Manifest],
-) -> Vec<Result<Vec<SealedRange>, ReadError>> {
-    let mut sorted: Vec<_> = manifests.iter().copied().enumerate().collect();
-    sorted.sort_by_key(|(_, manifest)| manifest.block);
-    let mut reads = Vec::<Vec<(usize, Manifest)>>::new();
-    for (at, manifest) in sorted {
-        match reads.last_mut() {
-            Some(read) if can_extend(read, &manifest) => read.push((at, manifest)),
-            _ => reads.push(vec![(at, manifest)]),
+pub fn load_all<'a>(
+    cold: &'a Arc<ColdReader>,
+    manifests: &'a [Manifest],
+) -> BoxFuture<'a, Vec<Result<Vec<SealedRange>, ReadError>>> {
+    Box::pin(async move {
+        let mut sorted: Vec<_> = manifests.iter().copied().enumerate().collect();
+        sorted.sort_by_key(|(_, manifest)| manifest.block);
+        let mut reads = Vec::<Vec<(usize, Manifest)>>::new();
+        for (at, manifest) in sorted {
+            match reads.last_mut() {
+                Some(read) if can_extend(read, &manifest) => read.push((at, manifest)),
+                _ => reads.push(vec![(at, manifest)]),
+            }
         }
-    }
-    let reads = stream::iter(reads).map(|read| load_adjacent(cold, read)).buffered(READS_IN_FLIGHT);
-    let mut loaded = reads.concat().await;
-    loaded.sort_by_key(|(at, _)| *at);
-    loaded.into_iter().map(|(_, ranges)| ranges).collect()
+        let reads = stream::iter(reads).map(|read| load_adjacent(cold, read)).buffered(READS_IN_FLIGHT);
+        let mut loaded = reads.concat().await;
+        loaded.sort_by_key(|(at, _)| *at);
+        loaded.into_iter().map(|(_, ranges)| ranges).collect()
+    })
 }
 
 fn can_extend(read: &[(usize, Manifest)], manifest: &Manifest) -> bool {
