@@ -18,6 +18,8 @@ mod journal;
 mod restore;
 mod service;
 mod survivor;
+#[cfg(test)]
+mod tests;
 mod verify;
 
 pub use change::{CopyProgress, StoreStatus};

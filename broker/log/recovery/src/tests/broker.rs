@@ -1,0 +1,172 @@
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use aquifer_client::{ClientConfig, MetadataClient};
+use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_image::{CreateTopic, Endpoint, Image, RegisterBroker, SecurityProtocol};
+use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
+use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
+use aquifer_runtime::{Clock, Random, TaskGroup};
+use aquifer_stream::{
+    Batch, CheckpointReply, CheckpointRequest, NewCheckpoint, StoreSet, Stream, StreamOwner, Streams,
+    StreamsConfig, StreamsParts,
+};
+use aquifer_tier::object_key;
+use aquifer_types::{DiskId, LogIndex, NodeId, TopicId};
+use aquifer_wal::{Identity, WalConfig};
+use bytes::Bytes;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::error::Result;
+use crate::{
+    JournalConfig, Recovery, RecoveryParts, RestoreOptions, RestorePlan, VerifyOptions, VerifyReport,
+};
+
+const NODE: NodeId = NodeId(1);
+const NOW_MS: i64 = 1_700_000_000_000;
+pub(super) const BATCH_BYTES: usize = 10_000;
+pub(super) const TOPIC: &str = "orders";
+
+/// A broker that leads one partition. Nothing merges or deletes its objects.
+pub(super) struct Broker {
+    pub(super) recovery: Recovery,
+    /// The contents and faults of `store.url` and `store.secondary.url`.
+    pub(super) backends: [SimulatedStore; 2],
+    pub(super) stores: [Store; 2],
+    partition: Arc<Partition>,
+}
+
+struct Partition(Stream);
+
+impl StreamOwner for Partition {
+    fn checkpoint(&self, _: CheckpointRequest) -> (u64, CheckpointReply) {
+        let state = Bytes::from_static(b"state");
+        (self.0.end(), CheckpointReply::Write(NewCheckpoint { state, ..NewCheckpoint::default() }))
+    }
+
+    fn high_watermark_advanced(&self, _: u64) {}
+}
+
+pub(super) fn batch(offsets: Range<u64>, records: u32) -> Batch {
+    let payload = Bytes::from(vec![7; BATCH_BYTES]).into();
+    Batch { first: offsets.start, end: offsets.end, records, max_timestamp_ms: NOW_MS, payload }
+}
+
+/// Starts a quorum of one node, and registers that node as a broker.
+async fn join(random: &Random, tasks: &TaskGroup) -> MetadataClient {
+    let formation = Formation::Bootstrap(BTreeMap::from([(NODE, String::new())]));
+    let config = QuorumConfig::new(NODE, Storage::Memory(MemoryStorage::new()), formation);
+    let network = Router::new(random.clone()).endpoint(NODE);
+    let quorum = Quorum::start(config, network, random, tasks).await.unwrap();
+    let metadata = MetadataClient::start(quorum, ClientConfig::default(), random, tasks).await.unwrap();
+    let (listener, host) = ("PLAINTEXT".to_owned(), "localhost".to_owned());
+    let endpoint = Endpoint { listener, host, port: 9092, security: SecurityProtocol::Plaintext };
+    metadata.propose(RegisterBroker::new(NODE, random.uuid(), vec![endpoint], None)).await.unwrap();
+    metadata
+}
+
+async fn create_partition(metadata: &MetadataClient, streams: &Streams, id: TopicId) -> Arc<Partition> {
+    let (name, configs) = (TOPIC.to_owned(), Vec::new());
+    let create = CreateTopic { name, id, replication_factor: 1, configs, leaders: vec![NODE] };
+    metadata.propose(create).await.unwrap();
+    let created = *metadata.image().partition(id, 0).unwrap();
+    let partition = Arc::new(Partition(streams.stream(created.data, created.meta).unwrap()));
+    let owner: Weak<Partition> = Arc::downgrade(&partition);
+    partition.0.attach(owner);
+    partition
+}
+
+impl Broker {
+    pub(super) async fn start() -> Self {
+        let (clock, random, tasks) = (Clock::simulated(NOW_MS).0, Random::seeded(1), TaskGroup::new());
+        let backends = [1, 2].map(|seed| SimulatedStore::new(seed, StoreFaults::default(), clock.clone()));
+        let stores = backends
+            .each_ref()
+            .map(|it| it.attach(&StoreOptions::default(), clock.clone(), random.clone()).0);
+        let metadata = Box::pin(join(&random, &tasks)).await;
+        let disk = SimulatedDisk::new(1, SimulatedFaults::default()).attach().unwrap();
+        let wal = WalConfig { capacity_bytes: 32 << 20, ..WalConfig::default() };
+        let identity = Identity { cluster: 7, disk: 1, owner: NODE.get() };
+        let parts = StreamsParts {
+            wal: Box::pin(aquifer_wal::open(wal, disk, identity)).await.unwrap(),
+            stores: StoreSet::new(stores[0].clone(), Some(stores[1].clone())),
+            spool: None,
+            metadata: metadata.clone(),
+            node: NODE,
+            broker_epoch: metadata.image().broker_epoch(NODE).unwrap(),
+            disk: DiskId(random.uuid()),
+            mirroring: None,
+            describe: |_| None,
+            clock: clock.clone(),
+            tasks: tasks.clone(),
+        };
+        let streams_config =
+            StreamsConfig { upload_age: Duration::from_secs(3600), ..StreamsConfig::default() };
+        let streams = Streams::open(streams_config.clone(), parts).await.unwrap();
+        let partition = create_partition(&metadata, &streams, TopicId(random.uuid())).await;
+        let journal = JournalConfig { interval: Some(Duration::from_secs(33)), ..JournalConfig::default() };
+        let parts = RecoveryParts { journal, streams_config, streams, metadata, clock, random };
+        Self { recovery: Recovery::start(parts, &tasks), backends, stores, partition }
+    }
+
+    pub(super) fn image(&self) -> Arc<Image> {
+        self.recovery.parts.metadata.image()
+    }
+
+    /// Writes ten records to the WAL.
+    pub(super) async fn write(&self) {
+        let stream = &self.partition.0;
+        let lsn = stream.append(batch(stream.end()..stream.end() + 10, 10), BATCH_BYTES).unwrap();
+        stream.durable(lsn).await.unwrap();
+    }
+
+    /// Uploads ten records as an object of their own, and returns its key.
+    pub(super) async fn upload(&self) -> String {
+        self.write().await;
+        self.recovery.parts.streams.flush().await.unwrap();
+        object_key(self.image().last_range(self.partition.0.id()).unwrap().object)
+    }
+
+    /// The end of the partition's uploaded records in an image.
+    pub(super) fn end_in(&self, image: &Image) -> u64 {
+        image.stream(self.partition.0.id()).unwrap().end
+    }
+
+    pub(super) async fn wait_for(&self, condition: impl Fn(&Image) -> bool) {
+        let mut changes = self.recovery.parts.metadata.changes();
+        let reached = timeout(Duration::from_secs(300), changes.wait_for(|image| condition(image))).await;
+        assert!(matches!(reached, Ok(Ok(_))), "the metadata did not reach the expected state");
+    }
+
+    /// Waits for a restore point that begins after this call.
+    pub(super) async fn next_point(&self) -> LogIndex {
+        let now = self.image().applied();
+        self.wait_for(|image| image.restore_point().is_some_and(|point| point.id > now)).await;
+        self.image().restore_point().unwrap().id
+    }
+
+    pub(super) async fn plan(&self, options: RestoreOptions) -> Result<RestorePlan> {
+        RestorePlan::new(self.recovery.parts.streams.stores(), options).await
+    }
+
+    pub(super) async fn verify(&self, options: VerifyOptions) -> VerifyReport {
+        self.recovery.verify(options, &watch::Sender::default()).await.unwrap()
+    }
+
+    /// The key of a restore point in the first store.
+    pub(super) fn point_key(&self, point: LogIndex) -> String {
+        let prefix = format!("cluster-journal/{:020}.", point.get());
+        self.backends[0].objects().into_keys().find(|key| key.starts_with(&prefix)).unwrap()
+    }
+
+    /// Inverts one byte of an object in the first store.
+    pub(super) async fn damage(&self, key: &str, position: usize) {
+        let mut content = self.stores[0].get(key).await.unwrap().to_vec();
+        content[position] ^= 0xff;
+        self.backends[0].remove(key);
+        self.stores[0].put_new(key, vec![Bytes::from(content)]).await.unwrap();
+    }
+}

@@ -1,0 +1,46 @@
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::broker::{BATCH_BYTES, Broker, TOPIC};
+use crate::{AffectedRange, VerifyOptions};
+
+fn affected(first: u64, last: u64) -> AffectedRange {
+    AffectedRange { topic: TOPIC.to_owned(), is_deleted: false, partition: 0, offsets: Some((first, last)) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_finds_missing_objects_and_checksums_also_find_damaged_ones() {
+    let broker = Broker::start().await;
+    let [missing, damaged, _] = [broker.upload().await, broker.upload().await, broker.upload().await];
+    broker.backends[0].remove(&missing);
+    broker.damage(&damaged, BATCH_BYTES / 2).await;
+
+    let listed = broker.verify(VerifyOptions::default()).await;
+    assert_eq!((listed.totals.checked_objects, listed.totals.bad_objects), (3, 1));
+    assert_eq!(listed.affected, [affected(0, 9)]);
+    let read = broker.verify(VerifyOptions { checksums: true, bytes_per_second: None }).await;
+    assert_eq!(read.bad_objects.iter().map(|bad| &bad.key).collect::<Vec<_>>(), [&missing, &damaged]);
+    assert_eq!(read.affected, [affected(0, 19)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn checksum_reads_keep_to_the_rate_limit() {
+    let broker = Broker::start().await;
+    for _ in 0..4 {
+        broker.upload().await;
+    }
+    let (began, bytes_per_second) = (Instant::now(), Some(BATCH_BYTES as u64));
+    assert!(broker.verify(VerifyOptions { checksums: true, bytes_per_second }).await.is_intact());
+    assert!(began.elapsed() >= Duration::from_secs(4), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_restore_point_is_reported() {
+    let broker = Broker::start().await;
+    let point = broker.next_point().await;
+    assert!(broker.verify(VerifyOptions::default()).await.is_intact());
+    broker.backends[0].remove(&broker.point_key(point));
+    let report = broker.verify(VerifyOptions::default()).await;
+    assert_eq!(report.restore_point_problem, Some(format!("restore point {point} is missing")));
+}
