@@ -8,11 +8,11 @@ use std::time::Duration;
 use aquifer_client::{MetadataClient, Source};
 use aquifer_controller::Liveness;
 use aquifer_image::{FenceBroker, Image};
-use aquifer_peer::{Caller, Channel, Class, Declined, End, Gone, Peers, Probe};
+use aquifer_peer::codec::Json;
+use aquifer_peer::{Caller, Declined, End, Gone, Peers, Probe, Rpc, channels};
 use aquifer_quorum::{ProposeError, Quorum, Role};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{BrokerEpoch, LogIndex, NodeId};
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
@@ -22,15 +22,7 @@ use tracing::{debug, info, warn};
 use crate::pending::{FenceAttempt, PendingFences};
 use crate::port::{Port, address, instance};
 
-/// A broker's word that it is alive.
-pub const HEARTBEAT: Channel = Channel {
-    id: 16,
-    name: "heartbeat",
-    class: Class::Control,
-    max_bytes: 4 << 10,
-    in_flight_bytes: 64 << 10,
-    in_flight_calls: 16,
-};
+const HEARTBEAT: Rpc<Json<HeartbeatRequest>, Json<Reply>> = Rpc::on(&channels::HEARTBEAT);
 
 /// Heartbeats on their way to the controller's task; a broker whose beat finds no room is heard by its next one.
 const BEATS: usize = 1_024;
@@ -70,10 +62,8 @@ struct Fenced {
 /// Serves heartbeats and, while `quorum` leads, decides who is dead.
 pub fn start_controller(port: &Port, quorum: &Quorum, session: Duration, tasks: &TaskGroup) {
     let (beats, heard) = mpsc::channel(BEATS);
-    let member = quorum.clone();
-    port.listener.serve(&HEARTBEAT, move |caller: Caller, beat: Bytes| {
-        let answer = take_beat(&member, &beats, caller, &beat);
-        async move { answer }
+    HEARTBEAT.serve(&port.listener, quorum.clone(), move |quorum, caller, beat| {
+        std::future::ready(take_beat(&quorum, &beats, caller, beat.epoch))
     });
     let controller = Controller {
         peers: port.peers.clone(),
@@ -92,11 +82,9 @@ fn take_beat(
     quorum: &Quorum,
     beats: &mpsc::Sender<(NodeId, BrokerEpoch)>,
     caller: Caller,
-    beat: &[u8],
-) -> Result<Bytes, Declined> {
-    let HeartbeatRequest { epoch } =
-        serde_json::from_slice(beat).map_err(|error| Declined(error.to_string()))?;
-    let reply = match quorum.role() {
+    epoch: BrokerEpoch,
+) -> Result<Reply, Declined> {
+    Ok(match quorum.role() {
         Role::Leader => {
             beats.try_send((caller.node, epoch)).map_err(|error| Declined(error.to_string()))?;
             // It may hear brokers whom its successor does not, and fences: they must look for that one.
@@ -104,8 +92,7 @@ fn take_beat(
             if may_lead { Reply::Heard } else { Reply::NotActive(None) }
         }
         _ => Reply::NotActive(quorum.leader().map(|leader| leader.node)),
-    };
-    Ok(serde_json::to_vec(&reply).expect("a reply of numbers always encodes").into())
+    })
 }
 
 struct Controller {
@@ -323,14 +310,11 @@ impl Heart {
     /// One beat to the controller that is believed active. If it was not heard: who is active, as far as that one says.
     async fn tell(&self, hint: Option<NodeId>, misses: usize) -> Result<NodeId, Option<NodeId>> {
         let controller = hint.or_else(|| self.likely(misses)).ok_or(None)?;
-        let beat =
-            serde_json::to_vec(&HeartbeatRequest { epoch: self.epoch }).expect("a number always encodes");
-        let limit = self.interval * 2;
-        let answer = self.port.peers.call(controller, &HEARTBEAT, beat.into(), limit).await;
-        match answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()) {
-            Some(Reply::Heard) => Ok(controller),
-            Some(Reply::NotActive(leader)) => Err(leader.filter(|leader| *leader != controller)),
-            None => Err(None),
+        let beat = HeartbeatRequest { epoch: self.epoch };
+        match HEARTBEAT.call(&self.port.peers, controller, &beat, self.interval * 2).await {
+            Ok(Reply::Heard) => Ok(controller),
+            Ok(Reply::NotActive(leader)) => Err(leader.filter(|leader| *leader != controller)),
+            Err(_) => Err(None),
         }
     }
 

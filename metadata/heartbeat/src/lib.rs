@@ -15,5 +15,5 @@ mod active;
 mod pending;
 mod port;
 
-pub use active::{HEARTBEAT, Heart, start_controller};
+pub use active::{Heart, start_controller};
 pub use port::{Port, address, instance};

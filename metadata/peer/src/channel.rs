@@ -1,6 +1,8 @@
-//! What the users of the port declare: channels, their class and their limits.
+//! The definition of a channel: its connection class, encodings and limits.
 
 use std::fmt;
+
+use crate::codec::Encoding;
 
 /// Largest payload that any channel may declare.
 pub const MAX_PAYLOAD_BYTES: usize = 1 << 30;
@@ -23,18 +25,22 @@ impl Class {
     }
 }
 
-/// One kind of conversation. Both ends are built with the same declaration.
+/// One kind of request or stream. [`channels`](crate::channels) defines all of them.
 ///
 /// The limits hold for each connection, and at both ends: the caller waits within its time limit until there is
 /// room, the server declines what exceeds them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Channel {
-    /// What stands in the frames; unique within a process.
+    /// Identifies the channel in the frames.
     pub id: u8,
     /// For messages.
     pub name: &'static str,
     /// Which connection it shares.
     pub class: Class,
+    /// The encoding of a request, or of the message that opens a stream.
+    pub request: Encoding,
+    /// The encoding of a response.
+    pub response: Encoding,
     /// Largest request, answer or stream frame.
     pub max_bytes: usize,
     /// Requests under way, by bytes. A single request may always go.

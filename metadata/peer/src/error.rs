@@ -16,6 +16,27 @@ pub enum CallError {
     NoAnswer(String),
 }
 
+/// The reason with which every release declines a request on a channel that it does not have. Other nodes match this text.
+pub(crate) const UNKNOWN_CHANNEL: &str = "this channel is not known here";
+
+/// Why a typed call failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RpcError {
+    /// No response arrived.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// The node processed the request, but its response cannot be decoded.
+    #[error("cannot parse the response: {0}")]
+    InvalidResponse(String),
+}
+
+impl RpcError {
+    /// Whether the node runs a release that does not have the channel.
+    pub fn is_unknown_channel(&self) -> bool {
+        matches!(self, Self::Call(CallError::NotDelivered(reason)) if reason.ends_with(UNKNOWN_CHANNEL))
+    }
+}
+
 /// Why no connection was made. Nothing was delivered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {

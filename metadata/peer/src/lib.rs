@@ -2,8 +2,8 @@
 //!
 //! [`Peers`] addresses the other nodes by id: [`Peers::call`] sends a request and returns the response, [`Peers::open`] opens a
 //! stream on a dedicated connection, [`Peers::gone`] immediately reports broken connections, and [`Peers::probe`] checks whether
-//! a node's process is running. [`Listener`] serves incoming requests with one handler per [`Channel`]. The crates that use a
-//! channel declare it, together with its per-connection limits.
+//! a node's process is running. [`Listener`] serves incoming requests with one handler per [`Channel`]. [`channels`] is the table
+//! of all channels with their encodings and per-connection limits. An [`Rpc`] adds the message types to a channel.
 //!
 //! ```text
 //!   call ──> Class::Control ──────┐                        ┌──> Handler of the channel
@@ -16,29 +16,22 @@
 //!
 //! Connection classes never block each other, so a snapshot does not delay a heartbeat. A [`CallError`] indicates whether the
 //! other node may have processed the request. A node is identified by the URI `aquifer://node/ID` among the subject alternative
-//! names of a certificate that the cluster's CA signed; a certificate without this name is rejected. Requests, responses and
-//! streams are opaque to this crate.
+//! names of a certificate that the cluster's CA signed; a certificate without this name is rejected. This crate does not know
+//! the meaning of any message.
 //!
 //! # A stream, as the WAL's mirrors use it
 //!
 //! ```no_run
 //! # use std::time::Duration;
-//! # use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers, Serve, StreamReceiver, StreamSender};
+//! # use aquifer_peer::{Caller, Declined, Listener, Peers, Serve, StreamReceiver, StreamSender};
 //! # use aquifer_types::NodeId;
 //! # use bytes::Bytes;
-//! const MIRROR: Channel = Channel {
-//!     id: 9,
-//!     name: "wal-mirror",
-//!     class: Class::Wal,
-//!     max_bytes: 2 << 20,
-//!     in_flight_bytes: 8 << 20, // of calls; a stream is paced by its receiver
-//!     in_flight_calls: 64,
-//! };
+//! use aquifer_peer::channels::WAL_MIRROR;
 //!
 //! # async fn owner(peers: Peers, header: Bytes, body: Bytes) -> Result<(), Box<dyn std::error::Error>> {
 //! // The owner: frames out, acks back, from two tasks if it likes.
 //! let opening = Bytes::from_static(b"segment 7");
-//! let (mut frames, mut acks) = peers.open(NodeId(2), &MIRROR, opening, Duration::from_millis(300)).await?;
+//! let (mut frames, mut acks) = peers.open(NodeId(2), &WAL_MIRROR, opening, Duration::from_millis(300)).await?;
 //! frames.send(&[header, body]).await?; // one frame of two pieces, not copied together
 //! while let Some(ack) = acks.receive().await? {
 //!     // A broken stream is an error here, at once if the mirror's process died.
@@ -48,7 +41,7 @@
 //!
 //! # fn mirror(listener: &Listener) {
 //! // The mirror.
-//! listener.serve_streams(&MIRROR, |_caller: Caller, opening: Bytes| async move {
+//! listener.serve_streams(&WAL_MIRROR, |_caller: Caller, opening: Bytes| async move {
 //!     if opening.is_empty() {
 //!         return Err(Declined("no such segment".to_owned()));
 //!     }
@@ -67,12 +60,15 @@
 
 mod addresses;
 mod channel;
+pub mod channels;
+pub mod codec;
 mod error;
 mod frame;
 mod gone;
 mod hello;
 mod link;
 mod peers;
+mod rpc;
 mod serve;
 mod simulated;
 mod stream;
@@ -81,9 +77,10 @@ mod tls;
 mod transport;
 
 pub use channel::{Channel, Class, MAX_PAYLOAD_BYTES};
-pub use error::{CallError, Declined, DialError, SetupError, StreamError};
+pub use error::{CallError, Declined, DialError, RpcError, SetupError, StreamError};
 pub use gone::{End, Gone};
 pub use peers::{Peers, Probe};
+pub use rpc::Rpc;
 pub use serve::{Caller, Handler, Listener, Serve, StreamHandler};
 pub use simulated::SimulatedNetwork;
 pub use stream::{StreamReceiver, StreamSender};

@@ -74,8 +74,8 @@ pub enum Probe {
 }
 
 impl Peers {
-    /// The port of `node`. `instance` is drawn at random by each start of the process; `channels` are all that
-    /// this process calls or serves. Connections run as tasks of `tasks`.
+    /// The port of `node`. `instance` is drawn at random by each start of the process; `channels` is
+    /// [`ALL`](crate::channels::ALL), unless a test simulates an older release. Connections run as tasks of `tasks`.
     ///
     /// # Panics
     /// If two channels share an id, or one allows payloads over [`MAX_PAYLOAD_BYTES`].
@@ -141,34 +141,42 @@ impl Peers {
     ///
     /// # Errors
     /// If nobody was found within `limit`.
-    pub async fn discover(&self, address: &str, limit: Duration) -> Result<NodeId, DialError> {
-        let dialled =
-            timeout(limit, self.inner.dial(address, None, Class::Control, ConnectionType::Probe)).await;
-        let opened = dialled.unwrap_or_else(|_| Err(silent(address, limit)))?;
-        self.learn(opened.node, |addresses| addresses.found(address));
-        Ok(opened.node)
+    pub fn discover<'a>(
+        &'a self,
+        address: &'a str,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<NodeId, DialError>> {
+        Box::pin(async move {
+            let dialled =
+                timeout(limit, self.inner.dial(address, None, Class::Control, ConnectionType::Probe)).await;
+            let opened = dialled.unwrap_or_else(|_| Err(silent(address, limit)))?;
+            self.learn(opened.node, |addresses| addresses.found(address));
+            Ok(opened.node)
+        })
     }
 
     /// Connects to `address` afresh, to see whether the process of `node` lives that listens there.
     ///
     /// A process that is about to end may still let somebody connect, and say nothing: that is asked again within `limit`.
-    pub async fn probe(&self, node: NodeId, address: &str, limit: Duration) -> Probe {
-        let deadline = Instant::now() + limit;
-        let mut backoff = Backoff::new(PROBE_AGAIN, limit);
-        loop {
-            let dial = self.inner.dial(address, Some(node), Class::Control, ConnectionType::Probe);
-            match timeout_at(deadline, dial).await {
-                Ok(Ok(opened)) => return Probe::Alive { instance: opened.instance },
-                Ok(Err(DialError::Refused { .. })) => return Probe::Refused,
-                Ok(Err(DialError::Stranger { .. })) | Err(_) => return Probe::Silent,
-                Ok(Err(DialError::Unreachable { .. })) => {}
+    pub fn probe<'a>(&'a self, node: NodeId, address: &'a str, limit: Duration) -> BoxFuture<'a, Probe> {
+        Box::pin(async move {
+            let deadline = Instant::now() + limit;
+            let mut backoff = Backoff::new(PROBE_AGAIN, limit);
+            loop {
+                let dial = self.inner.dial(address, Some(node), Class::Control, ConnectionType::Probe);
+                match timeout_at(deadline, dial).await {
+                    Ok(Ok(opened)) => return Probe::Alive { instance: opened.instance },
+                    Ok(Err(DialError::Refused { .. })) => return Probe::Refused,
+                    Ok(Err(DialError::Stranger { .. })) | Err(_) => return Probe::Silent,
+                    Ok(Err(DialError::Unreachable { .. })) => {}
+                }
+                let pause = backoff.next_delay();
+                if Instant::now() + pause >= deadline {
+                    return Probe::Silent;
+                }
+                sleep(pause).await;
             }
-            let pause = backoff.next_delay();
-            if Instant::now() + pause >= deadline {
-                return Probe::Silent;
-            }
-            sleep(pause).await;
-        }
+        })
     }
 
     /// Sends `request` to `node` and waits for the answer, at most `limit`. Calls may overtake each other.
@@ -178,69 +186,81 @@ impl Peers {
     ///
     /// # Errors
     /// [`CallError::NotDelivered`] only if the request was certainly not acted upon.
-    pub async fn call(
-        &self,
+    pub fn call<'a>(
+        &'a self,
         node: NodeId,
-        channel: &Channel,
+        channel: &'a Channel,
         request: Bytes,
         limit: Duration,
-    ) -> Result<Bytes, CallError> {
-        let deadline = Instant::now() + limit;
-        if request.len() > channel.max_bytes {
-            let (bytes, most) = (request.len(), channel.max_bytes);
-            let reason =
-                format!("a request of {bytes} bytes exceeds the limit of {most} bytes for channel {channel}");
-            return Err(CallError::NotDelivered(reason));
-        }
-        if node == self.inner.node {
-            return self.call_here(channel, request, deadline).await;
-        }
-        let link = self.link(node, channel.class);
-        let link = timeout_at(deadline, link).await.unwrap_or_else(|_| Err(silent("the node", limit)))?;
-        link.call(channel, request, deadline).await
+    ) -> BoxFuture<'a, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + limit;
+            if request.len() > channel.max_bytes {
+                let (bytes, most) = (request.len(), channel.max_bytes);
+                let reason = format!(
+                    "a request of {bytes} bytes exceeds the limit of {most} bytes for channel {channel}"
+                );
+                return Err(CallError::NotDelivered(reason));
+            }
+            if node == self.inner.node {
+                return self.call_here(channel, request, deadline).await;
+            }
+            let link = self.link(node, channel.class);
+            let link = timeout_at(deadline, link).await.unwrap_or_else(|_| Err(silent("the node", limit)))?;
+            link.call(channel, request, deadline).await
+        })
     }
 
     /// Opens a stream to `node` with `opening` as its first word, on a connection of its own.
     ///
     /// # Errors
     /// As [`Peers::call`]; the other side may decline.
-    pub async fn open(
-        &self,
+    pub fn open<'a>(
+        &'a self,
         node: NodeId,
-        channel: &Channel,
+        channel: &'a Channel,
         opening: Bytes,
         limit: Duration,
-    ) -> Result<(StreamSender, StreamReceiver), CallError> {
-        let deadline = Instant::now() + limit;
-        let address = self.known(node)?;
-        let dial = self.inner.dial(&address, Some(node), channel.class, ConnectionType::Stream);
-        let opened = timeout_at(deadline, dial).await.unwrap_or_else(|_| Err(silent(&address, limit)));
-        let opened = opened.inspect_err(|_| self.inner.missed(node, &address))?;
-        let Opened { node, instance, mut reader, mut writer } = opened;
-        let exchange = async {
-            writer.write([Frame::new(Kind::Open, channel.id, 0, opening)]).await?;
-            reader.read(|_| REASON_BYTES).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
-        };
-        let answer = match timeout_at(deadline, exchange).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => return Err(CallError::NoAnswer(error.to_string())),
-            Err(_) => return Err(CallError::NoAnswer("the request timed out".to_owned())),
-        };
-        match answer {
-            (header, answer) if header.kind == Kind::Opened => {
-                let report = Report { news: self.inner.news.clone(), node, instance };
-                let sender = StreamSender {
-                    node,
-                    channel: *channel,
-                    writer,
-                    torn: false,
-                    checked: answer == KNOWS_CHECKED,
-                };
-                Ok((sender, StreamReceiver { node, channel: *channel, reader, report, ended: false }))
+    ) -> BoxFuture<'a, Result<(StreamSender, StreamReceiver), CallError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + limit;
+            let address = self.known(node)?;
+            let dial = self.inner.dial(&address, Some(node), channel.class, ConnectionType::Stream);
+            let opened = timeout_at(deadline, dial).await.unwrap_or_else(|_| Err(silent(&address, limit)));
+            let opened = opened.inspect_err(|_| self.inner.missed(node, &address))?;
+            let Opened { node, instance, mut reader, mut writer } = opened;
+            let exchange = async {
+                writer.write([Frame::new(Kind::Open, channel.id, 0, opening)]).await?;
+                reader
+                    .read(|_| REASON_BYTES)
+                    .await?
+                    .ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
+            };
+            let answer = match timeout_at(deadline, exchange).await {
+                Ok(Ok(answer)) => answer,
+                Ok(Err(error)) => return Err(CallError::NoAnswer(error.to_string())),
+                Err(_) => return Err(CallError::NoAnswer("the request timed out".to_owned())),
+            };
+            match answer {
+                (header, answer) if header.kind == Kind::Opened => {
+                    let report = Report { news: self.inner.news.clone(), node, instance };
+                    let sender = StreamSender {
+                        node,
+                        channel: *channel,
+                        writer,
+                        torn: false,
+                        checked: answer == KNOWS_CHECKED,
+                    };
+                    Ok((sender, StreamReceiver { node, channel: *channel, reader, report, ended: false }))
+                }
+                (header, reason) if header.kind == Kind::Declined => {
+                    Err(CallError::NotDelivered(text(&reason)))
+                }
+                (header, _) => {
+                    Err(CallError::NoAnswer(format!("unexpected frame of type {:?}", header.kind)))
+                }
             }
-            (header, reason) if header.kind == Kind::Declined => Err(CallError::NotDelivered(text(&reason))),
-            (header, _) => Err(CallError::NoAnswer(format!("unexpected frame of type {:?}", header.kind))),
-        }
+        })
     }
 
     /// The news of connections that end from now on.

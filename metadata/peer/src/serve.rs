@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::channel::Channel;
-use crate::error::Declined;
+use crate::error::{Declined, UNKNOWN_CHANNEL};
 use crate::frame::{Frame, FrameReader, FrameWriter, Header, KNOWS_CHECKED, Kind, invalid};
 use crate::gone::{End, Report};
 use crate::hello::{ConnectionType, HELLO_BYTES, Hello};
@@ -274,7 +274,7 @@ impl Inner {
                                 false => "this channel is not served here",
                             },
                             Some(None) => "too many requests are in flight on this channel",
-                            None => "this channel is not known here",
+                            None => UNKNOWN_CHANNEL,
                         };
                     let frame = Frame::new(Kind::Declined, header.channel, header.id, reason(refusal));
                     put(&replies, frame, None).await?;

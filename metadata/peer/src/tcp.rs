@@ -120,18 +120,24 @@ impl TcpTransport {
     ///
     /// # Errors
     /// Each with what to do.
-    pub async fn bind(address: &str, node: NodeId, security: &Security) -> Result<Self, SetupError> {
-        let listen = |source| SetupError::Listen { address: address.to_owned(), source };
-        let tls = match security {
-            Security::Plain => None,
-            Security::Tls(files) => Some(Arc::new(NodeTls::load(files, node)?)),
-        };
-        let resolved: Vec<SocketAddr> = lookup_host(address).await.map_err(listen)?.collect();
-        if tls.is_none() && !resolved.iter().all(|address| address.ip().is_loopback()) {
-            return Err(SetupError::PlainBeyondLoopback { address: address.to_owned() });
-        }
-        let listener = listen_on(&*resolved).await.map_err(listen)?;
-        Ok(Self { listener, tls })
+    pub fn bind<'a>(
+        address: &'a str,
+        node: NodeId,
+        security: &'a Security,
+    ) -> BoxFuture<'a, Result<Self, SetupError>> {
+        Box::pin(async move {
+            let listen = |source| SetupError::Listen { address: address.to_owned(), source };
+            let tls = match security {
+                Security::Plain => None,
+                Security::Tls(files) => Some(Arc::new(NodeTls::load(files, node)?)),
+            };
+            let resolved: Vec<SocketAddr> = lookup_host(address).await.map_err(listen)?.collect();
+            if tls.is_none() && !resolved.iter().all(|address| address.ip().is_loopback()) {
+                return Err(SetupError::PlainBeyondLoopback { address: address.to_owned() });
+            }
+            let listener = listen_on(&*resolved).await.map_err(listen)?;
+            Ok(Self { listener, tls })
+        })
     }
 
     /// Its certificates, unless it is plain.

@@ -61,9 +61,7 @@ pub use import::{create_from_image, create_in_memory};
 pub use log::MemoryStorage;
 pub use network::{CallError, Joining, Network, NotJoined, Peer, Request, Response};
 pub use observers::Observer;
-pub use port::{
-    CHANNELS, PeerNetwork, RemoteQuorum, agree_on_formation, serve, stay_joined, succeed_dead_leaders,
-};
+pub use port::{PeerNetwork, RemoteQuorum, agree_on_formation, serve, stay_joined, succeed_dead_leaders};
 pub use quorum::{Committed, Quorum, QuorumStatus, Role};
 pub use raft::{Proposal, Reply, TypeConfig};
 pub use router::Router;

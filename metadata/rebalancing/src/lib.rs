@@ -20,4 +20,4 @@ mod sampling;
 pub use active::{HandoverCheck, start, voters};
 pub use departure::{ForwardingActivity, depart, until_others_have_stopped};
 pub use handle::BalancerHandle;
-pub use port::{CHANNELS, serve};
+pub use port::serve;

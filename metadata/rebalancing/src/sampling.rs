@@ -6,6 +6,7 @@ use std::time::Duration;
 use aquifer_controller::{LoadReport, SAMPLE_INTERVAL_MS};
 use aquifer_heartbeat::Port;
 use aquifer_image::{Level, MarkDegraded};
+use aquifer_peer::RpcError;
 use aquifer_quorum::Quorum;
 use aquifer_types::NodeId;
 use futures::future::{BoxFuture, join_all};
@@ -16,8 +17,10 @@ use tracing::{debug, info, warn};
 
 use crate::active::propose;
 use crate::handle::BalancerHandle;
-use crate::port;
+use crate::port::{LOAD, SWAP_MIRROR};
 
+/// How long a broker may take to respond. The late report of a stalled broker is the evidence of its stall, so it is worth the wait.
+const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// How long a sample waits for slow brokers. A later report enters the next sample.
 const PATIENCE: Duration = Duration::from_millis(500);
 
@@ -26,7 +29,7 @@ pub(crate) struct Sampler {
     port: Port,
     balancer: BalancerHandle,
     /// At most one call for each broker.
-    calls: FuturesUnordered<BoxFuture<'static, (NodeId, Result<LoadReport, String>)>>,
+    calls: FuturesUnordered<BoxFuture<'static, (NodeId, Result<LoadReport, RpcError>)>>,
     called: BTreeSet<NodeId>,
 }
 
@@ -62,11 +65,12 @@ impl Sampler {
             self.balancer.with(|balancer, image, _| (image.clone(), balancer.digest(image)))?;
         // A controller that is not a broker does not follow the brokers' addresses.
         self.port.learn_addresses(&image);
-        let digest = port::encode(&digest);
+        let digest = LOAD.encode(&digest);
         let reporting = image.brokers().filter(|broker| broker.serves() && broker.supports(Level::BALANCING));
         for node in reporting.map(|broker| broker.node).filter(|node| self.called.insert(*node)) {
             let (peers, digest) = (self.port.peers.clone(), digest.clone());
-            self.calls.push(async move { (node, port::ask_for_report(&peers, node, digest).await) }.boxed());
+            let call = async move { (node, LOAD.call_encoded(&peers, node, digest, CALL_LIMIT).await) };
+            self.calls.push(call.boxed());
         }
         drop(image);
 
@@ -76,7 +80,7 @@ impl Sampler {
                 self.called.remove(&node);
                 match report {
                     Ok(report) => _ = reports.insert(node, report),
-                    Err(reason) => debug!(%node, reason, "cannot get the load report of a broker"),
+                    Err(reason) => debug!(%node, %reason, "cannot get the load report of a broker"),
                 }
             }
         };
@@ -105,8 +109,8 @@ impl Sampler {
         let requests = swaps.iter().map(|(swap, moved)| async move {
             let (owner, from, to) = (swap.owner, swap.leaving, swap.joining);
             info!(%owner, %from, %to, reason = moved.detail, "asking a broker to replace a mirror of its WAL");
-            if let Err(reason) = port::ask_for_swap(peers, *swap, PATIENCE).await {
-                info!(%owner, reason, "the broker did not confirm the request to replace a mirror");
+            if let Err(reason) = SWAP_MIRROR.call(peers, owner, swap, PATIENCE).await {
+                info!(%owner, %reason, "the broker did not confirm the request to replace a mirror");
             }
         });
         join_all(requests).await;

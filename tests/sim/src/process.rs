@@ -9,7 +9,7 @@ use aquifer_image::features::newest_levels;
 use aquifer_lifecycle::{BrokerDeps, Layers, Result, Stop, Tasks, open_broker, quorum};
 use aquifer_objects::{RetryLimits, Store, StoreOptions};
 use aquifer_partition::Partitions;
-use aquifer_peer::{Listener, Peers};
+use aquifer_peer::{Channel, Listener, Peers, channels};
 use aquifer_quorum::{PeerNetwork, Quorum, QuorumConfig, Role, Storage};
 use aquifer_runtime::{CancellationToken, Random, TaskGroup};
 use aquifer_share_state::ShareStates;
@@ -130,8 +130,8 @@ impl Process {
 
 fn open_port(machine: &Machine, instance: u64, tasks: &TaskGroup) -> Port {
     let transport = machine.network.transport(machine.node, &machine.address());
-    let lacks = |channel: &_| machine.runs_first_release() && aquifer_spool::CHANNELS.contains(channel);
-    let channels: Vec<_> = quorum::channels().filter(|channel| !lacks(channel)).collect();
+    let lacks = |channel: &Channel| machine.runs_first_release() && channel.name.starts_with("spool-");
+    let channels: Vec<_> = channels::ALL.iter().copied().filter(|channel| !lacks(channel)).collect();
     let peers = Peers::new(machine.node, instance, &channels, transport, tasks);
     let listener = Listener::start(&peers);
     Port { peers, listener, endpoint: machine.endpoint() }

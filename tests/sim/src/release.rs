@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{Level, decode_snapshot};
-use aquifer_peer::{Caller, Declined, Listener};
+use aquifer_peer::{Caller, Declined, Listener, channels};
 use aquifer_quorum::{CallError, Network, Peer, PeerNetwork, Request, Response};
 use aquifer_types::NodeId;
 use bytes::Bytes;
@@ -51,9 +51,9 @@ impl Releases {
     /// Replaces the handlers of the channels that the first release lacks. A request on them is a violation, unless the node was
     /// rolled back: the sender may then still have the registration of its previous process.
     pub(crate) fn decline_newer_channels(&self, node: NodeId, listener: &Listener) {
-        for channel in aquifer_lifecycle::quorum::channels().filter(|it| it.id >= FIRST_BALANCING_CHANNEL) {
+        for channel in channels::ALL.iter().filter(|it| it.id >= FIRST_BALANCING_CHANNEL) {
             let releases = self.clone();
-            listener.serve(&channel, move |_: Caller, _: Bytes| {
+            listener.serve(channel, move |_: Caller, _: Bytes| {
                 if !releases.upgraded.lock().contains(&node) {
                     let text = format_args!("node {node} is called on the channel {channel}");
                     releases.trace.violation(READS_WHAT_IT_IS_SENT, text);

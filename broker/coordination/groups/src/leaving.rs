@@ -4,28 +4,12 @@
 
 use std::time::Duration;
 
-use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers};
-use bytes::Bytes;
+use aquifer_peer::codec::Json;
+use aquifer_peer::{Listener, Peers, Rpc, channels};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{sleep, timeout};
 
 use crate::{DetailedError, GroupError, Groups, LeaveHeartbeat, LeaveRequest, LeaveResponse, event::Request};
-
-/// Carries it to the coordinator.
-const LEAVING: Channel = Channel {
-    id: 30,
-    name: "group-leaving",
-    class: Class::Control,
-    max_bytes: 4 << 20,
-    in_flight_bytes: 16 << 20,
-    in_flight_calls: 1_024,
-};
-
-/// Carries a leave heartbeat to the coordinator. Every release that can enable groups with epochs knows it.
-const LEAVE_HEARTBEATS: Channel = Channel { id: 64, name: "group-leave-heartbeats", ..LEAVING };
-
-/// All channels of this crate, to be declared to [`Peers::new`].
-pub const CHANNELS: [Channel; 2] = [LEAVING, LEAVE_HEARTBEATS];
 
 /// How long a coordinator is looked for. Clients that close wait for half a minute.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -38,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 trait Forwarded: Serialize + DeserializeOwned + Send + Sync + 'static {
     type Output: Serialize + DeserializeOwned + Send;
     type Error: Serialize + DeserializeOwned + Send + Clone + From<GroupError> + Into<GroupError>;
-    const CHANNEL: &'static Channel;
+    const RPC: Rpc<Json<Self>, Json<Outcome<Self>>>;
 
     fn group_id(&self) -> &str;
 
@@ -51,7 +35,7 @@ type Outcome<R> = Result<<R as Forwarded>::Output, <R as Forwarded>::Error>;
 impl Forwarded for LeaveRequest {
     type Output = Vec<crate::MemberLeft>;
     type Error = GroupError;
-    const CHANNEL: &'static Channel = &LEAVING;
+    const RPC: Rpc<Json<Self>, Json<Outcome<Self>>> = Rpc::on(&channels::GROUP_LEAVING);
 
     fn group_id(&self) -> &str {
         &self.group_id
@@ -65,7 +49,8 @@ impl Forwarded for LeaveRequest {
 impl Forwarded for LeaveHeartbeat {
     type Output = ();
     type Error = DetailedError;
-    const CHANNEL: &'static Channel = &LEAVE_HEARTBEATS;
+    /// Every release that can enable groups with epochs knows this channel.
+    const RPC: Rpc<Json<Self>, Json<Outcome<Self>>> = Rpc::on(&channels::GROUP_LEAVE_HEARTBEATS);
 
     fn group_id(&self) -> &str {
         &self.group_id
@@ -94,14 +79,11 @@ impl Groups {
     }
 
     fn serve<R: Forwarded>(&self, listener: &Listener) {
-        let groups = self.clone();
-        listener.serve(R::CHANNEL, move |_: Caller, asked: Bytes| {
-            let groups = groups.clone();
-            async move {
-                let request: R = decode(&asked).map_err(Declined)?;
-                Ok(encode(&request.run(&groups).await))
-            }
-        });
+        R::RPC.serve(
+            listener,
+            self.clone(),
+            |groups, _, request| async move { Ok(request.run(&groups).await) },
+        );
     }
 
     async fn run_anywhere<R: Forwarded>(&self, request: &R) -> Outcome<R> {
@@ -118,10 +100,8 @@ impl Groups {
         loop {
             let left = match self.leader_of(request.group_id()) {
                 Some(node) if node != self.node => {
-                    let answer = peers.call(node, R::CHANNEL, encode(request), CALL_LIMIT).await;
-                    let answer = answer.map_err(|error| error.to_string()).and_then(|answer| decode(&answer));
-                    answer.unwrap_or_else(|reason| {
-                        tracing::debug!(%node, reason, "could not forward a leave request to the group coordinator");
+                    R::RPC.call(peers, node, request, CALL_LIMIT).await.unwrap_or_else(|reason| {
+                        tracing::debug!(%node, %reason, "could not forward a leave request to the group coordinator");
                         Err(GroupError::NotCoordinator.into())
                     })
                 }
@@ -140,12 +120,4 @@ impl Groups {
 fn is_elsewhere<R: Forwarded>(left: &Outcome<R>) -> bool {
     let error: Option<GroupError> = left.as_ref().err().cloned().map(Into::into);
     matches!(error, Some(GroupError::NotCoordinator | GroupError::CoordinatorLoadInProgress))
-}
-
-fn encode(message: &impl Serialize) -> Bytes {
-    serde_json::to_vec(message).expect("messages of texts always encode").into()
-}
-
-fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, String> {
-    serde_json::from_slice(bytes).map_err(|error| error.to_string())
 }

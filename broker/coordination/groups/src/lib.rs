@@ -35,7 +35,6 @@ pub use consumer::{
 };
 pub use error::{DetailedError, GroupError};
 pub use groups::Groups;
-pub use leaving::CHANNELS;
 pub use rebalances::{Rebalance, RebalanceHistory};
 pub use request::{
     CommitRequest, CommitResponse, CommitResult, CommittedOffset, DeleteOffsetsRequest,

@@ -3,12 +3,11 @@
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
 use aquifer_coordinator::Coordinator;
-use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers};
+use aquifer_peer::codec::PackedMap;
+use aquifer_peer::{Listener, Peers, Rpc, channels};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::NodeId;
-use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
-use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -16,18 +15,10 @@ use crate::ShareStateError;
 use crate::operation::{Request, Response};
 use crate::shard::ShareStateShard;
 
-/// Carries a list of requests, and their responses in the same order.
-const REQUESTS: Channel = Channel {
-    id: 60,
-    name: "share-state",
-    class: Class::Control,
-    max_bytes: 8 << 20,
-    in_flight_bytes: 32 << 20,
-    in_flight_calls: 1_024,
-};
-
-/// All channels of this crate, to be declared to [`Peers::new`].
-pub const CHANNELS: [Channel; 2] = [REQUESTS, crate::progress::END_OFFSETS];
+/// The responses are in the order of the requests.
+const REQUESTS: Rpc<Requests, Responses> = Rpc::on(&channels::SHARE_STATE);
+type Requests = PackedMap<Vec<Request>>;
+type Responses = PackedMap<Vec<Response>>;
 
 /// So many small requests fit in one call, even with the longest group ids.
 const REQUESTS_PER_CALL: usize = 256;
@@ -55,13 +46,8 @@ impl Local {
     }
 
     pub(crate) fn serve(&self, listener: &Listener) {
-        let local = self.clone();
-        listener.serve(&REQUESTS, move |_: Caller, requests: Bytes| {
-            let local = local.clone();
-            async move {
-                let requests: Vec<Request> = decode(&requests).map_err(Declined)?;
-                Ok(encode(&join_all(requests.into_iter().map(|request| local.execute(request))).await))
-            }
+        REQUESTS.serve(listener, self.clone(), |local, _, requests| async move {
+            Ok(join_all(requests.into_iter().map(|request| local.execute(request))).await)
         });
     }
 }
@@ -127,28 +113,20 @@ fn into_calls(queued: impl Iterator<Item = (NodeId, Queued)>) -> Vec<(NodeId, Ve
 async fn call(peers: &Peers, node: NodeId, queued: Vec<Queued>, limit: Duration) {
     let (requests, replies): (Vec<_>, Vec<_>) =
         queued.into_iter().map(|queued| (queued.request, queued.reply)).unzip();
-    let response = peers.call(node, &REQUESTS, encode(&requests), limit).await;
-    match response.map_err(|error| error.to_string()).and_then(|bytes| decode::<Vec<Response>>(&bytes)) {
+    match REQUESTS.call(peers, node, &requests, limit).await {
         Ok(responses) => {
             for (reply, response) in replies.into_iter().zip(responses) {
                 // The caller may have reached its time limit.
                 let _ = reply.send(response);
             }
         }
-        Err(reason) => tracing::debug!(%node, reason, "the share coordinator did not respond"),
+        Err(reason) => tracing::debug!(%node, %reason, "the share coordinator did not respond"),
     }
-}
-
-pub(crate) fn encode(message: &impl Serialize) -> Bytes {
-    rmp_serde::to_vec_named(message).expect("messages of numbers and strings always encode").into()
-}
-
-pub(crate) fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, String> {
-    rmp_serde::from_slice(bytes).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
+    use aquifer_peer::codec::Codec as _;
     use aquifer_types::TopicId;
     use uuid::Uuid;
 
@@ -173,13 +151,13 @@ mod tests {
     fn the_largest_calls_fit_in_the_channel() {
         assert!(write(32).is_small() && !write(33).is_small());
         for requests in [vec![write(32); REQUESTS_PER_CALL], vec![write(2 * MAX_BATCHES)]] {
-            let bytes = encode(&requests);
-            assert!(bytes.len() <= REQUESTS.max_bytes, "{}", bytes.len());
-            assert_eq!(decode(&bytes), Ok(requests));
+            let bytes = Requests::encode(&requests);
+            assert!(bytes.len() <= channels::SHARE_STATE.max_bytes, "{}", bytes.len());
+            assert_eq!(Requests::decode(bytes), Ok(requests));
         }
         let responses: Vec<Response> =
             vec![Ok(Outcome::Done), Ok(Outcome::Summary(None)), Err(ShareStateError::TooLarge)];
-        assert_eq!(decode(&encode(&responses)), Ok(responses));
+        assert_eq!(Responses::decode(Responses::encode(&responses)), Ok(responses));
     }
 
     #[test]

@@ -24,7 +24,6 @@ mod state;
 mod topic;
 
 pub use batches::{DeliveryState, MAX_BATCHES, StateBatch};
-pub use calls::CHANNELS;
 pub use error::ShareStateError;
 pub use key::{MAX_GROUP_ID_BYTES, ShareKey};
 pub use operation::{ShareState, StateSummary, StateWrite};

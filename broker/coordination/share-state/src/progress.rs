@@ -4,29 +4,22 @@ use std::{collections::BTreeMap, time::Duration};
 
 use aquifer_client::MetadataClient;
 use aquifer_partition::Partitions;
-use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers};
+use aquifer_peer::codec::PackedMap;
+use aquifer_peer::{Listener, Peers, Rpc, channels};
 use aquifer_types::{NodeId, TopicId};
-use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::calls::{decode, encode};
-
-/// Carries a list of partitions, and their high watermarks in the same order.
-pub(crate) const END_OFFSETS: Channel = Channel {
-    id: 61,
-    name: "share-end-offsets",
-    class: Class::Control,
-    max_bytes: 1 << 20,
-    in_flight_bytes: 8 << 20,
-    in_flight_calls: 256,
-};
+/// The high watermarks are in the order of the partitions.
+const END_OFFSETS: Rpc<PackedMap<Vec<PartitionId>>, PackedMap<HighWatermarks>> =
+    Rpc::on(&channels::SHARE_END_OFFSETS);
 const PARTITIONS_PER_CALL: usize = 10_000;
 /// How long leaders are queried. It covers a partition move.
 const LIMIT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 type PartitionId = (TopicId, i32);
+type HighWatermarks = Vec<Option<i64>>;
 
 /// How far a share group has consumed a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -50,10 +43,8 @@ pub(crate) struct EndOffsets {
 
 impl EndOffsets {
     pub(crate) fn serve(&self, listener: &Listener) {
-        let partitions = self.partitions.clone();
-        listener.serve(&END_OFFSETS, move |_: Caller, request: Bytes| {
-            let ends = decode::<Vec<PartitionId>>(&request).map(|ids| encode(&local_ends(&partitions, &ids)));
-            async move { ends.map_err(Declined) }
+        END_OFFSETS.serve(listener, self.partitions.clone(), |partitions, _, ids| async move {
+            Ok(local_ends(&partitions, &ids))
         });
     }
 
@@ -87,10 +78,9 @@ impl EndOffsets {
     }
 
     async fn query_leader(&self, leader: NodeId, ids: &[PartitionId]) -> Vec<(PartitionId, i64)> {
-        let ends: Vec<Option<i64>> = match &self.peers {
+        let ends = match &self.peers {
             Some(peers) if leader != self.node => {
-                let response = peers.call(leader, &END_OFFSETS, encode(&ids), LIMIT).await;
-                response.ok().and_then(|bytes| decode(&bytes).ok()).unwrap_or_default()
+                END_OFFSETS.call(peers, leader, &ids.to_vec(), LIMIT).await.unwrap_or_default()
             }
             _ => local_ends(&self.partitions, ids),
         };
@@ -98,6 +88,6 @@ impl EndOffsets {
     }
 }
 
-fn local_ends(partitions: &Partitions, ids: &[PartitionId]) -> Vec<Option<i64>> {
+fn local_ends(partitions: &Partitions, ids: &[PartitionId]) -> HighWatermarks {
     ids.iter().map(|(topic, index)| Some(partitions.get(*topic, *index).ok()?.high_watermark())).collect()
 }

@@ -26,7 +26,6 @@ mod shares;
 mod window;
 
 pub use aquifer_share_state::MAX_GROUP_ID_BYTES;
-pub use dead_letters::CHANNELS;
 pub use error::ShareError;
 pub use fetch::{Delivered, Offer, Position};
 pub use metrics::ShareStats;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use aquifer_partition::ProducerView;
-use aquifer_peer::{Caller, Channel, Class, Declined, Listener, Peers};
+use aquifer_peer::codec::{Codec, Json};
+use aquifer_peer::{Declined, Listener, Peers, Rpc, channels};
 use aquifer_types::NodeId;
-use bytes::Bytes;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     Partitions, TransactionError,
@@ -15,36 +15,11 @@ use crate::{
     transaction::{Producer, Protocol},
 };
 
-/// Carries markers from a coordinator to the leaders of partitions.
-const MARKERS: Channel = Channel {
-    id: 28,
-    name: "transaction-markers",
-    class: Class::Control,
-    max_bytes: 4 << 20,
-    in_flight_bytes: 16 << 20,
-    in_flight_calls: 1_024,
-};
-/// Asks a coordinator whether partitions belong to a transaction.
-const MEMBERSHIP: Channel = Channel {
-    id: 29,
-    name: "transaction-partitions",
-    class: Class::Control,
-    max_bytes: 4 << 20,
-    in_flight_bytes: 16 << 20,
-    in_flight_calls: 1_024,
-};
-/// Queries the leader of a partition for its producers. The largest reply has `MAX_PRODUCERS` entries of about 200 bytes.
-const PRODUCERS: Channel = Channel {
-    id: 57,
-    name: "partition-producers",
-    class: Class::Bulk,
-    max_bytes: 24 << 20,
-    in_flight_bytes: 48 << 20,
-    in_flight_calls: 64,
-};
-
-/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 28, 29 and 57.
-pub const CHANNELS: [Channel; 3] = [MARKERS, MEMBERSHIP, PRODUCERS];
+const MARKERS: Rpc<Json<MarkerRequest>, Json<MarkerResults>> = Rpc::on(&channels::TRANSACTION_MARKERS);
+const MEMBERSHIP: Rpc<Json<VerifyRequest>, Json<Result<(), TransactionError>>> =
+    Rpc::on(&channels::TRANSACTION_PARTITIONS);
+/// The largest response has `MAX_PRODUCERS` entries of about 200 bytes.
+const PRODUCERS: Rpc<Json<(String, i32)>, Json<Vec<ProducerView>>> = Rpc::on(&channels::PARTITION_PRODUCERS);
 
 /// How long a call may take. What was not answered is asked again, as nothing is done twice.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -73,25 +48,17 @@ pub(crate) struct Calls {
 impl Calls {
     /// Answers the other brokers from now on.
     pub(crate) fn serve(&self, listener: &Listener) {
-        let writer = self.writer.clone();
-        listener.serve(&MARKERS, move |_: Caller, request: Bytes| {
-            let writer = writer.clone();
-            async move { Ok(encode(&writer.end(decode(&request).map_err(Declined)?).await)) }
+        MARKERS.serve(listener, self.writer.clone(), |writer, _, request| async move {
+            Ok(writer.end(request).await)
         });
-        let owners = self.owners.clone();
-        listener.serve(&MEMBERSHIP, move |_: Caller, request: Bytes| {
-            let owners = owners.clone();
-            async move { Ok(encode(&owners.member(decode(&request).map_err(Declined)?).await)) }
+        MEMBERSHIP.serve(listener, self.owners.clone(), |owners, _, request| async move {
+            Ok(owners.member(request).await)
         });
         let partitions = self.writer.partitions.clone();
-        listener.serve(&PRODUCERS, move |_: Caller, request: Bytes| {
-            let partitions = partitions.clone();
-            async move {
-                let (topic, index): (String, i32) = decode(&request).map_err(Declined)?;
-                let partition =
-                    partitions.get_by_name(&topic, index).map_err(|error| Declined(error.to_string()))?;
-                Ok(encode(&partition.producers()))
-            }
+        PRODUCERS.serve(listener, partitions, |partitions, _, (topic, index)| async move {
+            let partition =
+                partitions.get_by_name(&topic, index).map_err(|error| Declined(error.to_string()))?;
+            Ok(partition.producers())
         });
     }
 
@@ -102,7 +69,7 @@ impl Calls {
         topic: &str,
         index: i32,
     ) -> Result<Vec<ProducerView>, String> {
-        self.call(node, &PRODUCERS, &(topic, index)).await
+        self.call(node, &PRODUCERS, &(topic.to_owned(), index)).await
     }
 
     /// Sends markers to partitions that `node` leads. Without a response, no marker counts as written.
@@ -128,22 +95,13 @@ impl Calls {
         })
     }
 
-    async fn call<A: DeserializeOwned>(
+    async fn call<Q: Codec, R: Codec>(
         &self,
         node: NodeId,
-        channel: &Channel,
-        request: &impl Serialize,
-    ) -> Result<A, String> {
+        rpc: &Rpc<Q, R>,
+        request: &Q::Message,
+    ) -> Result<R::Message, String> {
         let peers = self.peers.as_ref().ok_or("this node has no internal port")?;
-        let answer = peers.call(node, channel, encode(request), CALL_LIMIT).await;
-        decode(&answer.map_err(|error| error.to_string())?)
+        rpc.call(peers, node, request, CALL_LIMIT).await.map_err(|error| error.to_string())
     }
-}
-
-fn encode(message: &impl Serialize) -> Bytes {
-    serde_json::to_vec(message).expect("messages of numbers and texts always encode").into()
-}
-
-fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, String> {
-    serde_json::from_slice(bytes).map_err(|error| error.to_string())
 }

@@ -25,7 +25,6 @@ mod shard;
 mod transaction;
 mod transactions;
 
-pub use calls::CHANNELS;
 pub use config::{TRANSACTIONS_TOPIC, TransactionConfig};
 pub use error::TransactionError;
 pub use event::ListedTransaction;

@@ -2,45 +2,18 @@
 
 use std::time::Duration;
 
-use aquifer_peer::{Channel, Class};
+use aquifer_peer::codec::{Json, Raw};
+use aquifer_peer::{Rpc, channels};
 use aquifer_types::{DiskId, NodeId, SegmentId};
 use aquifer_wal::{CopyOf, Lsn, Progress, SealedTail};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Carries frames to a mirror, and its acknowledgements back. A frame has at most 1 MiB.
-pub(crate) const WAL_MIRROR: Channel = Channel {
-    id: 20,
-    name: "wal-mirror",
-    class: Class::Wal,
-    max_bytes: 2 << 20,
-    in_flight_bytes: 8 << 20,
-    in_flight_calls: 64,
-};
-/// Carries a share of the large frames of a copy, beside its [`WAL_MIRROR`] stream.
-pub(crate) const WAL_STRIPE: Channel = Channel { id: 23, name: "wal-stripe", ..WAL_MIRROR };
-/// Asks a mirror to seal its copy of a segment.
-pub(crate) const WAL_SEAL: Channel = Channel {
-    id: 21,
-    name: "wal-seal",
-    class: Class::Wal,
-    max_bytes: 4 << 10,
-    in_flight_bytes: 256 << 10,
-    in_flight_calls: 256,
-};
-/// Reads a sealed copy.
-pub(crate) const WAL_READ: Channel = Channel {
-    id: 22,
-    name: "wal-read",
-    class: Class::Wal,
-    max_bytes: 16 << 20,
-    in_flight_bytes: 64 << 20,
-    in_flight_calls: 16,
-};
-
-/// All channels of this crate, to be declared to [`aquifer_peer::Peers::new`]. Their ids are 20 to 23.
-pub const CHANNELS: [Channel; 4] = [WAL_MIRROR, WAL_SEAL, WAL_READ, WAL_STRIPE];
+/// A frame has at most 1 MiB. The mirror sends [`MirrorReply`] messages back.
+pub(crate) const WAL_MIRROR: Rpc<Json<Copy>, Raw> = Rpc::on(&channels::WAL_MIRROR);
+pub(crate) const WAL_SEAL: Rpc<Json<Seal>, Json<Sealed>> = Rpc::on(&channels::WAL_SEAL);
+/// The response is the result of [`join_frames`].
+pub(crate) const WAL_READ: Rpc<Json<Read>, Raw> = Rpc::on(&channels::WAL_READ);
 
 /// How long it may take to connect to a mirror. The WAL replaces a slow mirror sooner if another one is free. If none is, a lost packet
 /// (TCP sends the first one again after 1 s and after 3 s) or a busy machine must not cost another segment roll.
@@ -175,16 +148,10 @@ pub(crate) fn split_frames(mut bytes: Bytes) -> Option<Vec<Bytes>> {
     Some(frames)
 }
 
-pub(crate) fn encode(message: &impl Serialize) -> Bytes {
-    serde_json::to_vec(message).expect("messages of numbers, ids and texts always encode").into()
-}
-
-pub(crate) fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, String> {
-    serde_json::from_slice(bytes).map_err(|error| error.to_string())
-}
-
 #[cfg(test)]
 mod tests {
+    use aquifer_peer::codec::Codec as _;
+
     use super::*;
 
     #[test]
@@ -211,7 +178,7 @@ mod tests {
     fn a_copy_is_named_the_same_on_both_sides() {
         let of = CopyOf { segment: 1 << 60, owner: 3, disk: u128::MAX - 5 };
         let seal = Seal { copy: of.into(), epoch: 9 };
-        let arrived: Seal = decode(&encode(&seal)).expect("as it was encoded");
+        let arrived = Json::<Seal>::decode(WAL_SEAL.encode(&seal)).expect("as it was encoded");
         assert_eq!(CopyOf::from(arrived.copy), of);
     }
 }

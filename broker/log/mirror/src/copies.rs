@@ -2,13 +2,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_peer::{CallError, Peers};
+use aquifer_peer::{Peers, RpcError};
 use aquifer_stream::{Copies, CopyError};
 use aquifer_types::{DiskId, NodeId};
 use aquifer_wal::{Absence, CopyOf, Lsn, Member, Record, Recovered, RecoveredSegment, SealedTail, Verdict};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::channels::{Read, Seal, Sealed, WAL_READ, WAL_SEAL, decode, encode, split_frames};
+use crate::channels::{Read, Seal, Sealed, WAL_READ, WAL_SEAL, split_frames};
 
 /// How long a mirror may take to sync a seal to its disk.
 const SEAL_LIMIT: Duration = Duration::from_secs(2);
@@ -96,9 +96,9 @@ impl PeerCopies {
     async fn read(&self, member: Member, of: CopyOf) -> Result<Vec<(Lsn, Record)>, CopyError> {
         let mut frames = Vec::new();
         loop {
-            let asked = encode(&Read { copy: of.into(), from: frames.len() });
-            let answer = self.peers.call(NodeId(member.node), &WAL_READ, asked, READ_LIMIT).await;
-            let part = split_frames(answer.map_err(unreachable)?).ok_or_else(|| {
+            let request = Read { copy: of.into(), from: frames.len() };
+            let answer = WAL_READ.call(&self.peers, NodeId(member.node), &request, READ_LIMIT).await;
+            let part = split_frames(answer.map_err(copy_error)?).ok_or_else(|| {
                 CopyError::Abstains("the mirror's response does not contain valid WAL frames".to_owned())
             })?;
             if part.is_empty() {
@@ -109,8 +109,11 @@ impl PeerCopies {
     }
 }
 
-fn unreachable(error: CallError) -> CopyError {
-    CopyError::Unreachable(error.to_string())
+fn copy_error(error: RpcError) -> CopyError {
+    match error {
+        RpcError::Call(error) => CopyError::Unreachable(error.to_string()),
+        RpcError::InvalidResponse(reason) => CopyError::Abstains(reason),
+    }
 }
 
 impl Copies for PeerCopies {
@@ -118,10 +121,9 @@ impl Copies for PeerCopies {
         if let Some(own) = self.own(member) {
             return own.tail(of.segment);
         }
-        let asked = encode(&Seal { copy: of.into(), epoch });
-        let answer = self.peers.call(NodeId(member.node), &WAL_SEAL, asked, SEAL_LIMIT).await;
-        let sealed: Sealed = decode(&answer.map_err(unreachable)?).map_err(CopyError::Abstains)?;
-        sealed.into_tail().map_err(CopyError::Abstains)
+        let request = Seal { copy: of.into(), epoch };
+        let answer = WAL_SEAL.call(&self.peers, NodeId(member.node), &request, SEAL_LIMIT).await;
+        answer.map_err(copy_error)?.into_tail().map_err(CopyError::Abstains)
     }
 
     async fn records(&self, member: Member, of: CopyOf) -> Result<Vec<(Lsn, Record)>, CopyError> {

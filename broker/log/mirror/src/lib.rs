@@ -25,7 +25,6 @@ mod server;
 mod stripes;
 mod takeovers;
 
-pub use channels::CHANNELS;
 pub use copies::{OwnCopies, PeerCopies};
 pub use link::Links;
 pub use server::MirrorServer;

@@ -7,7 +7,7 @@ use aquifer_wal::{CopyOf, Member, Mirror, MirrorAcks};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::channels::{Copy, MirrorReply, OPEN_LIMIT, WAL_MIRROR, encode};
+use crate::channels::{Copy, MirrorReply, OPEN_LIMIT, WAL_MIRROR};
 use crate::stripes::StripedSender;
 
 /// Connects the WAL to its mirrors.
@@ -64,7 +64,7 @@ async fn run(
     queue: mpsc::UnboundedReceiver<Bytes>,
     acks: &MirrorAcks,
 ) -> Result<(), String> {
-    let opened = sender.peers.open(sender.mirror, &WAL_MIRROR, encode(&copy), OPEN_LIMIT).await;
+    let opened = WAL_MIRROR.open(&sender.peers, sender.mirror, &copy, OPEN_LIMIT).await;
     let (main, receiver) = opened.map_err(|error| format!("could not connect to the WAL mirror: {error}"))?;
     tokio::select! {
         sent = sender.send_all(main, queue) => sent.map_err(|error| error.to_string()),

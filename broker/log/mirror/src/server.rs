@@ -13,8 +13,7 @@ use tokio::time::timeout;
 use tracing::{debug, info};
 
 use crate::channels::{
-    Copy, MirrorReply, READ_BYTES, Read, Seal, Sealed, WAL_MIRROR, WAL_READ, WAL_SEAL, decode, encode,
-    join_frames,
+    Copy, MirrorReply, READ_BYTES, Read, Seal, Sealed, WAL_MIRROR, WAL_READ, WAL_SEAL, join_frames,
 };
 use crate::stripes::{Frames, StripeServer};
 
@@ -38,21 +37,9 @@ impl MirrorServer {
         tasks: &TaskGroup,
     ) -> Self {
         let server = Self { store, metadata, stripes: StripeServer::serve(listener) };
-        let opening = server.clone();
-        listener.serve_streams(&WAL_MIRROR, move |caller: Caller, asked: Bytes| {
-            let server = opening.clone();
-            async move { server.begin(caller, &asked).await }
-        });
-        let sealing = server.clone();
-        listener.serve(&WAL_SEAL, move |_: Caller, asked: Bytes| {
-            let server = sealing.clone();
-            async move { server.seal(&asked).await }
-        });
-        let reading = server.clone();
-        listener.serve(&WAL_READ, move |_: Caller, asked: Bytes| {
-            let server = reading.clone();
-            async move { server.read(&asked).await }
-        });
+        WAL_MIRROR.serve_streams(listener, server.clone(), Self::begin);
+        WAL_SEAL.serve(listener, server.clone(), |server, _, request| server.seal(request));
+        WAL_READ.serve(listener, server.clone(), |server, _, request| server.read(request));
         let (released, stopping) = (server.clone(), tasks.stopping().clone());
         tasks.spawn("mirror-release", OnEnd::Continue, async move {
             tokio::select! {
@@ -81,8 +68,7 @@ impl MirrorServer {
         let _ = self.store.close().await;
     }
 
-    async fn begin(&self, caller: Caller, asked: &[u8]) -> Result<Serve, Declined> {
-        let copy: Copy = decode(asked).map_err(Declined)?;
+    async fn begin(self, caller: Caller, copy: Copy) -> Result<Serve, Declined> {
         if copy.owner != caller.node {
             return Err(Declined(format!(
                 "node {} requested a WAL segment that belongs to node {}",
@@ -91,7 +77,7 @@ impl MirrorServer {
         }
         self.may_write(copy).await?;
         let kept = self.store.begin(copy.into()).map_err(|refusal| Declined(refusal.to_string()))?;
-        let stripes = self.stripes.clone();
+        let stripes = self.stripes;
         Ok(Box::new(move |acks, main| {
             Box::pin(store_frames(copy.segment, kept, acks, stripes.frames(copy.segment, main)))
         }))
@@ -127,18 +113,16 @@ impl MirrorServer {
         }
     }
 
-    async fn seal(&self, asked: &[u8]) -> Result<Bytes, Declined> {
-        let Seal { copy, epoch } = decode(asked).map_err(Declined)?;
+    async fn seal(self, Seal { copy, epoch }: Seal) -> Result<Sealed, Declined> {
         let sealed = match self.store.seal(copy.into(), epoch).await {
             Ok(tail) => Sealed::from(tail),
             Err(refusal) => Sealed::Abstains(refusal.to_string()),
         };
         debug!(segment = %copy.segment, owner = %copy.owner, epoch, ?sealed, "sealed a mirrored WAL segment");
-        Ok(encode(&sealed))
+        Ok(sealed)
     }
 
-    async fn read(&self, asked: &[u8]) -> Result<Bytes, Declined> {
-        let Read { copy, from } = decode(asked).map_err(Declined)?;
+    async fn read(self, Read { copy, from }: Read) -> Result<Bytes, Declined> {
         let frames = self.store.read(copy.into(), from, READ_BYTES).await;
         frames.map(|frames| join_frames(&frames)).map_err(|refusal| Declined(refusal.to_string()))
     }

@@ -59,6 +59,7 @@ fn is_handed_over(object: ObjectId, keepers: &[NodeId], listings: &BTreeMap<Node
 mod tests {
     use aquifer_disk::{SimulatedDisk, SimulatedFaults};
     use aquifer_image::{CommitObject, CreateTopic, DrainBroker, FenceBroker, PrepareObjects, StreamRange};
+    use aquifer_peer::channels::{ALL, SPOOL_PUT, SPOOL_READ, SPOOL_ROOM};
     use aquifer_peer::{Channel, Listener, SimulatedNetwork};
     use aquifer_runtime::{Random, TaskGroup};
     use aquifer_types::{ClusterId, TopicId};
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
     use crate::content::Key;
     use crate::placement::tests::{apply, cluster};
-    use crate::{CHANNELS, Excerpt, Quota, SpoolConfig, SpoolFiles};
+    use crate::{Excerpt, Quota, SpoolConfig, SpoolFiles};
 
     const LEAVER: NodeId = NodeId(4);
     const OBJECT: ObjectId = ObjectId(1);
@@ -114,13 +115,13 @@ mod tests {
         let (tasks, mut ports, mut spools) = (TaskGroup::new(), Vec::new(), Vec::new());
         for node in (1..=4).map(NodeId) {
             let address = format!("host-{node}:1");
-            let channels = if node == LEAVER { leaver_channels } else { &CHANNELS };
+            let channels = if node == LEAVER { leaver_channels } else { ALL };
             let peers = Peers::new(node, 1, channels, network.transport(node, &address), &tasks);
             let disk = SimulatedDisk::new(1, SimulatedFaults::default()).attach().unwrap();
             let files =
                 SpoolFiles::open(&SpoolConfig::default(), disk, ClusterId(Uuid::nil())).await.unwrap();
             let listener = Listener::start(&peers);
-            if channels.len() == CHANNELS.len() {
+            if channels.len() == ALL.len() {
                 crate::serve(&files, &listener);
             }
             ports.push(peers);
@@ -139,7 +140,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_live_broker_stays_until_two_others_have_its_excerpts() {
         let (mut image, network) = (image(), SimulatedNetwork::new(Random::seeded(1)));
-        let (peers, spools) = brokers(&network, &CHANNELS).await;
+        let (peers, spools) = brokers(&network, ALL).await;
         keep(&spools[3], ObjectId(77)).await;
         assert_eq!(check_handover(&peers, &image, LEAVER).await, Ok(()), "no such object is committed");
         keep(&spools[3], OBJECT).await;
@@ -160,7 +161,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_broker_of_an_older_release_is_not_waited_for() {
         let network = SimulatedNetwork::new(Random::seeded(1));
-        let (peers, spools) = brokers(&network, &CHANNELS[..3]).await;
+        let (peers, spools) = brokers(&network, &[SPOOL_PUT, SPOOL_READ, SPOOL_ROOM]).await;
         keep(&spools[3], OBJECT).await;
         assert_eq!(check_handover(&peers, &image(), LEAVER).await, Ok(()));
     }

@@ -31,6 +31,6 @@ pub use config::{Quota, SpoolConfig};
 pub use content::Excerpt;
 pub use files::SpoolFiles;
 pub use handover::check_handover;
-pub use remote::{CHANNELS, serve};
+pub use remote::serve;
 pub use spool::{MissingCopies, ParkError, Spool, SpoolParts};
 pub use status::SpoolStatus;

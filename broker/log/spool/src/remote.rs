@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
+use aquifer_peer::codec::{Empty, Json, JsonOrEmpty, Raw};
 use aquifer_peer::{
-    CallError, Caller, Channel, Class, Declined, Listener, Peers, Serve, StreamReceiver, StreamSender,
+    CallError, Declined, Listener, Peers, Rpc, RpcError, Serve, StreamReceiver, StreamSender, channels,
 };
 use aquifer_types::{NodeId, ObjectId};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -20,7 +20,7 @@ use crate::files::{FileError, NewFile};
 use crate::{Quota, SpoolFiles};
 
 /// The most that one frame or one read carries.
-pub(crate) const PIECE_BYTES: usize = 1 << 20;
+pub(crate) const PIECE_BYTES: usize = channels::SPOOL_PUT.max_bytes;
 /// The most object ids in one answer. Each takes at most 21 bytes.
 const LISTED_AT_ONCE: usize = PIECE_BYTES / 32;
 /// The most parts in one frame.
@@ -30,25 +30,12 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// How long it may take for the next step of a copy.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
 
-/// Carries a copy to a broker. That answers with one frame: an empty one once the copy is durable, else the reason.
-const SPOOL_PUT: Channel = Channel {
-    id: 32,
-    name: "spool-put",
-    class: Class::Wal,
-    max_bytes: PIECE_BYTES,
-    in_flight_bytes: 8 << 20,
-    in_flight_calls: 16,
-};
-/// Reads a range of an object.
-const SPOOL_READ: Channel = Channel { id: 33, name: "spool-read", ..SPOOL_PUT };
-/// Asks how many bytes a spool can take.
-const SPOOL_ROOM: Channel = Channel { id: 34, name: "spool-room", ..SPOOL_PUT };
-/// Lists the objects that a spool has excerpts of, in pages. The request has the last id of the previous page. The first request is
-/// empty, because an older release declines that, but closes the connection if a request on an unknown channel has content.
-const SPOOL_EXCERPTS: Channel = Channel { id: 35, name: "spool-excerpts", ..SPOOL_PUT };
-
-/// All channels of this crate, to be declared to [`Peers::new`]. Their ids are 32 to 35.
-pub const CHANNELS: [Channel; 4] = [SPOOL_PUT, SPOOL_READ, SPOOL_ROOM, SPOOL_EXCERPTS];
+/// The receiver of a copy responds with one frame: an empty one once the copy is durable, or else the reason for the failure.
+const PUT: Rpc<Json<Put>, Raw> = Rpc::on(&channels::SPOOL_PUT);
+const READ: Rpc<Json<Read>, Raw> = Rpc::on(&channels::SPOOL_READ);
+const ROOM: Rpc<Empty, Json<u64>> = Rpc::on(&channels::SPOOL_ROOM);
+/// The request has the last id of the previous page. The first request is empty, so that an older release declines it.
+const EXCERPTS: Rpc<JsonOrEmpty<ObjectId>, Json<Vec<ObjectId>>> = Rpc::on(&channels::SPOOL_EXCERPTS);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Put {
@@ -65,52 +52,25 @@ struct Read {
     range: Range<u64>,
 }
 
-fn encode(message: &impl Serialize) -> Bytes {
-    serde_json::to_vec(message).expect("messages of numbers always encode").into()
-}
-
-fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, Declined> {
-    serde_json::from_slice(bytes).map_err(|error| Declined(error.to_string()))
-}
-
 /// Takes copies from other brokers and reads for them, from now on.
 pub fn serve(files: &SpoolFiles, listener: &Listener) {
-    let taking = files.clone();
-    listener.serve_streams(&SPOOL_PUT, move |_: Caller, asked: Bytes| {
-        let files = taking.clone();
-        async move {
-            let Put { key, length, quota } = decode(&asked)?;
-            let file = files
-                .reserve(key, length.max(1), quota)
-                .await
-                .map_err(|error| Declined(error.to_string()))?;
-            let serve: Serve = Box::new(move |answers, parts| Box::pin(receive(file, answers, parts)));
-            Ok(serve)
-        }
+    PUT.serve_streams(listener, files.clone(), |files, _, Put { key, length, quota }| async move {
+        let file =
+            files.reserve(key, length.max(1), quota).await.map_err(|error| Declined(error.to_string()))?;
+        let serve: Serve = Box::new(move |answers, parts| Box::pin(receive(file, answers, parts)));
+        Ok(serve)
     });
-    let measuring = files.clone();
-    listener.serve(&SPOOL_ROOM, move |_: Caller, _: Bytes| {
-        let files = measuring.clone();
-        async move {
-            files.room_bytes().await.map(|room| encode(&room)).map_err(|error| Declined(error.to_string()))
-        }
+    ROOM.serve(listener, files.clone(), |files, _, ()| async move {
+        files.room_bytes().await.map_err(|error| Declined(error.to_string()))
     });
-    let listing = files.clone();
-    listener.serve(&SPOOL_EXCERPTS, move |_: Caller, asked: Bytes| {
-        let after = if asked.is_empty() { Ok(ObjectId(0)) } else { decode(&asked) };
-        let answer = after.map(|after| encode(&listing.excerpts(after, LISTED_AT_ONCE)));
-        async move { answer }
+    EXCERPTS.serve(listener, files.clone(), |files, _, after| async move {
+        Ok(files.excerpts(after.unwrap_or(ObjectId(0)), LISTED_AT_ONCE))
     });
-    let reading = files.clone();
-    listener.serve(&SPOOL_READ, move |_: Caller, asked: Bytes| {
-        let files = reading.clone();
-        async move {
-            let Read { object, range } = decode(&asked)?;
-            if range.end.saturating_sub(range.start) > PIECE_BYTES as u64 {
-                return Err(Declined(format!("a read request must not exceed {PIECE_BYTES} bytes")));
-            }
-            read_here(&files, object, &range).await.map_err(|error| Declined(error.to_string()))
+    READ.serve(listener, files.clone(), |files, _, Read { object, range }| async move {
+        if range.end.saturating_sub(range.start) > PIECE_BYTES as u64 {
+            return Err(Declined(format!("a read request must not exceed {PIECE_BYTES} bytes")));
         }
+        read_here(&files, object, &range).await.map_err(|error| Declined(error.to_string()))
     });
 }
 
@@ -146,8 +106,7 @@ pub(crate) async fn send(
     frames: impl Stream<Item = Result<Vec<Bytes>, String>>,
     accepted: impl Future<Output = ()>,
 ) -> Result<(), String> {
-    let asked = encode(&put);
-    let opened = peers.open(to, &SPOOL_PUT, asked, ANSWER_LIMIT).await;
+    let opened = PUT.open(peers, to, &put, ANSWER_LIMIT).await;
     let (mut parts, mut answers) = opened.map_err(|error| error.to_string())?;
     accepted.await;
     let mut frames = pin!(frames);
@@ -168,9 +127,8 @@ pub(crate) async fn read(
     object: ObjectId,
     range: &Range<u64>,
 ) -> Result<Bytes, String> {
-    let asked = encode(&Read { object, range: range.clone() });
-    let bytes =
-        peers.call(from, &SPOOL_READ, asked, ANSWER_LIMIT).await.map_err(|error| error.to_string())?;
+    let request = Read { object, range: range.clone() };
+    let bytes = READ.call(peers, from, &request, ANSWER_LIMIT).await.map_err(|error| error.to_string())?;
     match bytes.len() as u64 == range.end - range.start {
         true => Ok(bytes),
         false => Err(format!("the broker returned {} bytes for range {range:?}", bytes.len())),
@@ -179,21 +137,21 @@ pub(crate) async fn read(
 
 /// How many bytes a broker's spool can take; 0 if it does not say.
 pub(crate) async fn room_bytes(peers: &Peers, of: NodeId) -> u64 {
-    let answer = peers.call(of, &SPOOL_ROOM, Bytes::new(), ANSWER_LIMIT).await;
-    answer.ok().and_then(|answer| decode(&answer).ok()).unwrap_or(0)
+    ROOM.call(peers, of, &(), ANSWER_LIMIT).await.unwrap_or(0)
 }
 
 /// The objects of which a broker has an excerpt. `None` if it has no spool, or runs a release that cannot list them.
 pub(crate) async fn excerpts(peers: &Peers, of: NodeId) -> Result<Option<BTreeSet<ObjectId>>, String> {
     let mut objects = BTreeSet::<ObjectId>::new();
     loop {
-        let after = objects.last().map_or_else(Bytes::new, encode);
-        let answer = match peers.call(of, &SPOOL_EXCERPTS, after, ANSWER_LIMIT).await {
-            Ok(answer) => answer,
-            Err(CallError::NotDelivered(reason)) if is_unsupported(&reason) => return Ok(None),
+        let after = objects.last().copied();
+        let page = match EXCERPTS.call(peers, of, &after, ANSWER_LIMIT).await {
+            Ok(page) => page,
+            Err(RpcError::Call(CallError::NotDelivered(reason))) if is_unsupported(&reason) => {
+                return Ok(None);
+            }
             Err(error) => return Err(error.to_string()),
         };
-        let page: Vec<ObjectId> = decode(&answer).map_err(|Declined(reason)| reason)?;
         let before = objects.len();
         objects.extend(page);
         if objects.len() - before < LISTED_AT_ONCE {
@@ -233,6 +191,8 @@ pub(crate) fn frames(parts: &[Bytes]) -> Vec<Vec<Bytes>> {
 
 #[cfg(test)]
 mod tests {
+    use aquifer_peer::codec::Codec as _;
+
     use super::*;
 
     #[test]
@@ -246,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_copy_from_an_older_release_has_the_ordinary_quota() {
-        let put: Put = decode(br#"{"key":{"Whole":7},"length":9}"#).unwrap();
+        let put = Json::<Put>::decode(Bytes::from_static(br#"{"key":{"Whole":7},"length":9}"#)).unwrap();
         assert_eq!((put.key, put.quota), (Key::Whole(ObjectId(7)), Quota::Ordinary));
     }
 }

@@ -4,22 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_heartbeat::Port;
-use aquifer_peer::{CallError, Caller, Channel, Class, Declined, Peers};
+use aquifer_peer::channels::PRODUCE_FORWARDING;
+use aquifer_peer::{CallError, Caller, Declined, Peers};
 use aquifer_rebalancing::ForwardingActivity;
 use aquifer_server::{ForwardError, Forwarder, Server};
 use aquifer_types::NodeId;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-
-/// Each client connection has at most one call in flight to each leader.
-pub(crate) const FORWARDING: Channel = Channel {
-    id: 44,
-    name: "produce-forwarding",
-    class: Class::Bulk,
-    max_bytes: 128 << 20,
-    in_flight_bytes: 32 << 20,
-    in_flight_calls: 4_096,
-};
 
 struct PeerForwarder {
     peers: Peers,
@@ -34,7 +25,7 @@ impl Forwarder for PeerForwarder {
         limit: Duration,
     ) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
         Box::pin(async move {
-            self.peers.call(leader, &FORWARDING, request, limit).await.map_err(|error| match error {
+            self.peers.call(leader, &PRODUCE_FORWARDING, request, limit).await.map_err(|error| match error {
                 CallError::NotDelivered(reason) => ForwardError::NotDelivered(reason),
                 CallError::NoAnswer(reason) => ForwardError::Unknown(reason),
             })
@@ -53,7 +44,7 @@ pub(crate) fn forwarder(port: &Port, activity: ForwardingActivity) -> Arc<dyn Fo
 
 /// Passes the batches that other brokers forward to `server`.
 pub(crate) fn serve(port: &Port, server: Server) {
-    port.listener.serve(&FORWARDING, move |_: Caller, request: Bytes| {
+    port.listener.serve(&PRODUCE_FORWARDING, move |_: Caller, request: Bytes| {
         let server = server.clone();
         async move { server.append_forwarded(request).await.map_err(|error| Declined(error.to_string())) }
     });

@@ -7,17 +7,13 @@ use aquifer_client::Source;
 use aquifer_heartbeat::{Port, instance};
 use aquifer_image::{Endpoint, SecurityProtocol};
 use aquifer_lifecycle::{Result, quorum};
-use aquifer_peer::{Listener, NodeTls, Peers, Security, TcpTransport};
+use aquifer_peer::{Listener, NodeTls, Peers, Security, TcpTransport, channels};
 use aquifer_quorum::{PeerNetwork, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Random, TaskGroup};
 use aquifer_settings::Settings;
 use uuid::Uuid;
 
-use crate::admin;
-use crate::console::{HISTORY, LAGS};
-use crate::forwarding::FORWARDING;
 use crate::internal_certificate;
-use crate::lag;
 
 /// Opens the internal port, if the node has one. `incarnation` tells this process from the node's others.
 ///
@@ -36,12 +32,7 @@ pub(crate) async fn open(
     }
     let bound = transport.local_address()?;
     let (host, port) = internal.advertised.clone().unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
-    let channels: Vec<_> = quorum::channels()
-        .chain([admin::ADMIN, admin::BALANCE, admin::LEGACY_CLIENTS, HISTORY, LAGS, lag::ENDS, FORWARDING])
-        .chain([crate::console::MEASUREMENTS])
-        .chain([admin::BUNDLE])
-        .collect();
-    let peers = Peers::new(node, instance(incarnation), &channels, Arc::new(transport), tasks);
+    let peers = Peers::new(node, instance(incarnation), channels::ALL, Arc::new(transport), tasks);
     let listener = Listener::start(&peers);
     let security = match internal.security {
         Security::Plain => SecurityProtocol::Plaintext,

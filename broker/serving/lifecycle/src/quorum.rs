@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_client::Source;
-use aquifer_heartbeat::{HEARTBEAT, Port};
-use aquifer_peer::Channel;
+use aquifer_heartbeat::Port;
 use aquifer_quorum::{
     Formation, Network, Quorum, QuorumConfig, RemoteQuorum, agree_on_formation, stay_joined,
     succeed_dead_leaders,
@@ -19,21 +18,6 @@ use crate::Result;
 
 /// The time limit of a proposal from a node that is not a controller.
 const PROPOSE_LIMIT: Duration = Duration::from_secs(10);
-
-/// The channels of the internal port that the layers of a node use.
-pub fn channels() -> impl Iterator<Item = Channel> {
-    aquifer_quorum::CHANNELS
-        .into_iter()
-        .chain([HEARTBEAT])
-        .chain(aquifer_rebalancing::CHANNELS)
-        .chain(aquifer_mirror::CHANNELS)
-        .chain(aquifer_spool::CHANNELS)
-        .chain([crate::tails::MOVED_TAIL])
-        .chain(aquifer_groups::CHANNELS)
-        .chain(aquifer_share_state::CHANNELS)
-        .chain(aquifer_shares::CHANNELS)
-        .chain(aquifer_transactions::CHANNELS)
-}
 
 /// Connects a node that is not a controller to the controllers at `servers`.
 pub fn connect(port: &Port, servers: Vec<String>) -> Source {

@@ -4,19 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_heartbeat::Port;
-use aquifer_peer::{Caller, Channel, Class, Declined};
+use aquifer_peer::channels::MOVED_TAIL;
+use aquifer_peer::{Caller, Declined};
 use aquifer_stream::{CallFormerLeader, Streams, TailServer};
 use bytes::Bytes;
 
-/// Reads the newest batches of a partition that was handed over.
-pub(crate) const MOVED_TAIL: Channel = Channel {
-    id: 47,
-    name: "moved-tail",
-    class: Class::Wal,
-    max_bytes: TailServer::MAX_RESPONSE_BYTES,
-    in_flight_bytes: 64 << 10,
-    in_flight_calls: 32,
-};
+const _: () = assert!(TailServer::MAX_RESPONSE_BYTES <= MOVED_TAIL.max_bytes);
 
 /// An upper bound for a call. The streams give up earlier.
 const CALL_LIMIT: Duration = Duration::from_secs(1);

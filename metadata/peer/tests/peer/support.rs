@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_peer::codec::Encoding;
 use aquifer_peer::{
     Caller, Channel, Class, Declined, Gone, Listener, Peers, Security, Serve, SimulatedNetwork, TcpTransport,
     Transport,
@@ -22,6 +23,8 @@ pub(crate) const CONTROL: Channel = Channel {
     id: 1,
     name: "control",
     class: Class::Control,
+    request: Encoding::Raw,
+    response: Encoding::Raw,
     max_bytes: 64 << 10,
     in_flight_bytes: 256 << 10,
     in_flight_calls: 64,
@@ -30,6 +33,8 @@ pub(crate) const BULK: Channel = Channel {
     id: 2,
     name: "bulk",
     class: Class::Bulk,
+    request: Encoding::Raw,
+    response: Encoding::Raw,
     max_bytes: 16 << 20,
     in_flight_bytes: 32 << 20,
     in_flight_calls: 4,
@@ -38,6 +43,8 @@ pub(crate) const STREAM: Channel = Channel {
     id: 3,
     name: "stream",
     class: Class::Wal,
+    request: Encoding::Raw,
+    response: Encoding::Raw,
     max_bytes: 1 << 20,
     in_flight_bytes: 1 << 20,
     in_flight_calls: 4,

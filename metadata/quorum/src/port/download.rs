@@ -1,12 +1,13 @@
 //! A broker's side of the feed: it reassembles a snapshot, decodes it, and applies the entries that follow it.
 
 use aquifer_image::{Image, Rejection, decode_snapshot};
+use aquifer_peer::codec::decode_framed;
 use aquifer_runtime::in_place;
 use aquifer_types::LogIndex;
 use bytes::Bytes;
 
+use super::SMALL_BYTES;
 use super::feed::FeedReply;
-use super::{SMALL_BYTES, decode};
 use crate::feed::FeedChunk;
 use crate::transfer::{Assembly, SnapshotPart};
 
@@ -39,8 +40,11 @@ impl Download {
 
     /// Processes an answer. An error means that the controller's answer is unusable.
     pub(super) async fn accept(&mut self, answer: Bytes) -> Result<Step, String> {
-        let (reply, body): (FeedReply, _) =
-            if answer.len() > SMALL_BYTES { in_place(|| decode(answer)) } else { decode(answer) }?;
+        let (reply, body): (FeedReply, _) = if answer.len() > SMALL_BYTES {
+            in_place(|| decode_framed(answer))
+        } else {
+            decode_framed(answer)
+        }?;
         let applied = match reply {
             FeedReply::Refused(reason) => return Ok(Step::Refused(reason)),
             FeedReply::Nothing => None,

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use aquifer_image::{Rejection, Supported};
+use aquifer_peer::channels::METADATA_FEED;
+use aquifer_peer::codec::{decode_framed, encode_framed};
 use aquifer_peer::{Caller, Declined, Listener};
 use aquifer_types::{LogIndex, NodeId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};
 use tokio::time::sleep;
 
+use super::MAX_WHOLE_IMAGE_BYTES;
 use super::network::upgrade;
-use super::{FEED, MAX_WHOLE_IMAGE_BYTES, decode, encode};
 use crate::feed::Batch;
 use crate::quorum::{Quorum, WeakQuorum};
 use crate::raft::Proposal;
@@ -65,17 +67,20 @@ impl Serialize for EncodedCommand {
 }
 
 fn reply(head: &FeedReply<EncodedCommand>, body: &Bytes) -> Bytes {
-    encode(head, body)
+    encode_framed(head, body)
 }
 
 pub(super) fn serve(quorum: &Quorum, listener: &Listener) {
     let quorum = quorum.downgrade();
-    listener.serve(&FEED, move |caller: Caller, request: Bytes| answer(quorum.clone(), caller.node, request));
+    listener.serve(&METADATA_FEED, move |caller: Caller, request: Bytes| {
+        answer(quorum.clone(), caller.node, request)
+    });
 }
 
 async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<Bytes, Declined> {
     let quorum = upgrade(&quorum)?;
-    let (FeedRequest { after, supported, accepts_parts, resume }, _) = decode(request).map_err(Declined)?;
+    let (FeedRequest { after, supported, accepts_parts, resume }, _) =
+        decode_framed(request).map_err(Declined)?;
     quorum.inner().observers.asks(reader, after);
     let applied = match tokio::time::timeout(HOLD, quorum.image_after(after)).await {
         // Somebody else may know more.

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aquifer_peer::{Caller, Declined, Listener, Peers};
+use aquifer_peer::{Declined, Listener, Peers};
 use aquifer_types::{ClusterId, NodeId};
-use bytes::Bytes;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::{FORMATION, decode, encode};
+use super::FORMATION;
 use crate::config::Formation;
 use crate::network::Peer;
 use crate::quorum::WeakQuorum;
@@ -35,10 +34,10 @@ pub(super) enum FormationStatus {
     },
 }
 
-pub(super) async fn standing(quorum: WeakQuorum) -> Result<Bytes, Declined> {
+pub(super) async fn standing(quorum: WeakQuorum) -> Result<FormationStatus, Declined> {
     let quorum = super::network::upgrade(&quorum)?;
     let (cluster, members) = (quorum.image().cluster_id(), quorum.members());
-    Ok(encode(&FormationStatus::Member { cluster, members }, &Bytes::new()))
+    Ok(FormationStatus::Member { cluster, members })
 }
 
 /// Decides what a controller with an empty directory does: found the cluster, or join it.
@@ -53,9 +52,7 @@ pub async fn agree_on_formation(
     address: &str,
     servers: &[String],
 ) -> Formation {
-    listener.serve(&FORMATION, |_: Caller, _: Bytes| async {
-        Ok(encode(&FormationStatus::Blank, &Bytes::new()))
-    });
+    FORMATION.serve(listener, (), |(), _, ()| async { Ok(FormationStatus::Blank) });
     let mut round = 0;
     loop {
         let standings = join_all(servers.iter().map(|server| ask(peers, server))).await;
@@ -95,6 +92,5 @@ pub async fn agree_on_formation(
 
 async fn ask(peers: &Peers, server: &str) -> Option<(NodeId, FormationStatus)> {
     let node = peers.discover(server, ASK_LIMIT).await.ok()?;
-    let answer = peers.call(node, &FORMATION, Bytes::new(), ASK_LIMIT).await.ok()?;
-    Some((node, decode(answer).ok()?.0))
+    Some((node, FORMATION.call(peers, node, &(), ASK_LIMIT).await.ok()?))
 }

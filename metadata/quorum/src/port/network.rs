@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_peer::channels::{RAFT, RAFT_BULK};
+use aquifer_peer::codec::{decode_framed, encode_framed};
 use aquifer_peer::{Caller, Declined, Listener, Peers};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    DESCRIBE, FORMATION, PROPOSE, RAFT, RAFT_BULK, READ_INDEX, SMALL_BYTES, decode, encode, feed, formation,
-    remote,
-};
+use super::{DESCRIBE, FORMATION, PROPOSE, READ_INDEX, SMALL_BYTES, feed, formation, remote};
 use crate::network::{CallError, Network, Peer, Request, Response};
 use crate::quorum::{Quorum, WeakQuorum};
 
@@ -63,10 +62,11 @@ impl Network for PeerNetwork {
                 _ => Bytes::new(),
             };
             let directory = (!anybody).then_some(peer.directory);
-            let message = encode(&Envelope { directory, request }, &image);
+            let message = encode_framed(&Envelope { directory, request }, &image);
             let channel = if message.len() <= SMALL_BYTES { &RAFT } else { &RAFT_BULK };
             let answer = self.peers.call(peer.node, channel, message, limit).await?;
-            let (answer, _): (Result<Response, String>, _) = decode(answer).map_err(CallError::NoAnswer)?;
+            let (answer, _): (Result<Response, String>, _) =
+                decode_framed(answer).map_err(CallError::NoAnswer)?;
             answer.map_err(CallError::NoAnswer)
         }
         .boxed()
@@ -88,20 +88,21 @@ pub fn serve(quorum: &Quorum, listener: &Listener) {
         let quorum = quorum.downgrade();
         listener.serve(channel, move |_: Caller, request: Bytes| answer(quorum.clone(), request));
     }
-    let member = quorum.downgrade();
-    listener.serve(&FORMATION, move |_: Caller, _: Bytes| formation::standing(member.clone()));
-    let member = quorum.downgrade();
-    listener.serve(&PROPOSE, move |_: Caller, command: Bytes| remote::propose(member.clone(), command));
-    let member = quorum.downgrade();
-    listener.serve(&READ_INDEX, move |_: Caller, _: Bytes| remote::read_index(member.clone()));
-    let member = quorum.downgrade();
-    listener.serve(&DESCRIBE, move |_: Caller, _: Bytes| remote::describe(member.clone()));
+    let member = || quorum.downgrade();
+    FORMATION.serve(listener, member(), |member, _, ()| formation::standing(member));
+    PROPOSE.serve(listener, member(), |member, _, command| remote::propose(member, command));
+    READ_INDEX.serve(
+        listener,
+        member(),
+        |member, _, ()| async move { Ok(upgrade(&member)?.read_index().await) },
+    );
+    DESCRIBE.serve(listener, member(), |member, _, ()| async move { Ok(upgrade(&member)?.describe().await) });
     feed::serve(quorum, listener);
 }
 
 async fn answer(quorum: WeakQuorum, request: Bytes) -> Result<Bytes, Declined> {
     let quorum = upgrade(&quorum)?;
-    let (Envelope { directory, mut request }, body) = decode(request).map_err(Declined)?;
+    let (Envelope { directory, mut request }, body) = decode_framed(request).map_err(Declined)?;
     if let Some(wanted) = directory.filter(|wanted| *wanted != quorum.directory()) {
         let (node, found) = (quorum.node(), quorum.directory());
         return Err(Declined(format!(
@@ -116,7 +117,7 @@ async fn answer(quorum: WeakQuorum, request: Bytes) -> Result<Bytes, Declined> {
         Err(CallError::NotDelivered(reason)) => return Err(Declined(reason)),
         Err(CallError::NoAnswer(reason)) => Err(reason),
     };
-    Ok(encode(&answer, &Bytes::new()))
+    Ok(encode_framed(&answer, &Bytes::new()))
 }
 
 pub(super) fn upgrade(quorum: &WeakQuorum) -> Result<Quorum, Declined> {

@@ -6,10 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{Command, Supported};
-use aquifer_peer::{CallError, Channel, Declined, Peers};
+use aquifer_peer::channels::METADATA_FEED;
+use aquifer_peer::codec::encode_framed;
+use aquifer_peer::{CallError, Declined, Peers, RpcError};
 use aquifer_types::{LogIndex, NodeId};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +20,7 @@ use super::download::{Download, Step};
 use super::feed::{FeedRequest, HOLD};
 use super::formation::FormationStatus;
 use super::network::upgrade;
-use super::{DESCRIBE, FEED, FORMATION, PROPOSE, READ_INDEX, decode, encode};
+use super::{DESCRIBE, FORMATION, LeaderQuery, PROPOSE, READ_INDEX};
 use crate::describe::Described;
 use crate::error::{FeedEnded, ProposeError, ReadIndexError};
 use crate::feed::FeedChunk;
@@ -94,8 +97,8 @@ impl RemoteQuorum {
                 accepts_parts: true,
                 resume: download.next_part(),
             };
-            let answer =
-                self.inner.peers.call(node, &FEED, encode(&request, &Bytes::new()), HOLD + FEED_LIMIT).await;
+            let request = encode_framed(&request, &Bytes::new());
+            let answer = self.inner.peers.call(node, &METADATA_FEED, request, HOLD + FEED_LIMIT).await;
             let step = match answer {
                 Ok(answer) => download.accept(answer).await,
                 Err(error) => Err(error.to_string()),
@@ -130,29 +133,25 @@ impl RemoteQuorum {
             let Some(node) = self.controller().await.filter(|_| !left.is_zero()) else {
                 return Err(ProposeError::NoLeader { leader: None });
             };
-            let answer = self.inner.peers.call(node, &PROPOSE, proposal.encoded().clone(), left).await;
-            match answer {
-                Ok(answer) => {
-                    let decoded: Result<Result<Committed, ProposeError>, String> =
-                        decode(answer).map(|(result, _)| result);
-                    let result = decoded.unwrap_or_else(|reason| Err(ProposeError::Unknown { reason }));
-                    match result {
-                        Err(error @ ProposeError::Stopped { .. }) => {
-                            self.give_up(node, &error.to_string()).await;
-                        }
-                        // It may be cut off from the others, and this broker may not be.
-                        Err(error @ (ProposeError::NoLeader { .. } | ProposeError::Unknown { .. })) => {
-                            self.leave(node);
-                            return Err(error);
-                        }
-                        result => return result,
-                    }
+            match PROPOSE.call(&self.inner.peers, node, proposal.encoded(), left).await {
+                Ok(Err(error @ ProposeError::Stopped { .. })) => {
+                    self.give_up(node, &error.to_string()).await;
                 }
-                Err(CallError::NoAnswer(reason)) => {
+                // It may be cut off from the others, and this broker may not be.
+                Ok(Err(error @ (ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }))) => {
+                    self.leave(node);
+                    return Err(error);
+                }
+                Ok(result) => return result,
+                Err(RpcError::InvalidResponse(reason)) => {
+                    self.leave(node);
+                    return Err(ProposeError::Unknown { reason });
+                }
+                Err(RpcError::Call(CallError::NoAnswer(reason))) => {
                     self.give_up(node, &reason).await;
                     return Err(ProposeError::Unknown { reason });
                 }
-                Err(CallError::NotDelivered(reason)) => self.give_up(node, &reason).await,
+                Err(RpcError::Call(CallError::NotDelivered(reason))) => self.give_up(node, &reason).await,
             }
         }
     }
@@ -173,17 +172,15 @@ impl RemoteQuorum {
     }
 
     /// Which controller was asked, and what it heard from the leader.
-    async fn ask_leader<T: DeserializeOwned>(
+    async fn ask_leader<T: Serialize + DeserializeOwned + 'static>(
         &self,
-        channel: &'static Channel,
+        query: &LeaderQuery<T>,
     ) -> (Option<NodeId>, Result<T, ReadIndexError>) {
         let Some(node) = self.controller().await else {
             return (None, Err(ReadIndexError("no controller is responding".to_owned())));
         };
-        let answer = self.inner.peers.call(node, channel, Bytes::new(), LEADER_LIMIT).await;
-        let answer = answer.map_err(|error| error.to_string()).and_then(decode);
-        let answer = answer.unwrap_or_else(|reason| (Err(ReadIndexError(reason)), Bytes::new())).0;
-        (Some(node), answer)
+        let answer = query.call(&self.inner.peers, node, &(), LEADER_LIMIT).await;
+        (Some(node), answer.unwrap_or_else(|error| Err(ReadIndexError(error.to_string()))))
     }
 
     /// The controllers that are known, the one that answered last first.
@@ -225,8 +222,8 @@ impl RemoteQuorum {
 
     /// Asks a controller for the others, and stays with it if it answers.
     async fn introduce(&self, node: NodeId) -> Option<()> {
-        let answer = self.inner.peers.call(node, &FORMATION, Bytes::new(), DISCOVER_LIMIT).await.ok()?;
-        let (FormationStatus::Member { cluster: Some(_), members }, _) = decode(answer).ok()? else {
+        let status = FORMATION.call(&self.inner.peers, node, &(), DISCOVER_LIMIT).await.ok()?;
+        let FormationStatus::Member { cluster: Some(_), members } = status else {
             return None;
         };
         for member in &members {
@@ -267,21 +264,11 @@ impl fmt::Debug for RemoteQuorum {
 }
 
 /// A controller's side of [`RemoteQuorum::propose`].
-pub(super) async fn propose(quorum: WeakQuorum, encoded: Bytes) -> Result<Bytes, Declined> {
+pub(super) async fn propose(
+    quorum: WeakQuorum,
+    encoded: Bytes,
+) -> Result<Result<Committed, ProposeError>, Declined> {
     let quorum = upgrade(&quorum)?;
     let proposal = Proposal::decode(encoded).map_err(|error| Declined(error.to_string()))?;
-    let result = quorum.propose(proposal.command().clone()).await;
-    Ok(encode(&result, &Bytes::new()))
-}
-
-/// A controller's side of [`RemoteQuorum::read_index`].
-pub(super) async fn read_index(quorum: WeakQuorum) -> Result<Bytes, Declined> {
-    let answer = upgrade(&quorum)?.read_index().await;
-    Ok(encode(&answer, &Bytes::new()))
-}
-
-/// A controller's side of [`RemoteQuorum::describe`].
-pub(super) async fn describe(quorum: WeakQuorum) -> Result<Bytes, Declined> {
-    let answer = upgrade(&quorum)?.describe().await;
-    Ok(encode(&answer, &Bytes::new()))
+    Ok(quorum.propose(proposal.command().clone()).await)
 }

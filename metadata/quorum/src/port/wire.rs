@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use aquifer_image::{Command, RemoveObjects};
+use aquifer_peer::codec::{decode_framed, encode_framed};
 use aquifer_types::ObjectId;
 use bytes::Bytes;
 use openraft::raft::{
@@ -18,7 +19,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::network::Envelope;
-use super::{decode, encode};
 use crate::network::{Request, Response};
 use crate::raft::{LogId, Proposal, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
@@ -76,9 +76,9 @@ fn responses() -> Vec<(&'static str, Response)> {
 
 /// The message, which is read as it was written.
 fn line<T: Serialize + DeserializeOwned>(name: &str, message: &T) -> String {
-    let bytes = encode(message, &Bytes::new());
-    let (read, _): (T, _) = decode(bytes.clone()).expect("readable");
-    assert_eq!(encode(&read, &Bytes::new()), bytes, "{name}");
+    let bytes = encode_framed(message, &Bytes::new());
+    let (read, _): (T, _) = decode_framed(bytes.clone()).expect("readable");
+    assert_eq!(encode_framed(&read, &Bytes::new()), bytes, "{name}");
     format!("{name} {}\n", bytes.escape_ascii())
 }
 

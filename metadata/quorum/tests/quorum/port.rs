@@ -7,8 +7,8 @@ use std::time::Duration;
 use aquifer_image::{ResumeBroker, Supported, UnregisterBroker};
 use aquifer_peer::{Listener, Peers, Security, TcpTransport};
 use aquifer_quorum::{
-    CHANNELS, CallError, FeedChunk, Formation, Joining, Peer, PeerNetwork, Quorum, QuorumConfig,
-    RemoteQuorum, Request, Role, Storage, agree_on_formation, serve, stay_joined,
+    CallError, FeedChunk, Formation, Joining, Peer, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Request,
+    Role, Storage, agree_on_formation, serve, stay_joined,
 };
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_services::free_port;
@@ -46,7 +46,7 @@ impl Port {
         let transport = bound.unwrap();
         let address = transport.local_address().unwrap().to_string();
         let tasks = TaskGroup::new();
-        let peers = Peers::new(node, instance, &CHANNELS, Arc::new(transport), &tasks);
+        let peers = Peers::new(node, instance, aquifer_peer::channels::ALL, Arc::new(transport), &tasks);
         let listener = Listener::start(&peers);
         Self { node, peers, listener, tasks, address }
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use aquifer_peer::{Listener, Peers, SimulatedNetwork};
 use aquifer_quorum::{
-    CHANNELS, FeedChunk, Formation, MemoryStorage, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Role,
-    Storage, serve, succeed_dead_leaders,
+    FeedChunk, Formation, MemoryStorage, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Role, Storage,
+    serve, succeed_dead_leaders,
 };
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::{LogIndex, NodeId};
@@ -79,7 +79,7 @@ impl Controllers {
 /// A node's port on the network.
 fn open(network: &SimulatedNetwork, node: NodeId, tasks: &TaskGroup) -> (Peers, Listener) {
     let transport = network.transport(node, &address(node));
-    let peers = Peers::new(node, u64::from(node.get()), &CHANNELS, transport, tasks);
+    let peers = Peers::new(node, u64::from(node.get()), aquifer_peer::channels::ALL, transport, tasks);
     let listener = Listener::start(&peers);
     (peers, listener)
 }

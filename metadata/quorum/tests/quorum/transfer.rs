@@ -8,8 +8,8 @@ use aquifer_image::features::AQUIFER_VERSION;
 use aquifer_image::{Supported, encode_snapshot};
 use aquifer_peer::{Listener, Peers, SimulatedNetwork};
 use aquifer_quorum::{
-    CHANNELS, CallError, FeedChunk, Formation, MemoryStorage, Network, Peer, Quorum, QuorumConfig,
-    RemoteQuorum, Request, Response, StartError, Storage, create_from_image, serve,
+    CallError, FeedChunk, Formation, MemoryStorage, Network, Peer, Quorum, QuorumConfig, RemoteQuorum,
+    Request, Response, StartError, Storage, create_from_image, serve,
 };
 use aquifer_runtime::TaskGroup;
 use aquifer_types::{LogIndex, NodeId};
@@ -139,7 +139,7 @@ async fn a_broker_downloads_the_snapshot_over_connections_that_break() {
     let network = SimulatedNetwork::new(lab.random.clone());
     let peers = |node: u32| {
         let transport = network.transport(NodeId(node), &format!("host-{node}:9093"));
-        Peers::new(NodeId(node), node.into(), &CHANNELS, transport, &tasks)
+        Peers::new(NodeId(node), node.into(), aquifer_peer::channels::ALL, transport, &tasks)
     };
     let (controller, broker) = (peers(1), peers(7));
     let (listener, quorum) = (Listener::start(&controller), lab.start(founder()).await.unwrap());

@@ -14,7 +14,6 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use self::batch::Letter;
-pub use self::topic::CHANNELS;
 pub(crate) use self::topic::serve;
 use crate::SharePartition;
 use crate::shares::Inner;

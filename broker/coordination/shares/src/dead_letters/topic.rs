@@ -7,7 +7,8 @@ use aquifer_group_configs::DeadLetterSettings;
 use aquifer_image::{CreateTopic, check_topic_name};
 use aquifer_partition::config::{ConfigSources, TopicConfig};
 use aquifer_partition::{AppendError, AppendRequest, Partitions};
-use aquifer_peer::{Caller, Channel, Class, Declined, Listener};
+use aquifer_peer::codec::Raw;
+use aquifer_peer::{Declined, Listener, Rpc, channels};
 use aquifer_record::Origin;
 use aquifer_types::{NodeId, TopicId};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -21,24 +22,14 @@ use crate::shares::Inner;
 /// The topic config by which the owner of a topic allows brokers to write dead letters to it.
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
 /// The largest batch of dead letters, whatever the topic allows.
-const MAX_BATCH_BYTES: usize = 16 << 20;
+const MAX_BATCH_BYTES: usize = channels::DEAD_LETTERS.max_bytes - PREFIX_BYTES;
 /// A request is the topic id, the partition and the batch.
 const PREFIX_BYTES: usize = 16 + 4;
 const APPEND_LIMIT: Duration = Duration::from_secs(10);
 
-/// Carries dead letters to the leader of their partition. The response is empty after a durable append, and otherwise has the
-/// reason for a permanent failure. A transient failure declines the call.
-const DEAD_LETTERS: Channel = Channel {
-    id: 65,
-    name: "dead-letters",
-    class: Class::Bulk,
-    max_bytes: MAX_BATCH_BYTES + PREFIX_BYTES,
-    in_flight_bytes: 48 << 20,
-    in_flight_calls: 256,
-};
-
-/// All channels of this crate, to be declared to [`Peers::new`](aquifer_peer::Peers::new).
-pub const CHANNELS: [Channel; 1] = [DEAD_LETTERS];
+/// The response is empty after a durable append, and otherwise has the reason for a permanent failure. A transient failure declines
+/// the call.
+const DEAD_LETTERS: Rpc<Raw, Raw> = Rpc::on(&channels::DEAD_LETTERS);
 
 /// The partition that receives the dead letters of a share partition.
 pub(super) struct Target {
@@ -119,7 +110,7 @@ pub(super) async fn append(shares: &Inner, target: &Target, batch: BytesMut) -> 
     request.put_u128(target.topic.0.as_u128());
     request.put_i32(target.index);
     request.put_slice(&batch);
-    match peers.call(target.leader, &DEAD_LETTERS, request.freeze(), APPEND_LIMIT).await {
+    match DEAD_LETTERS.call_encoded(peers, target.leader, request.freeze(), APPEND_LIMIT).await {
         Ok(response) if response.is_empty() => Ok(()),
         Ok(reason) => Err(Permanent(String::from_utf8_lossy(&reason).into_owned())),
         Err(error) => Err(Transient(error.to_string())),
@@ -128,18 +119,15 @@ pub(super) async fn append(shares: &Inner, target: &Target, batch: BytesMut) -> 
 
 /// Appends the dead letters of other brokers from now on.
 pub(crate) fn serve(listener: &Listener, partitions: Partitions) {
-    listener.serve(&DEAD_LETTERS, move |_: Caller, mut request: Bytes| {
-        let partitions = partitions.clone();
-        async move {
-            if request.len() < PREFIX_BYTES {
-                return Err(Declined("the request is too short".to_owned()));
-            }
-            let (topic, index) = (TopicId(Uuid::from_u128(request.get_u128())), request.get_i32());
-            match append_here(&partitions, topic, index, BytesMut::from(&request[..])).await {
-                Ok(()) => Ok(Bytes::new()),
-                Err(Permanent(reason)) => Ok(Bytes::from(reason)),
-                Err(Transient(reason)) => Err(Declined(reason)),
-            }
+    DEAD_LETTERS.serve(listener, partitions, |partitions, _, mut request| async move {
+        if request.len() < PREFIX_BYTES {
+            return Err(Declined("the request is too short".to_owned()));
+        }
+        let (topic, index) = (TopicId(Uuid::from_u128(request.get_u128())), request.get_i32());
+        match append_here(&partitions, topic, index, BytesMut::from(&request[..])).await {
+            Ok(()) => Ok(Bytes::new()),
+            Err(Permanent(reason)) => Ok(Bytes::from(reason)),
+            Err(Transient(reason)) => Err(Declined(reason)),
         }
     });
 }

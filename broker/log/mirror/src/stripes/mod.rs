@@ -21,6 +21,8 @@ mod send;
 #[cfg(test)]
 mod tests;
 
+use aquifer_peer::codec::{Json, Raw};
+use aquifer_peer::{Rpc, channels};
 use aquifer_types::SegmentId;
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +33,8 @@ pub(crate) use send::StripedSender;
 const STRIPES: u8 = 3;
 /// Smaller frames cost less to send on the main connection than their references would.
 const STRIPED_BYTES: usize = 64 << 10;
+
+const WAL_STRIPE: Rpc<Json<Stripe>, Raw> = Rpc::on(&channels::WAL_STRIPE);
 
 /// The message that opens a stripe. The segment's owner is the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

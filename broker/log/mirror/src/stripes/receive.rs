@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aquifer_peer::{Caller, Declined, Listener, Serve, StreamError, StreamReceiver};
+use aquifer_peer::{Declined, Listener, Serve, StreamError, StreamReceiver};
 use aquifer_types::{NodeId, SegmentId};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::{STRIPES, Stripe};
-use crate::channels::{WAL_STRIPE, decode};
+use super::{STRIPES, Stripe, WAL_STRIPE};
 
 /// A frame of a stripe, or the error that has ended the stripe.
 type Received = Result<Bytes, StreamError>;
@@ -26,9 +25,8 @@ pub(crate) struct StripeServer {
 impl StripeServer {
     pub(crate) fn serve(listener: &Listener) -> Self {
         let server = Self::default();
-        let accepting = server.clone();
-        listener.serve_streams(&WAL_STRIPE, move |caller: Caller, opening: Bytes| {
-            std::future::ready(accepting.accept(caller.node, &opening))
+        WAL_STRIPE.serve_streams(listener, server.clone(), |server, caller, stripe| {
+            std::future::ready(server.accept(caller.node, stripe))
         });
         server
     }
@@ -44,8 +42,7 @@ impl StripeServer {
         Frames { server: self.clone(), segment, main, stripes, referenced: None }
     }
 
-    fn accept(&self, owner: NodeId, opening: &[u8]) -> Result<Serve, Declined> {
-        let stripe: Stripe = decode(opening).map_err(Declined)?;
+    fn accept(&self, owner: NodeId, stripe: Stripe) -> Result<Serve, Declined> {
         let Some(frames) = self.expected.lock().remove(&(owner, stripe)) else {
             let Stripe { segment, index } = stripe;
             return Err(Declined(format!("stripe {index} of WAL segment {segment} is not expected here")));

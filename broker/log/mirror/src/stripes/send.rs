@@ -10,8 +10,8 @@ use bytes::Bytes;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tracing::debug;
 
-use super::{STRIPED_BYTES, STRIPES, Stripe};
-use crate::channels::{OPEN_LIMIT, WAL_STRIPE, encode};
+use super::{STRIPED_BYTES, STRIPES, Stripe, WAL_STRIPE};
+use crate::channels::OPEN_LIMIT;
 
 /// Sends the frames of one segment to one mirror.
 #[derive(Clone, Debug)]
@@ -90,8 +90,8 @@ impl StripedSender {
     /// A stripe that cannot be opened is not an error, because no frame depends on it yet.
     async fn run_stripe(&self, index: u8, report: &UnboundedSender<Event>) -> Result<(), StreamError> {
         let Self { mirror, segment, .. } = *self;
-        let opening = encode(&Stripe { segment, index });
-        let (mut stream, _replies) = match self.peers.open(mirror, &WAL_STRIPE, opening, OPEN_LIMIT).await {
+        let opening = Stripe { segment, index };
+        let (mut stream, _replies) = match WAL_STRIPE.open(&self.peers, mirror, &opening, OPEN_LIMIT).await {
             Ok(opened) => opened,
             Err(error) => {
                 debug!(%mirror, %segment, %error, "could not open an additional connection to a WAL mirror");

@@ -1,6 +1,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use aquifer_peer::channels::{ALL, WAL_MIRROR};
 use aquifer_peer::{Caller, Channel, Listener, Peers, Serve, SimulatedNetwork, StreamError};
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::{NodeId, SegmentId};
@@ -8,8 +9,8 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Frames, STRIPED_BYTES, Stripe, StripeServer, StripedSender};
-use crate::channels::{CHANNELS, OPEN_LIMIT, WAL_MIRROR, WAL_STRIPE, encode};
+use super::{Frames, STRIPED_BYTES, Stripe, StripeServer, StripedSender, WAL_STRIPE};
+use crate::channels::OPEN_LIMIT;
 
 const OWNER: NodeId = NodeId(1);
 const MIRROR: NodeId = NodeId(2);
@@ -42,8 +43,8 @@ impl Link {
     async fn open(seed: u64, release: Release) -> Self {
         let (network, tasks) = (SimulatedNetwork::new(Random::seeded(seed)), TaskGroup::new());
         network.set_delay(MILLISECOND, MILLISECOND);
-        let owner = peers(&network, OWNER, &CHANNELS, &tasks);
-        let channels = if release == Release::Current { &CHANNELS[..] } else { &[WAL_MIRROR] };
+        let owner = peers(&network, OWNER, ALL, &tasks);
+        let channels = if release == Release::Current { ALL } else { &[WAL_MIRROR] };
         let listener = Listener::start(&peers(&network, MIRROR, channels, &tasks));
         let server = if release == Release::Current {
             StripeServer::serve(&listener)
@@ -100,7 +101,7 @@ impl Link {
     }
 
     async fn is_accepted(peers: &Peers, segment: SegmentId, index: u8) -> bool {
-        peers.open(MIRROR, &WAL_STRIPE, encode(&Stripe { segment, index }), OPEN_LIMIT).await.is_ok()
+        WAL_STRIPE.open(peers, MIRROR, &Stripe { segment, index }, OPEN_LIMIT).await.is_ok()
     }
 }
 
@@ -179,7 +180,7 @@ async fn a_broken_connection_leaves_a_prefix_and_both_ends_notice_it() {
 #[tokio::test(start_paused = true)]
 async fn only_the_owner_of_an_open_copy_can_open_its_stripes_and_each_only_once() {
     let Link { network, tasks, owner, frames, queue: _queue, .. } = Link::open(3, Release::Current).await;
-    let stranger = peers(&network, NodeId(3), &CHANNELS, &tasks);
+    let stranger = peers(&network, NodeId(3), ALL, &tasks);
     assert!(!Link::is_accepted(&stranger, SEGMENT, 0).await);
     assert!(!Link::is_accepted(&owner, SegmentId(8), 0).await);
     assert!(!Link::is_accepted(&owner, SEGMENT, 3).await);

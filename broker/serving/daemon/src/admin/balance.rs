@@ -172,7 +172,6 @@ mod tests {
     use aquifer_types::NodeId;
 
     use super::*;
-    use crate::admin::BALANCE;
 
     #[test]
     fn a_long_history_is_thinned_and_keeps_its_newest_sample() {
@@ -202,6 +201,9 @@ mod tests {
             detail: "d".repeat(200),
         };
         let bytes = serde_json::to_vec(&largest).expect("a move encodes").len();
-        assert!(bytes * MAX_PLANNED_MOVES + (1 << 20) < BALANCE.max_bytes, "{bytes} bytes for each move");
+        assert!(
+            bytes * MAX_PLANNED_MOVES + (1 << 20) < aquifer_peer::channels::BALANCE_ADMIN.max_bytes,
+            "{bytes} bytes for each move"
+        );
     }
 }

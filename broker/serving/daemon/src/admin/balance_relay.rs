@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use aquifer_controller::{BalancePlan, BalanceStatus};
 use aquifer_heartbeat::Port;
-use aquifer_peer::{CallError, Caller, Channel, Class, Declined};
+use aquifer_peer::codec::JsonOrEmpty;
+use aquifer_peer::{Rpc, RpcError, channels};
 use aquifer_quorum::Role;
 use aquifer_types::NodeId;
 use bytes::Bytes;
@@ -19,18 +20,10 @@ use super::relay::{ASK_AGAIN, ASK_LIMIT, Relay};
 use super::router::{Call, Reply, Router};
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
-/// Requests about balancing, to the active controller. An empty request only tests whether the node knows this channel.
-pub(crate) const BALANCE: Channel = Channel {
-    id: 49,
-    name: "balance-admin",
-    class: Class::Bulk,
-    max_bytes: 16 << 20,
-    in_flight_bytes: 16 << 20,
-    in_flight_calls: 16,
-};
+/// An empty request only tests whether the node knows this channel, and has an empty response.
+const BALANCE: Rpc<JsonOrEmpty<BalanceRequest>, JsonOrEmpty<RelayResponse>> =
+    Rpc::on(&channels::BALANCE_ADMIN);
 
-/// The end of the reason with which every release declines an empty request on a channel that it does not have.
-pub(super) const UNKNOWN_CHANNEL: &str = "this channel is not known here";
 /// The most load values in the history that the admin socket returns: all samples of 100 brokers.
 const MAX_HISTORY_LOADS: usize = 50_000;
 
@@ -99,7 +92,7 @@ impl BalanceOperations {
 
     async fn send<T: DeserializeOwned>(&self, request: BalanceRequest) -> Result<T, String> {
         let response = match (&self.port, &self.admin) {
-            (Some(port), _) => self.forward(port, &request).await?,
+            (Some(port), _) => self.forward(port, request).await?,
             (None, Some(admin)) => admin.answer(request).await.ok_or("the balancer is not running")??,
             (None, None) => return Err("this node has no connection to a controller".to_owned()),
         };
@@ -108,8 +101,8 @@ impl BalanceOperations {
     }
 
     /// Repeats the request until an active controller responds. Every request is idempotent.
-    async fn forward(&self, port: &Port, request: &BalanceRequest) -> Result<Value, String> {
-        let request: Bytes = serde_json::to_vec(request).expect("numbers and names always encode").into();
+    async fn forward(&self, port: &Port, request: BalanceRequest) -> Result<Value, String> {
+        let request = BALANCE.encode(&Some(request));
         let mut reason = "no controller is active".to_owned();
         let attempts = async {
             loop {
@@ -131,11 +124,11 @@ impl BalanceOperations {
     }
 }
 
-async fn call(port: &Port, node: NodeId, request: Bytes) -> Result<RelayResponse, CallError> {
+async fn call(port: &Port, node: NodeId, request: Bytes) -> Result<RelayResponse, RpcError> {
     // A release that does not know the channel closes the connection if a request has bytes.
-    match port.peers.call(node, &BALANCE, Bytes::new(), ASK_LIMIT).await {
+    match BALANCE.call(&port.peers, node, &None, ASK_LIMIT).await {
         Ok(_) => {}
-        Err(CallError::NotDelivered(reason)) if reason.ends_with(UNKNOWN_CHANNEL) => {
+        Err(error) if error.is_unknown_channel() => {
             return Ok(Some(Err(format!(
                 "the active controller, node {node}, runs an older release, which balances only the number of partitions and \
                  does not support this request; upgrade all controllers first"
@@ -143,25 +136,21 @@ async fn call(port: &Port, node: NodeId, request: Bytes) -> Result<RelayResponse
         }
         Err(error) => return Err(error),
     }
-    let response = port.peers.call(node, &BALANCE, request, ASK_LIMIT).await?;
-    Ok(serde_json::from_slice(&response)
-        .unwrap_or_else(|error| Some(Err(format!("cannot parse the response of node {node}: {error}")))))
+    match BALANCE.call_encoded(&port.peers, node, request, ASK_LIMIT).await {
+        Err(RpcError::InvalidResponse(error)) => {
+            Ok(Some(Err(format!("cannot parse the response of node {node}: {error}"))))
+        }
+        response => response.map(Option::flatten),
+    }
 }
 
 fn serve(port: &Port, admin: Arc<BalanceAdmin>) {
-    port.listener.serve(&BALANCE, move |_: Caller, request: Bytes| {
-        let admin = admin.clone();
-        async move {
-            if request.is_empty() {
-                return Ok(Bytes::new());
-            }
-            let request = serde_json::from_slice(&request).map_err(|error| Declined(error.to_string()))?;
-            let response: RelayResponse = match admin.nodes.quorum.status().role {
-                Role::Leader => admin.answer(request).await,
-                _ => None,
-            };
-            Ok(serde_json::to_vec(&response).expect("texts and numbers always encode").into())
-        }
+    BALANCE.serve(&port.listener, admin, |admin, _, request| async move {
+        let Some(request) = request else { return Ok(None) };
+        Ok(Some(match admin.nodes.quorum.status().role {
+            Role::Leader => admin.answer(request).await,
+            _ => None,
+        }))
     });
 }
 

@@ -9,33 +9,24 @@ use aquifer_client::Source;
 use aquifer_heartbeat::Port;
 use aquifer_image::{Broker, Image, Topic};
 use aquifer_options::Secret;
-use aquifer_peer::{CallError, Caller, Channel, Class, Declined};
+use aquifer_peer::codec::{Empty, Json};
+use aquifer_peer::{Declined, Rpc, RpcError, channels};
 use aquifer_server::HealthCheck as _;
 use aquifer_settings::{Settings, option_of};
 use aquifer_types::NodeId;
-use bytes::Bytes;
 use hyper::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::balance_relay::UNKNOWN_CHANNEL;
 use super::redact::Secrets;
 use super::{Call, OpenBroker, OpenLayers, OpenMetadata, Reply, Router};
 use crate::http::Health as _;
 use crate::logging::RecentLines;
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
-/// A node's own part of a bundle. The request is empty, so a release without this channel declines it cleanly.
-pub(crate) const BUNDLE: Channel = Channel {
-    id: 43,
-    name: "bundle",
-    class: Class::Bulk,
-    max_bytes: 16 << 20,
-    in_flight_bytes: 16 << 20,
-    in_flight_calls: 4,
-};
+const BUNDLE: Rpc<Empty, Json<BundleFiles>> = Rpc::on(&channels::BUNDLE);
 
 /// How long another node may take to respond.
 const NODE_LIMIT: Duration = Duration::from_secs(10);
@@ -97,14 +88,10 @@ impl Collector {
         });
         if let Some(port) = &collector.port {
             // Weak, because the collector owns the port.
-            let collector = Arc::downgrade(&collector);
-            port.listener.serve(&BUNDLE, move |_: Caller, _: Bytes| {
-                let collector = collector.upgrade();
-                async move {
-                    let collector = collector.ok_or_else(|| Declined("the node is stopping".to_owned()))?;
-                    let files = collector.own_files().await.map_err(Declined)?;
-                    Ok(serde_json::to_vec(&files).expect("texts always encode").into())
-                }
+            BUNDLE.serve(&port.listener, Arc::downgrade(&collector), |collector, _, ()| async move {
+                let collector =
+                    collector.upgrade().ok_or_else(|| Declined("the node is stopping".to_owned()))?;
+                collector.own_files().await.map_err(Declined)
             });
         }
         collector
@@ -178,15 +165,11 @@ impl Collector {
         if let Some(image) = self.image().filter(|_| port.peers.address(node).is_none()) {
             port.learn_addresses(&image);
         }
-        match port.peers.call(node, &BUNDLE, Bytes::new(), NODE_LIMIT).await {
-            Ok(files) => {
-                serde_json::from_slice(&files).map_err(|error| format!("cannot parse the response: {error}"))
-            }
-            Err(CallError::NotDelivered(reason)) if reason.ends_with(UNKNOWN_CHANNEL) => {
-                Err("the node runs an older release".to_owned())
-            }
-            Err(error) => Err(format!("the node did not respond ({error})")),
-        }
+        BUNDLE.call(&port.peers, node, &(), NODE_LIMIT).await.map_err(|error| match error {
+            error if error.is_unknown_channel() => "the node runs an older release".to_owned(),
+            RpcError::Call(error) => format!("the node did not respond ({error})"),
+            error @ RpcError::InvalidResponse(_) => error.to_string(),
+        })
     }
 
     async fn own_files(self: Arc<Self>) -> Result<BundleFiles, String> {

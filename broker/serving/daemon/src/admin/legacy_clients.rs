@@ -6,22 +6,14 @@ use std::time::Duration;
 use aquifer_client::Source;
 use aquifer_console::{LegacyClient, LegacyClients};
 use aquifer_heartbeat::Port;
-use aquifer_peer::{Caller, Channel, Class};
+use aquifer_peer::codec::{Empty, Json};
+use aquifer_peer::{Rpc, channels};
 use aquifer_types::NodeId;
-use bytes::Bytes;
 use futures::future::join_all;
 
 use crate::self_check::SelfCheck;
 
-/// A broker's own table of legacy clients. The request is empty, so a release without this channel declines it cleanly.
-pub(crate) const LEGACY_CLIENTS: Channel = Channel {
-    id: 67,
-    name: "legacy-clients",
-    class: Class::Bulk,
-    max_bytes: 4 << 20,
-    in_flight_bytes: 16 << 20,
-    in_flight_calls: 16,
-};
+const LEGACY_CLIENTS: Rpc<Empty, Json<Vec<LegacyClient>>> = Rpc::on(&channels::LEGACY_CLIENTS);
 
 /// How long another broker may take to respond.
 const QUERY_LIMIT: Duration = Duration::from_secs(3);
@@ -37,11 +29,11 @@ impl LegacyClientQuery {
     /// Also responds to the other nodes from now on.
     pub(super) fn start(check: SelfCheck, port: Option<Port>) -> Self {
         if let Some(port) = &port {
-            let check = check.clone();
-            port.listener.serve(&LEGACY_CLIENTS, move |_: Caller, _: Bytes| {
-                let clients = local(&check);
-                async move { Ok(serde_json::to_vec(&clients).expect("texts and numbers always encode").into()) }
-            });
+            LEGACY_CLIENTS.serve(
+                &port.listener,
+                check.clone(),
+                |check, _, ()| async move { Ok(local(&check)) },
+            );
         }
         Self { check, port }
     }
@@ -94,9 +86,7 @@ fn local(check: &SelfCheck) -> Vec<LegacyClient> {
 }
 
 async fn remote(port: &Port, node: NodeId) -> Result<Vec<LegacyClient>, String> {
-    let response = port.peers.call(node, &LEGACY_CLIENTS, Bytes::new(), QUERY_LIMIT).await;
-    let response = response.map_err(|error| error.to_string())?;
-    serde_json::from_slice(&response).map_err(|error| format!("cannot parse the response: {error}"))
+    LEGACY_CLIENTS.call(&port.peers, node, &(), QUERY_LIMIT).await.map_err(|error| error.to_string())
 }
 
 /// Combines the rows that several brokers have for one client, and puts the most recently seen client first.

@@ -5,25 +5,17 @@ use std::time::Duration;
 
 use aquifer_client::Source;
 use aquifer_heartbeat::Port;
-use aquifer_peer::{Caller, Channel, Class, Declined};
+use aquifer_peer::codec::Json;
+use aquifer_peer::{Rpc, RpcError, channels};
 use aquifer_quorum::Role;
 use aquifer_types::NodeId;
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::nodes::NodeAdmin;
 use super::request::{Action, Answer, Request};
 
-/// Questions about nodes, to the active controller.
-pub(crate) const ADMIN: Channel = Channel {
-    id: 24,
-    name: "admin",
-    class: Class::Control,
-    max_bytes: 1 << 20,
-    in_flight_bytes: 4 << 20,
-    in_flight_calls: 16,
-};
+const ADMIN: Rpc<Json<Request>, Json<RelayResponse>> = Rpc::on(&channels::ADMIN);
 
 /// How long the active controller is looked for, its answer included.
 pub(super) const ASK_LIMIT: Duration = Duration::from_secs(10);
@@ -39,17 +31,11 @@ enum RelayResponse {
 
 /// Answers the other nodes on this controller.
 pub(super) fn serve(port: &Port, admin: &Arc<NodeAdmin>) {
-    let admin = admin.clone();
-    port.listener.serve(&ADMIN, move |_: Caller, request: Bytes| {
-        let admin = admin.clone();
-        async move {
-            let request = serde_json::from_slice(&request).map_err(|error| Declined(error.to_string()))?;
-            let response = match admin.quorum.status().role {
-                Role::Leader => RelayResponse::Answer(admin.answer(request).await),
-                _ => RelayResponse::NotActive(admin.quorum.leader().map(|leader| leader.node)),
-            };
-            Ok(serde_json::to_vec(&response).expect("texts and numbers always encode").into())
-        }
+    ADMIN.serve(&port.listener, admin.clone(), |admin, _, request| async move {
+        Ok(match admin.quorum.status().role {
+            Role::Leader => RelayResponse::Answer(admin.answer(request).await),
+            _ => RelayResponse::NotActive(admin.quorum.leader().map(|leader| leader.node)),
+        })
     });
 }
 
@@ -88,7 +74,6 @@ impl Relay {
         port: &Port,
         request: Request,
     ) -> Result<(NodeId, Result<Answer, String>), String> {
-        let bytes: Bytes = serde_json::to_vec(&request).expect("numbers and names always encode").into();
         let deadline = Instant::now() + ASK_LIMIT;
         let (mut hint, mut reason) = (None, "no controller is known yet".to_owned());
         let mut turn = 0;
@@ -100,15 +85,15 @@ impl Relay {
                 ));
             }
             if let Some(node) = hint.take().or_else(|| self.likely(turn)) {
-                match port.peers.call(node, &ADMIN, bytes.clone(), left).await {
-                    Ok(response) => match serde_json::from_slice(&response) {
-                        Ok(RelayResponse::Answer(answer)) => return Ok((node, answer)),
-                        Ok(RelayResponse::NotActive(leader)) => {
-                            reason = format!("node {node} is not the active controller");
-                            hint = leader.filter(|leader| *leader != node);
-                        }
-                        Err(error) => reason = format!("cannot parse the response of node {node}: {error}"),
-                    },
+                match ADMIN.call(&port.peers, node, &request, left).await {
+                    Ok(RelayResponse::Answer(answer)) => return Ok((node, answer)),
+                    Ok(RelayResponse::NotActive(leader)) => {
+                        reason = format!("node {node} is not the active controller");
+                        hint = leader.filter(|leader| *leader != node);
+                    }
+                    Err(RpcError::InvalidResponse(error)) => {
+                        reason = format!("cannot parse the response of node {node}: {error}");
+                    }
                     Err(error) => reason = format!("node {node}: {error}"),
                 }
             }

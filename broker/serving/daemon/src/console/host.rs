@@ -12,7 +12,8 @@ use aquifer_console::{
 use aquifer_controller::BalanceStatus;
 use aquifer_heartbeat::Port;
 use aquifer_image::{Endpoint, Image};
-use aquifer_peer::{Caller, Channel, Class};
+use aquifer_peer::codec::{Empty, Json, Raw};
+use aquifer_peer::{Rpc, channels};
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
 use aquifer_schemas::Registry;
 use aquifer_settings::Listener;
@@ -33,28 +34,9 @@ use super::queries::{self, EARLIER_RELEASE, Queries};
 use crate::admin::{Action, Answer, NodeOperations, Queried, Request, State};
 use crate::health::NodeHealth;
 
-/// A node's numbers over time, for the console of another one. Questions are empty: a release that does not know the channel takes
-/// nothing else, and says so.
-pub(crate) const HISTORY: Channel = Channel {
-    id: 25,
-    name: "console-history",
-    class: Class::Bulk,
-    max_bytes: 4 << 20,
-    in_flight_bytes: 16 << 20,
-    in_flight_calls: 16,
-};
-
-/// How far a group was behind while the node that is asked coordinated it. The question is the group's name.
-pub(crate) const LAGS: Channel = Channel { id: 26, name: "console-lags", ..HISTORY };
-
-/// The measurements behind the console's charts and diagnoses. The request is a query in JSON, or empty to test for the channel.
-pub(crate) const MEASUREMENTS: Channel = Channel {
-    id: 45,
-    name: "console-measurements",
-    max_bytes: 32 << 20,
-    in_flight_bytes: 64 << 20,
-    ..HISTORY
-};
+const HISTORY: Rpc<Empty, Json<Vec<Point>>> = Rpc::on(&channels::CONSOLE_HISTORY);
+/// The request is a group's name. The response covers the time in which the node coordinated that group.
+const LAGS: Rpc<Raw, Json<Vec<(i64, i64)>>> = Rpc::on(&channels::CONSOLE_LAGS);
 
 /// How long the controllers, or another node, may take to answer somebody who looks at a page.
 pub(super) const QUERY_LIMIT: Duration = Duration::from_secs(3);
@@ -100,15 +82,11 @@ impl ConsoleHost {
     pub(crate) fn start(self: &Arc<Self>, operations: NodeOperations, port: Option<Port>, tasks: &TaskGroup) {
         if let Some(port) = &port {
             queries::serve(port, self.measurements.clone());
-            let measurements = self.measurements.clone();
-            port.listener.serve(&HISTORY, move |_: Caller, _: Bytes| {
-                let points = measurements.history.lock().export();
-                async move { Ok(serde_json::to_vec(&points).expect("numbers always encode").into()) }
+            HISTORY.serve(&port.listener, self.measurements.clone(), |measurements, _, ()| async move {
+                Ok(measurements.history.lock().export())
             });
-            let lags = self.lags.clone();
-            port.listener.serve(&LAGS, move |_: Caller, group: Bytes| {
-                let known = lags.lock().of(&String::from_utf8_lossy(&group));
-                async move { Ok(serde_json::to_vec(&known).expect("numbers always encode").into()) }
+            LAGS.serve(&port.listener, self.lags.clone(), |lags, _, group| async move {
+                Ok(lags.lock().of(&String::from_utf8_lossy(&group)))
             });
         }
         assert!(self.links.set((operations, port, tasks.clone())).is_ok(), "a node starts once");
@@ -189,14 +167,13 @@ fn until_next_sample(now_ms: i64) -> Duration {
 /// What another node knows of a group's lag; nothing if it does not answer.
 async fn lags_of(port: &Port, node: NodeId, group: &str) -> Vec<(i64, i64)> {
     let ask =
-        |group: &str| port.peers.call(node, &LAGS, Bytes::copy_from_slice(group.as_bytes()), QUERY_LIMIT);
+        |group: &str| LAGS.call(&port.peers, node, &Bytes::copy_from_slice(group.as_bytes()), QUERY_LIMIT);
     // A release that does not know the channel takes no question with bytes.
     let known = async {
         ask("").await.ok()?;
         ask(group).await.ok()
     };
-    let known = known.await.and_then(|answer| serde_json::from_slice(&answer).ok());
-    known.unwrap_or_default()
+    known.await.unwrap_or_default()
 }
 
 #[async_trait]
@@ -279,11 +256,9 @@ impl Host for ConsoleHost {
             response => return response,
         }
         let port = self.links()?.1.as_ref().ok_or_else(|| format!("there is no node {node}"))?;
-        let asked = port.peers.call(NodeId(node), &HISTORY, Bytes::new(), QUERY_LIMIT).await;
-        let answer =
+        let asked = HISTORY.call(&port.peers, NodeId(node), &(), QUERY_LIMIT).await;
+        let points =
             asked.map_err(|error| format!("cannot get the performance history of node {node}: {error}"))?;
-        let points: Vec<Point> =
-            serde_json::from_slice(&answer).map_err(|error| format!("node {node}: {error}"))?;
         Ok(shown(&points, since_ms))
     }
 

@@ -6,7 +6,7 @@ mod measurements;
 mod queries;
 mod schemas;
 
-pub(crate) use host::{ConsoleHost, HISTORY, LAGS, MEASUREMENTS};
+pub(crate) use host::ConsoleHost;
 pub(crate) use schemas::schema_registry;
 
 /// The console among the audit log's listeners.

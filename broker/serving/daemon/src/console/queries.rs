@@ -5,30 +5,30 @@ use std::sync::Arc;
 use aquifer_console::Gathered;
 use aquifer_heartbeat::Port;
 use aquifer_image::Image;
-use aquifer_peer::{CallError, Caller, Declined};
+use aquifer_peer::codec::{Codec as _, JsonOrEmpty, Raw};
+use aquifer_peer::{CallError, Caller, Declined, Rpc, RpcError, channels};
 use aquifer_types::NodeId;
 use bytes::Bytes;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
-use super::host::{MEASUREMENTS, QUERY_LIMIT};
+use super::host::QUERY_LIMIT;
 use super::measurements::{Measurements, Query};
 
 /// The reason for a broker that does not know the channel.
 pub(super) const EARLIER_RELEASE: &str = "the broker runs an earlier release";
-/// A node declines a request with this text if its release does not have the channel.
-const UNKNOWN_CHANNEL: &str = "this channel is not known here";
+
+const MEASUREMENTS: Rpc<JsonOrEmpty<Query>, Raw> = Rpc::on(&channels::CONSOLE_MEASUREMENTS);
 
 /// Responds to the other nodes from now on.
 pub(super) fn serve(port: &Port, measurements: Arc<Measurements>) {
-    port.listener.serve(&MEASUREMENTS, move |_: Caller, request: Bytes| {
+    // Untyped, because the console shows the reason for an invalid query without adding any context.
+    port.listener.serve(&channels::CONSOLE_MEASUREMENTS, move |_: Caller, request: Bytes| {
         let measurements = measurements.clone();
         async move {
-            if request.is_empty() {
-                return Ok(Bytes::new());
-            }
-            let query = serde_json::from_slice(&request)
+            let query = JsonOrEmpty::<Query>::decode(request)
                 .map_err(|error| Declined(format!("cannot parse the query: {error}")))?;
+            let Some(query) = query else { return Ok(Bytes::new()) };
             measurements.respond(query).await.map(Bytes::from).map_err(Declined)
         }
     });
@@ -46,7 +46,7 @@ impl Queries<'_> {
     pub(super) async fn ask<T: DeserializeOwned>(&self, node: NodeId, query: Query) -> Result<T, String> {
         let response = match self.port {
             _ if node == self.node => self.local.respond(query).await?.into(),
-            Some(port) => call(port, node, &query).await.map_err(reason)?,
+            Some(port) => call(port, node, query).await.map_err(reason)?,
             None => return Err(format!("there is no node {node}")),
         };
         serde_json::from_slice(&response).map_err(|error| format!("cannot parse the response: {error}"))
@@ -68,17 +68,16 @@ impl Queries<'_> {
     }
 }
 
-async fn call(port: &Port, node: NodeId, query: &Query) -> Result<Bytes, CallError> {
+async fn call(port: &Port, node: NodeId, query: Query) -> Result<Bytes, RpcError> {
     // A release without the channel declines an empty request, but closes the connection if the request has bytes.
-    port.peers.call(node, &MEASUREMENTS, Bytes::new(), QUERY_LIMIT).await?;
-    let request = serde_json::to_vec(query).expect("texts and numbers always encode");
-    port.peers.call(node, &MEASUREMENTS, request.into(), QUERY_LIMIT).await
+    MEASUREMENTS.call(&port.peers, node, &None, QUERY_LIMIT).await?;
+    MEASUREMENTS.call(&port.peers, node, &Some(query), QUERY_LIMIT).await
 }
 
-fn reason(error: CallError) -> String {
+fn reason(error: RpcError) -> String {
     match error {
-        CallError::NotDelivered(text) if text.contains(UNKNOWN_CHANNEL) => EARLIER_RELEASE.to_owned(),
-        CallError::NotDelivered(text) => text,
-        error @ CallError::NoAnswer(_) => error.to_string(),
+        error if error.is_unknown_channel() => EARLIER_RELEASE.to_owned(),
+        RpcError::Call(CallError::NotDelivered(text)) => text,
+        error => error.to_string(),
     }
 }

@@ -5,22 +5,12 @@ use std::time::Duration;
 
 use aquifer_heartbeat::Port;
 use aquifer_partition::Partitions;
-use aquifer_peer::{Caller, Channel, Class, Peers};
+use aquifer_peer::codec::{Empty, Json};
+use aquifer_peer::{Peers, Rpc, channels};
 use aquifer_types::{NodeId, TopicId};
-use bytes::Bytes;
 use tracing::debug;
 
-/// Asks a node for the ends of all partitions that it leads.
-///
-/// The question has no bytes. A release that does not know the channel declines it then; one with bytes would break the connection.
-pub(crate) const ENDS: Channel = Channel {
-    id: 40,
-    name: "partition-ends",
-    class: Class::Bulk,
-    max_bytes: 16 << 20,
-    in_flight_bytes: 32 << 20,
-    in_flight_calls: 16,
-};
+const ENDS: Rpc<Empty, Json<EndOffsets>> = Rpc::on(&channels::PARTITION_ENDS);
 
 /// Partitions in one answer, so that it fits the channel: each takes less than 80 bytes, its topic's id included.
 const MOST: usize = 200_000;
@@ -32,11 +22,7 @@ pub(super) type EndOffsets = Vec<(TopicId, Vec<(i32, i64)>)>;
 
 /// Answers the other nodes from now on.
 pub(super) fn serve(port: &Port, partitions: &Partitions) {
-    let partitions = partitions.clone();
-    port.listener.serve(&ENDS, move |_: Caller, _: Bytes| {
-        let offsets = here(&partitions);
-        async move { Ok(serde_json::to_vec(&offsets).expect("numbers always encode").into()) }
-    });
+    ENDS.serve(&port.listener, partitions.clone(), |partitions, _, ()| async move { Ok(here(&partitions)) });
 }
 
 /// Those of this node.
@@ -51,11 +37,8 @@ pub(super) fn here(partitions: &Partitions) -> EndOffsets {
 
 /// Those of another node; none if it does not answer.
 pub(super) async fn ask(peers: &Peers, node: NodeId) -> EndOffsets {
-    let answer = peers.call(node, &ENDS, Bytes::new(), CALL_LIMIT).await;
-    let offsets = answer.map_err(|error| error.to_string());
-    let offsets = offsets.and_then(|bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string()));
-    offsets.unwrap_or_else(|reason| {
-        debug!(%node, reason, "cannot get the end offsets from a partition leader");
+    ENDS.call(peers, node, &(), CALL_LIMIT).await.unwrap_or_else(|reason| {
+        debug!(%node, %reason, "cannot get the end offsets from a partition leader");
         Vec::new()
     })
 }

@@ -29,7 +29,6 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-pub(crate) use self::ends::ENDS;
 use self::trends::Trends;
 
 /// How often it is looked: most scrape every 15 s or less often.

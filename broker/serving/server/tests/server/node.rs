@@ -215,8 +215,8 @@ async fn metadata(features: Vec<(String, i16)>, random: &Random, tasks: &TaskGro
 
 fn internal_port(network: &SimulatedNetwork, node: NodeId, tasks: &TaskGroup) -> (Peers, Listener) {
     let address = |node: NodeId| format!("node-{node}:9093");
-    let channels = [&aquifer_share_state::CHANNELS[..], &aquifer_shares::CHANNELS[..]].concat();
-    let peers = Peers::new(node, 1, &channels, network.transport(node, &address(node)), tasks);
+    let peers =
+        Peers::new(node, 1, aquifer_peer::channels::ALL, network.transport(node, &address(node)), tasks);
     (1..=3).map(NodeId).for_each(|other| peers.set_address(other, &address(other)));
     let listener = Listener::start(&peers);
     (peers, listener)

@@ -46,7 +46,7 @@ async fn write(quorum: &Quorum, count: usize) {
 }
 
 async fn ask(quorum: &Quorum, request: &impl Serialize) -> Result<Bytes, Declined> {
-    answer(quorum.downgrade(), READER, encode(request, &Bytes::new())).await
+    answer(quorum.downgrade(), READER, encode_framed(request, &Bytes::new())).await
 }
 
 fn request(after: LogIndex, download: &Download) -> FeedRequest {
@@ -86,8 +86,9 @@ async fn a_reader_whose_release_could_not_follow_is_told_so() {
     let network = Router::new(random.clone()).endpoint(node);
     let quorum = Quorum::start(config, network, &random, &TaskGroup::new()).await.expect("starts");
     let ask = async |supported| ask(&quorum, &EarlierRequest { after: LogIndex(0), supported }).await;
-    let reply =
-        |answer: Result<Bytes, Declined>| decode::<FeedReply>(answer.expect("answered")).expect("decodes").0;
+    let reply = |answer: Result<Bytes, Declined>| {
+        decode_framed::<FeedReply>(answer.expect("answered")).expect("decodes").0
+    };
 
     assert!(matches!(reply(ask(Supported::here()).await), FeedReply::Entries { .. }));
     let FeedReply::Refused(reason) = reply(ask(Supported::from([(AQUIFER_VERSION, 1..=1)])).await) else {
@@ -144,7 +145,7 @@ async fn a_broker_of_an_earlier_release_gets_the_snapshot_in_one_message_and_the
     write(&quorum, 30).await;
     let ask = async |after| {
         let answer = ask(&quorum, &EarlierRequest { after, supported: Supported::here() }).await;
-        decode::<EarlierReply>(answer.unwrap()).unwrap()
+        decode_framed::<EarlierReply>(answer.unwrap()).unwrap()
     };
     let (EarlierReply::Snapshot { index }, body) = ask(LogIndex(0)).await else { panic!("entries") };
     let mut image = decode_snapshot(&body).unwrap();
@@ -162,13 +163,16 @@ async fn a_broker_of_an_earlier_release_gets_the_snapshot_in_one_message_and_the
 async fn a_broker_follows_a_controller_of_an_earlier_release() {
     let (quorum, mut download) = (start().await, Download::default());
     let (read, _) =
-        decode::<EarlierRequest>(encode(&request(LogIndex(7), &download), &Bytes::new())).unwrap();
+        decode_framed::<EarlierRequest>(encode_framed(&request(LogIndex(7), &download), &Bytes::new()))
+            .unwrap();
     assert_eq!(read.after, LogIndex(7));
     let image = quorum.image();
-    let whole = encode(&EarlierReply::Snapshot { index: image.applied() }, &encode_snapshot(&image).into());
+    let whole =
+        encode_framed(&EarlierReply::Snapshot { index: image.applied() }, &encode_snapshot(&image).into());
     let step = download.accept(whole).await;
     assert!(matches!(step, Ok(Step::Done(FeedChunk::Snapshot { index, .. })) if index == image.applied()));
-    let entries = encode(&EarlierReply::Entries { entries: Vec::new(), through: LogIndex(9) }, &Bytes::new());
+    let entries =
+        encode_framed(&EarlierReply::Entries { entries: Vec::new(), through: LogIndex(9) }, &Bytes::new());
     let step = download.accept(entries).await;
     assert!(matches!(step, Ok(Step::Done(FeedChunk::Entries { through: LogIndex(9), .. }))));
     quorum.shutdown().await;

@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use aquifer_client::{ClientConfig, MetadataClient};
 use aquifer_peer::{Listener, Peers, Security, TcpTransport};
-use aquifer_quorum::{
-    CHANNELS, Formation, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Storage, stay_joined,
-};
+use aquifer_quorum::{Formation, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Storage, stay_joined};
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::{LogIndex, NodeId};
 use clap::{Args, ValueEnum};
@@ -130,7 +128,7 @@ async fn start(args: &NodeArgs, tasks: &TaskGroup) -> Result<(Listener, Metadata
     let listen = if args.role == Role::FirstController { args.controller.as_str() } else { "127.0.0.1:0" };
     let transport = TcpTransport::bind(listen, node, &Security::Plain).await.map_err(failed("listen"))?;
     let address = transport.local_address().map_err(failed("listen"))?.to_string();
-    let peers = Peers::new(node, node.get().into(), &CHANNELS, Arc::new(transport), tasks);
+    let peers = Peers::new(node, node.get().into(), aquifer_peer::channels::ALL, Arc::new(transport), tasks);
     let (listener, servers) = (Listener::start(&peers), vec![args.controller.clone()]);
     let source: aquifer_client::Source = if args.role == Role::Broker {
         RemoteQuorum::new(peers, servers, REQUEST_LIMIT).into()
