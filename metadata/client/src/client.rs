@@ -6,6 +6,7 @@ use aquifer_image::{Command, Image, Outcome, Rejection, UpdateFeatures};
 use aquifer_quorum::{Described, Effect, ReadIndexError};
 use aquifer_runtime::{Backoff, OnEnd, Random, TaskGroup};
 use aquifer_types::LogIndex;
+use futures::future::BoxFuture;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
@@ -55,37 +56,47 @@ impl MetadataClient {
     ///
     /// # Errors
     /// [`ProposeError::Unavailable`] if the quorum stops before, or has no leader within the proposal's bound.
-    pub async fn start(
+    pub fn start<'a>(
         source: impl Into<Source>,
         config: ClientConfig,
-        random: &Random,
-        tasks: &TaskGroup,
-    ) -> Result<Self, ProposeError> {
-        let source = source.into();
-        let (follower, images) = Follower::new(source.clone());
-        let tap = follower.tap.clone();
-        let on_end = match source {
-            // The feed ends only with the quorum's member, which has its own rule for what that means.
-            Source::Member(_) => OnEnd::Continue,
-            // This release cannot follow the cluster.
-            Source::Remote(_) => OnEnd::StopGroup,
-        };
-        tasks.spawn("metadata-follower", on_end, follower.run(tasks.stopping().clone()));
-        let client = Self { source, images, tap, config, random: random.clone() };
-        let mut changes = client.changes();
-        let formed = changes.wait_for(|image| image.cluster_id().is_some());
-        let formed = match config.form_limit {
-            None => formed.await,
-            Some(limit) => match timeout(limit, formed).await {
-                Ok(formed) => formed,
-                Err(_) => {
-                    let reason = format!("the cluster was not formed within {limit:?}");
-                    return Err(ProposeError::Unavailable { reason });
-                }
-            },
-        };
-        formed.map_err(|_| feed_ended())?;
-        Ok(client)
+        random: &'a Random,
+        tasks: &'a TaskGroup,
+    ) -> BoxFuture<'a, Result<Self, ProposeError>> {
+        Self::start_from(source.into(), config, random, tasks)
+    }
+
+    fn start_from<'a>(
+        source: Source,
+        config: ClientConfig,
+        random: &'a Random,
+        tasks: &'a TaskGroup,
+    ) -> BoxFuture<'a, Result<Self, ProposeError>> {
+        Box::pin(async move {
+            let (follower, images) = Follower::new(source.clone());
+            let tap = follower.tap.clone();
+            let on_end = match source {
+                // The feed ends only with the quorum's member, which has its own rule for what that means.
+                Source::Member(_) => OnEnd::Continue,
+                // This release cannot follow the cluster.
+                Source::Remote(_) => OnEnd::StopGroup,
+            };
+            tasks.spawn("metadata-follower", on_end, follower.run(tasks.stopping().clone()));
+            let client = Self { source, images, tap, config, random: random.clone() };
+            let mut changes = client.changes();
+            let formed = changes.wait_for(|image| image.cluster_id().is_some());
+            let formed = match config.form_limit {
+                None => formed.await,
+                Some(limit) => match timeout(limit, formed).await {
+                    Ok(formed) => formed,
+                    Err(_) => {
+                        let reason = format!("the cluster was not formed within {limit:?}");
+                        return Err(ProposeError::Unavailable { reason });
+                    }
+                },
+            };
+            formed.map_err(|_| feed_ended())?;
+            Ok(client)
+        })
     }
 
     /// The image as of the last entry applied here. Never waits.
@@ -110,42 +121,48 @@ impl MetadataClient {
     ///
     /// What certainly had no effect is tried again until the bound; what may have had one is not. A command that needs a higher level
     /// than the cluster has is refused here: the controllers on the way may not be able to read it.
-    pub async fn propose(&self, command: impl Into<Command>) -> Result<Outcome, ProposeError> {
-        let command = Arc::new(command.into());
-        self.image().check_level(&command)?;
-        let deadline = Instant::now() + self.config.propose_limit;
-        let mut backoff = JitteredBackoff::new(RETRY);
-        loop {
-            let proposed = timeout_at(deadline, self.source.propose(command.clone())).await;
-            let Ok(proposed) = proposed else {
-                return Err(ProposeError::Unknown {
-                    reason: format!("no response within {:?}", self.config.propose_limit),
-                });
-            };
-            match proposed {
-                Ok((index, verdict)) => {
-                    self.applied(index, deadline).await?;
-                    return verdict.map_err(ProposeError::Rejected);
-                }
-                Err(aquifer_quorum::ProposeError::TooLarge { bytes, limit }) => {
-                    // No retry can succeed, so this must not look like an unavailable quorum.
-                    let what = "the request must be split into smaller ones; bytes of its metadata change"
-                        .to_owned();
-                    let (given, most) = (bytes as u64, limit as u64);
-                    return Err(Rejection::OutOfLimits { what, given, least: 0, most }.into());
-                }
-                Err(error) if error.effect() == Effect::Unknown => {
-                    return Err(ProposeError::Unknown { reason: error.to_string() });
-                }
-                Err(error) => {
-                    let pause = backoff.next(&self.random);
-                    if !is_passing(&error) || Instant::now() + pause >= deadline {
-                        return Err(ProposeError::Unavailable { reason: error.to_string() });
+    pub fn propose(&self, command: impl Into<Command>) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.propose_command(Arc::new(command.into()))
+    }
+
+    fn propose_command(&self, command: Arc<Command>) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        Box::pin(async move {
+            self.image().check_level(&command)?;
+            let deadline = Instant::now() + self.config.propose_limit;
+            let mut backoff = JitteredBackoff::new(RETRY);
+            loop {
+                let proposed = timeout_at(deadline, self.source.propose(command.clone())).await;
+                let Ok(proposed) = proposed else {
+                    return Err(ProposeError::Unknown {
+                        reason: format!("no response within {:?}", self.config.propose_limit),
+                    });
+                };
+                match proposed {
+                    Ok((index, verdict)) => {
+                        self.applied(index, deadline).await?;
+                        return verdict.map_err(ProposeError::Rejected);
                     }
-                    sleep(pause).await;
+                    Err(aquifer_quorum::ProposeError::TooLarge { bytes, limit }) => {
+                        // No retry can succeed, so this must not look like an unavailable quorum.
+                        let what =
+                            "the request must be split into smaller ones; bytes of its metadata change"
+                                .to_owned();
+                        let (given, most) = (bytes as u64, limit as u64);
+                        return Err(Rejection::OutOfLimits { what, given, least: 0, most }.into());
+                    }
+                    Err(error) if error.effect() == Effect::Unknown => {
+                        return Err(ProposeError::Unknown { reason: error.to_string() });
+                    }
+                    Err(error) => {
+                        let pause = backoff.next(&self.random);
+                        if !is_passing(&error) || Instant::now() + pause >= deadline {
+                            return Err(ProposeError::Unavailable { reason: error.to_string() });
+                        }
+                        sleep(pause).await;
+                    }
                 }
             }
-        }
+        })
     }
 
     /// Proposes `command` until its outcome is known, however long that takes: whoever has no more use for it drops the future,
@@ -153,26 +170,35 @@ impl MetadataClient {
     ///
     /// # Errors
     /// The image refused the command.
-    pub async fn propose_until_known(
-        &self,
+    pub fn propose_until_known<'a>(
+        &'a self,
         command: impl Into<Command>,
-        what: &str,
-    ) -> Result<Outcome, Rejection> {
-        let command = command.into();
-        let (began, mut told) = (Instant::now(), None::<Instant>);
-        let mut backoff = JitteredBackoff::new(ASK_AGAIN);
-        loop {
-            let error = match self.propose(command.clone()).await {
-                Ok(outcome) => return Ok(outcome),
-                Err(ProposeError::Rejected(rejection)) => return Err(rejection),
-                Err(error @ (ProposeError::Unavailable { .. } | ProposeError::Unknown { .. })) => error,
-            };
-            if told.is_none_or(|told| told.elapsed() >= TELL_INTERVAL) {
-                told = Some(Instant::now());
-                warn!(%error, waited_s = began.elapsed().as_secs(), "could not confirm {what}; proposing it again");
+        what: &'a str,
+    ) -> BoxFuture<'a, Result<Outcome, Rejection>> {
+        self.repeat_until_known(Arc::new(command.into()), what)
+    }
+
+    fn repeat_until_known<'a>(
+        &'a self,
+        command: Arc<Command>,
+        what: &'a str,
+    ) -> BoxFuture<'a, Result<Outcome, Rejection>> {
+        Box::pin(async move {
+            let (began, mut told) = (Instant::now(), None::<Instant>);
+            let mut backoff = JitteredBackoff::new(ASK_AGAIN);
+            loop {
+                let error = match self.propose_command(command.clone()).await {
+                    Ok(outcome) => return Ok(outcome),
+                    Err(ProposeError::Rejected(rejection)) => return Err(rejection),
+                    Err(error @ (ProposeError::Unavailable { .. } | ProposeError::Unknown { .. })) => error,
+                };
+                if told.is_none_or(|told| told.elapsed() >= TELL_INTERVAL) {
+                    told = Some(Instant::now());
+                    warn!(%error, waited_s = began.elapsed().as_secs(), "could not confirm {what}; proposing it again");
+                }
+                sleep(backoff.next(&self.random)).await;
             }
-            sleep(backoff.next(&self.random)).await;
-        }
+        })
     }
 
     /// Waits until [`MetadataClient::image`] has all that was committed when this was called: what it says afterwards is not
@@ -180,15 +206,17 @@ impl MetadataClient {
     ///
     /// # Errors
     /// It does not within `limit`, as when this broker is cut off or the quorum has no leader.
-    pub async fn catch_up(&self, limit: Duration) -> Result<(), Behind> {
-        let caught_up = async {
-            let index = self.source.read_index().await.map_err(|error| error.to_string())?;
-            let mut changes = self.changes();
-            let there = changes.wait_for(|image| image.applied() >= index).await;
-            there.map(drop).map_err(|_| "metadata replication to this node has stopped".to_owned())
-        };
-        let late = |_| Err(format!("no response from the metadata quorum within {limit:?}"));
-        timeout(limit, caught_up).await.unwrap_or_else(late).map_err(Behind)
+    pub fn catch_up(&self, limit: Duration) -> BoxFuture<'_, Result<(), Behind>> {
+        Box::pin(async move {
+            let caught_up = async {
+                let index = self.source.read_index().await.map_err(|error| error.to_string())?;
+                let mut changes = self.changes();
+                let there = changes.wait_for(|image| image.applied() >= index).await;
+                there.map(drop).map_err(|_| "metadata replication to this node has stopped".to_owned())
+            };
+            let late = |_| Err(format!("no response from the metadata quorum within {limit:?}"));
+            timeout(limit, caught_up).await.unwrap_or_else(late).map_err(Behind)
+        })
     }
 
     /// Waits, without a time limit, until the image lags behind the quorum by no more than a moment.
@@ -216,18 +244,25 @@ impl MetadataClient {
     ///
     /// # Errors
     /// As [`Self::propose`].
-    pub async fn update_features(&self, command: UpdateFeatures, only_ask: bool) -> Result<(), ProposeError> {
-        if !self.image().check_features(&command)? {
-            return Ok(());
-        }
-        let described = self.describe_quorum().await;
-        let described = described.map_err(|error| ProposeError::Unavailable { reason: error.to_string() })?;
-        let controllers = described.members.into_iter().map(|member| (member.node, member.supported));
-        self.image().check_controllers(&controllers.collect::<Vec<_>>(), &command)?;
-        match only_ask {
-            true => Ok(()),
-            false => self.propose(command).await.map(drop),
-        }
+    pub fn update_features(
+        &self,
+        command: UpdateFeatures,
+        only_ask: bool,
+    ) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            if !self.image().check_features(&command)? {
+                return Ok(());
+            }
+            let described = self.describe_quorum().await;
+            let described =
+                described.map_err(|error| ProposeError::Unavailable { reason: error.to_string() })?;
+            let controllers = described.members.into_iter().map(|member| (member.node, member.supported));
+            self.image().check_controllers(&controllers.collect::<Vec<_>>(), &command)?;
+            match only_ask {
+                true => Ok(()),
+                false => self.propose(command).await.map(drop),
+            }
+        })
     }
 
     /// Waits until the image here covers entry `index`.

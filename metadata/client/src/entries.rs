@@ -32,7 +32,7 @@ impl Entries {
     /// Waits for the next commands. Returns `None` if the reader has missed some, or if the feed has ended. Cancel safe.
     pub async fn next(&mut self) -> Option<Vec<(LogIndex, Arc<Command>)>> {
         let (after, chunk) = match &self.source {
-            Source::Member(quorum) => (self.position, Box::pin(quorum.pull(self.position)).await.ok()?),
+            Source::Member(quorum) => (self.position, quorum.pull(self.position).await.ok()?),
             Source::Remote(_) => self.tap.recv().await.ok()??,
         };
         let FeedChunk::Entries { mut entries, through } = chunk else { return None };

@@ -28,7 +28,6 @@ impl From<RemoteQuorum> for Source {
     }
 }
 
-/// Boxed here: otherwise each crate that waits for one has its own copy of the quorum's code.
 impl Source {
     pub(crate) fn pull(&self, after: LogIndex) -> BoxFuture<'_, Result<FeedChunk, FeedEnded>> {
         match self {
@@ -37,28 +36,28 @@ impl Source {
                 let image = Box::new(quorum.image_after(after).await?);
                 Ok(FeedChunk::Snapshot { index: image.applied(), image })
             }),
-            Self::Remote(quorum) => Box::pin(quorum.pull(after)),
+            Self::Remote(quorum) => quorum.pull(after),
         }
     }
 
     pub(crate) fn propose(&self, command: Arc<Command>) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         match self {
             Self::Member(quorum) => Box::pin(quorum.propose(command)),
-            Self::Remote(quorum) => Box::pin(quorum.propose(command)),
+            Self::Remote(quorum) => quorum.propose(command),
         }
     }
 
     pub(crate) fn read_index(&self) -> BoxFuture<'_, Result<LogIndex, ReadIndexError>> {
         match self {
-            Self::Member(quorum) => Box::pin(quorum.read_index()),
-            Self::Remote(quorum) => Box::pin(quorum.read_index()),
+            Self::Member(quorum) => quorum.read_index(),
+            Self::Remote(quorum) => quorum.read_index(),
         }
     }
 
     pub(crate) fn describe(&self) -> BoxFuture<'_, Result<Described, ReadIndexError>> {
         match self {
-            Self::Member(quorum) => Box::pin(quorum.describe()),
-            Self::Remote(quorum) => Box::pin(quorum.describe()),
+            Self::Member(quorum) => quorum.describe(),
+            Self::Remote(quorum) => quorum.describe(),
         }
     }
 }

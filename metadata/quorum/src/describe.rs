@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_image::Supported;
 use aquifer_types::{LogIndex, NodeId};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use serde::{Deserialize, Serialize};
@@ -61,9 +61,11 @@ impl Quorum {
     ///
     /// # Errors
     /// No leader is known, or it does not answer. Ends within a second.
-    pub async fn describe(&self) -> Result<Described, ReadIndexError> {
-        let (described, observers) = tokio::join!(self.describe_members(), self.observers());
-        described.map(|described| Described { observers, ..described })
+    pub fn describe(&self) -> BoxFuture<'_, Result<Described, ReadIndexError>> {
+        Box::pin(async move {
+            let (described, observers) = tokio::join!(self.describe_members(), self.observers());
+            described.map(|described| Described { observers, ..described })
+        })
     }
 
     async fn describe_members(&self) -> Result<Described, ReadIndexError> {

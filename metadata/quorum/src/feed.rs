@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aquifer_image::{Command, Image, decode_command};
 use aquifer_types::LogIndex;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 use crate::config::{FEED_CHUNK, FEED_CHUNK_BYTES, FEED_ENTRIES};
 use crate::error::FeedEnded;
@@ -87,29 +88,36 @@ impl Quorum {
     ///
     /// # Errors
     /// When the member has stopped.
-    pub async fn image_after(&self, after: LogIndex) -> Result<Image, FeedEnded> {
-        let inner = self.inner();
-        let mut applied = inner.machine.applied();
-        tokio::select! {
-            biased;
-            // The sender lives in the machine that we hold.
-            () = async { drop(applied.wait_for(|applied| *applied > after).await) } => Ok(self.image()),
-            () = inner.stopped.cancelled() => Err(self.ended()),
-        }
+    pub fn image_after(&self, after: LogIndex) -> BoxFuture<'_, Result<Image, FeedEnded>> {
+        Box::pin(async move {
+            let inner = self.inner();
+            let mut applied = inner.machine.applied();
+            tokio::select! {
+                biased;
+                // The sender lives in the machine that we hold.
+                () = async { drop(applied.wait_for(|applied| *applied > after).await) } => Ok(self.image()),
+                () = inner.stopped.cancelled() => Err(self.ended()),
+            }
+        })
     }
 
     /// What follows entry `after` in the log, as soon as there is something. Start with [`LogIndex`] 0.
     ///
     /// # Errors
     /// When the member has stopped.
-    pub async fn pull(&self, after: LogIndex) -> Result<FeedChunk, FeedEnded> {
-        let image = self.image_after(after).await?;
-        let Some(Batch { entries, through }) = self.inner().machine.recent(after) else {
-            return Ok(FeedChunk::Snapshot { index: image.applied(), image: Box::new(image) });
-        };
-        let entries = entries.into_iter().map(|(index, command)| {
-            (index, Arc::new(decode_command(&command).expect("a command that was applied can be decoded")))
-        });
-        Ok(FeedChunk::Entries { entries: entries.collect(), through })
+    pub fn pull(&self, after: LogIndex) -> BoxFuture<'_, Result<FeedChunk, FeedEnded>> {
+        Box::pin(async move {
+            let image = self.image_after(after).await?;
+            let Some(Batch { entries, through }) = self.inner().machine.recent(after) else {
+                return Ok(FeedChunk::Snapshot { index: image.applied(), image: Box::new(image) });
+            };
+            let entries = entries.into_iter().map(|(index, command)| {
+                (
+                    index,
+                    Arc::new(decode_command(&command).expect("a command that was applied can be decoded")),
+                )
+            });
+            Ok(FeedChunk::Entries { entries: entries.collect(), through })
+        })
     }
 }

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use aquifer_types::NodeId;
+use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::sleep;
@@ -21,34 +22,41 @@ const LOOK_FOR_ROOM: Duration = Duration::from_secs(2);
 
 impl Quorum {
     /// Asks `node` to take over the lead, if this member has it; nobody who could not take it.
-    pub async fn transfer_lead(&self, node: NodeId) {
-        if node == self.inner().node || !self.status().voters.contains(&node) {
-            return;
-        }
-        // A member that has stopped has no lead to give.
-        let heir = self.members().iter().filter(|peer| peer.node == node).map(raft_id_of).next();
-        if let Some(heir) = heir {
-            let _ = self.inner().raft.trigger().transfer_leader(heir).await;
-        }
+    pub fn transfer_lead(&self, node: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if node == self.inner().node || !self.status().voters.contains(&node) {
+                return;
+            }
+            // A member that has stopped has no lead to give.
+            let heir = self.members().iter().filter(|peer| peer.node == node).map(raft_id_of).next();
+            if let Some(heir) = heir {
+                let _ = self.inner().raft.trigger().transfer_leader(heir).await;
+            }
+        })
     }
 
     /// Hands the lead to another voter, if this member has it, and waits until another one leads: before a stop, so
     /// that nobody has to wait for an election. Gives up after `limit`.
-    pub async fn resign(&self, limit: Duration) {
-        let status = self.status();
-        let another = |voters: &[NodeId]| voters.iter().copied().find(|voter| *voter != self.inner().node);
-        let current = self.current_voters(HEIR_SILENCE, HEIR_LAG);
-        let heir = another(&current).or_else(|| another(&status.voters));
-        let (true, Some(heir)) = (status.role == Role::Leader, heir) else { return };
-        self.transfer_lead(heir).await;
-        let mut metrics = self.inner().raft.server_metrics();
-        let me = self.inner().member;
-        let handed_over = async {
-            while metrics.borrow_and_update().current_leader == Some(me) && metrics.changed().await.is_ok() {}
-        };
-        if tokio::time::timeout(limit, handed_over).await.is_err() {
-            tracing::warn!(node = %self.inner().node, %heir, "the transfer of the metadata quorum leadership timed out");
-        }
+    pub fn resign(&self, limit: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let status = self.status();
+            let another =
+                |voters: &[NodeId]| voters.iter().copied().find(|voter| *voter != self.inner().node);
+            let current = self.current_voters(HEIR_SILENCE, HEIR_LAG);
+            let heir = another(&current).or_else(|| another(&status.voters));
+            let (true, Some(heir)) = (status.role == Role::Leader, heir) else { return };
+            self.transfer_lead(heir).await;
+            let mut metrics = self.inner().raft.server_metrics();
+            let me = self.inner().member;
+            let handed_over = async {
+                while metrics.borrow_and_update().current_leader == Some(me)
+                    && metrics.changed().await.is_ok()
+                {}
+            };
+            if tokio::time::timeout(limit, handed_over).await.is_err() {
+                tracing::warn!(node = %self.inner().node, %heir, "the transfer of the metadata quorum leadership timed out");
+            }
+        })
     }
 
     /// Waits until this member knows of another leader than `than`, and tells which.
@@ -141,16 +149,18 @@ impl Quorum {
     }
 
     /// Waits until this member's part is another one; for ever if that never happens.
-    pub async fn other_role(&self, than: Role) -> Role {
-        let mut metrics = self.inner().raft.server_metrics();
-        loop {
-            let role = Role::of(metrics.borrow_and_update().state);
-            if role != than {
-                return role;
+    pub fn other_role(&self, than: Role) -> BoxFuture<'_, Role> {
+        Box::pin(async move {
+            let mut metrics = self.inner().raft.server_metrics();
+            loop {
+                let role = Role::of(metrics.borrow_and_update().state);
+                if role != than {
+                    return role;
+                }
+                if metrics.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
             }
-            if metrics.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        }
+        })
     }
 }

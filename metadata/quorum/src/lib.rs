@@ -20,6 +20,8 @@
 //! A proposal is acknowledged only after a majority has written it to sled's file and flushed the device's cache. A restart loads
 //! the snapshot and replays the log after it. Out of scope: the meaning of commands, Kafka, and the transport (the [`Network`]
 //! trait, with [`Router`] for members in one process).
+//!
+//! Public operations return boxed futures. Otherwise each crate that awaits one would compile its own copy of openraft's code.
 
 mod admission;
 mod config;

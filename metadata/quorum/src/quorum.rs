@@ -196,36 +196,38 @@ impl Quorum {
     ///
     /// # Errors
     /// If this member cannot answer; the sender sees it as its own [`CallError`].
-    pub async fn handle(&self, request: Request) -> Result<Response, CallError> {
-        let raft = &self.inner.raft;
-        match request {
-            Request::Append(sent) => self.follow(sent).await.map(Response::Append),
-            Request::Vote(rpc) => raft.vote(rpc).await.map(Response::Vote).map_err(refused),
-            Request::PreVote(rpc) => raft.pre_vote(rpc).await.map(Response::Vote).map_err(refused),
-            Request::Snapshot { vote, meta, image } => self.receive_snapshot(vote, meta, image).await,
-            Request::SnapshotPart { vote, meta, part, data } => {
-                self.receive_part(vote, meta, part, data).await
-            }
-            Request::TransferLeader(request) => {
-                // It could lead and take nothing.
-                if *request.to_node_id() == self.inner.member {
-                    self.check_space().map_err(|full| CallError::NotDelivered(full.to_string()))?;
+    pub fn handle(&self, request: Request) -> BoxFuture<'_, Result<Response, CallError>> {
+        Box::pin(async move {
+            let raft = &self.inner.raft;
+            match request {
+                Request::Append(sent) => self.follow(sent).await.map(Response::Append),
+                Request::Vote(rpc) => raft.vote(rpc).await.map(Response::Vote).map_err(refused),
+                Request::PreVote(rpc) => raft.pre_vote(rpc).await.map(Response::Vote).map_err(refused),
+                Request::Snapshot { vote, meta, image } => self.receive_snapshot(vote, meta, image).await,
+                Request::SnapshotPart { vote, meta, part, data } => {
+                    self.receive_part(vote, meta, part, data).await
                 }
-                raft.handle_transfer_leader(request).await.map(Response::TransferLeader).map_err(refused)
-            }
-            // A second hop would only chase a leader that is changing.
-            Request::Propose(proposal) => Ok(Response::Propose(self.propose_here(proposal).await)),
-            Request::ReadIndex => Ok(Response::ReadIndex(self.read_index_here().await)),
-            Request::Describe => Ok(Response::Describe(self.describe_here().await)),
-            Request::Supported => Ok(Response::Supported(Supported::here())),
-            Request::Observers => Ok(Response::Observers(self.inner.observers.list())),
-            Request::Join(joining) => match self.leader() {
-                Some(leader) if leader.node == self.inner.node => {
-                    self.admit(joining).await.map(Response::Join)
+                Request::TransferLeader(request) => {
+                    // It could lead and take nothing.
+                    if *request.to_node_id() == self.inner.member {
+                        self.check_space().map_err(|full| CallError::NotDelivered(full.to_string()))?;
+                    }
+                    raft.handle_transfer_leader(request).await.map(Response::TransferLeader).map_err(refused)
                 }
-                leader => Ok(Response::Join(Err(NotJoined::Leads(leader)))),
-            },
-        }
+                // A second hop would only chase a leader that is changing.
+                Request::Propose(proposal) => Ok(Response::Propose(self.propose_here(proposal).await)),
+                Request::ReadIndex => Ok(Response::ReadIndex(self.read_index_here().await)),
+                Request::Describe => Ok(Response::Describe(self.describe_here().await)),
+                Request::Supported => Ok(Response::Supported(Supported::here())),
+                Request::Observers => Ok(Response::Observers(self.inner.observers.list())),
+                Request::Join(joining) => match self.leader() {
+                    Some(leader) if leader.node == self.inner.node => {
+                        self.admit(joining).await.map(Response::Join)
+                    }
+                    leader => Ok(Response::Join(Err(NotJoined::Leads(leader)))),
+                },
+            }
+        })
     }
 
     /// What this member knows of itself and the quorum.
@@ -354,65 +356,77 @@ impl Quorum {
     ///
     /// # Errors
     /// With raft's reason, or when it has not caught up within `limit`.
-    pub async fn add_voter(&self, peer: Peer, limit: Duration) -> Result<(), MembershipError> {
-        let id = raft_id(peer.node, peer.directory);
-        let (mut voters, half_done, address) = {
-            let receiver = self.inner.raft.metrics();
-            let metrics = receiver.borrow_watched();
-            let membership = metrics.membership_config.membership();
-            let configs = membership.get_joint_config();
-            let voters: BTreeSet<u64> = configs.last().cloned().unwrap_or_default();
-            (voters, configs.len() > 1, membership.get_node(&id).map(|node| node.addr.clone()))
-        };
-        let node = BasicNode { addr: peer.address };
-        let raft = &self.inner.raft;
-        if half_done {
-            // Who began it was lost before its second step. Until that, the voters of before must agree too, dead ones among them.
-            let rest = ChangeMembers::ReplaceAllVoters(voters);
-            return self.changed(raft.change_membership(rest, false), limit).await;
-        }
-        if voters.contains(&id) {
-            if address.as_ref() == Some(&node.addr) {
-                return Ok(());
+    pub fn add_voter(&self, peer: Peer, limit: Duration) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let id = raft_id(peer.node, peer.directory);
+            let (mut voters, half_done, address) = {
+                let receiver = self.inner.raft.metrics();
+                let metrics = receiver.borrow_watched();
+                let membership = metrics.membership_config.membership();
+                let configs = membership.get_joint_config();
+                let voters: BTreeSet<u64> = configs.last().cloned().unwrap_or_default();
+                (voters, configs.len() > 1, membership.get_node(&id).map(|node| node.addr.clone()))
+            };
+            let node = BasicNode { addr: peer.address };
+            let raft = &self.inner.raft;
+            if half_done {
+                // Who began it was lost before its second step. Until that, the voters of before must agree too, dead ones among them.
+                let rest = ChangeMembers::ReplaceAllVoters(voters);
+                return self.changed(raft.change_membership(rest, false), limit).await;
             }
-            let moved = ChangeMembers::SetNodes(BTreeMap::from([(id, node)]));
-            return self.changed(raft.change_membership(moved, false), limit).await;
-        }
-        voters.retain(|voter| node_id(*voter) != peer.node);
-        voters.insert(id);
-        let change = async {
-            // First a learner that has caught up, so that the new voter never holds up a commit.
-            raft.add_learner(id, node, true).await?;
-            raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), false).await
-        };
-        self.changed(change, limit).await
+            if voters.contains(&id) {
+                if address.as_ref() == Some(&node.addr) {
+                    return Ok(());
+                }
+                let moved = ChangeMembers::SetNodes(BTreeMap::from([(id, node)]));
+                return self.changed(raft.change_membership(moved, false), limit).await;
+            }
+            voters.retain(|voter| node_id(*voter) != peer.node);
+            voters.insert(id);
+            let change = async {
+                // First a learner that has caught up, so that the new voter never holds up a commit.
+                raft.add_learner(id, node, true).await?;
+                raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), false).await
+            };
+            self.changed(change, limit).await
+        })
     }
 
     /// Takes a voter out of the quorum. Only the leader can.
     ///
     /// # Errors
     /// With raft's reason, or when it is not committed within `limit`.
-    pub async fn remove_voter(&self, node: NodeId, limit: Duration) -> Result<(), MembershipError> {
-        let change = ChangeMembers::RemoveVoters(self.ids_of(node));
-        self.changed(self.inner.raft.change_membership(change, false), limit).await
+    pub fn remove_voter(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let change = ChangeMembers::RemoveVoters(self.ids_of(node));
+            self.changed(self.inner.raft.change_membership(change, false), limit).await
+        })
     }
 
     /// Takes a voter's vote: it follows on as a learner. Only the leader can.
     ///
     /// # Errors
     /// With raft's reason, or when it is not committed within `limit`.
-    pub async fn take_vote(&self, node: NodeId, limit: Duration) -> Result<(), MembershipError> {
-        let change = ChangeMembers::RemoveVoters(self.ids_of(node));
-        self.changed(self.inner.raft.change_membership(change, true), limit).await
+    pub fn take_vote(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let change = ChangeMembers::RemoveVoters(self.ids_of(node));
+            self.changed(self.inner.raft.change_membership(change, true), limit).await
+        })
     }
 
     /// Takes a learner out of the quorum. Only the leader can.
     ///
     /// # Errors
     /// With raft's reason, or when it is not committed within `limit`.
-    pub async fn remove_learner(&self, node: NodeId, limit: Duration) -> Result<(), MembershipError> {
-        let change = ChangeMembers::RemoveNodes(self.ids_of(node));
-        self.changed(self.inner.raft.change_membership(change, false), limit).await
+    pub fn remove_learner(
+        &self,
+        node: NodeId,
+        limit: Duration,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let change = ChangeMembers::RemoveNodes(self.ids_of(node));
+            self.changed(self.inner.raft.change_membership(change, false), limit).await
+        })
     }
 
     fn ids_of(&self, node: NodeId) -> BTreeSet<u64> {
@@ -420,31 +434,35 @@ impl Quorum {
     }
 
     /// Begins a snapshot now instead of after `snapshot_every` entries.
-    pub async fn begin_snapshot(&self) {
-        // A member that has stopped writes none.
-        let _ = self.inner.raft.trigger().snapshot().await;
+    pub fn begin_snapshot(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // A member that has stopped writes none.
+            let _ = self.inner.raft.trigger().snapshot().await;
+        })
     }
 
     /// Stops the member and releases its storage: afterwards it can be started again from there.
-    pub async fn shutdown(&self) {
-        if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::error!(node = %self.inner.node, %error, "Raft did not shut down cleanly");
-        }
-        self.inner.stopped.cancel();
-        if let Err(left) = self.inner.tasks.shutdown(STOP_LIMIT).await {
-            tracing::error!(node = %self.inner.node, left, "some tasks of the metadata quorum did not stop in time");
-        }
-        let (backend, snapshots) = (self.inner.backend.clone(), self.inner.machine.snapshots().clone());
-        let closed = aquifer_runtime::blocking(move || {
-            snapshots.close();
-            backend.close();
-        });
-        if let Err(error) = closed.await {
-            tracing::error!(node = %self.inner.node, %error, "could not close the metadata directory");
-        }
-        if let Some(directory) = &self.inner.directory {
-            directory.release();
-        }
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Err(error) = self.inner.raft.shutdown().await {
+                tracing::error!(node = %self.inner.node, %error, "Raft did not shut down cleanly");
+            }
+            self.inner.stopped.cancel();
+            if let Err(left) = self.inner.tasks.shutdown(STOP_LIMIT).await {
+                tracing::error!(node = %self.inner.node, left, "some tasks of the metadata quorum did not stop in time");
+            }
+            let (backend, snapshots) = (self.inner.backend.clone(), self.inner.machine.snapshots().clone());
+            let closed = aquifer_runtime::blocking(move || {
+                snapshots.close();
+                backend.close();
+            });
+            if let Err(error) = closed.await {
+                tracing::error!(node = %self.inner.node, %error, "could not close the metadata directory");
+            }
+            if let Some(directory) = &self.inner.directory {
+                directory.release();
+            }
+        })
     }
 
     async fn propose_here(&self, proposal: Proposal) -> Result<Committed, ProposeError> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aquifer_types::LogIndex;
+use futures::future::BoxFuture;
 use openraft::ReadPolicy;
 use tokio::time::timeout;
 
@@ -19,20 +20,22 @@ impl Quorum {
     ///
     /// # Errors
     /// No leader that a majority follows was reached. Ends within a second.
-    pub async fn read_index(&self) -> Result<LogIndex, ReadIndexError> {
-        let Some(leader) = self.leader() else {
-            return Err(ReadIndexError("the quorum leader is unknown".to_owned()));
-        };
-        if leader.node == self.node() {
-            return self.read_index_here().await;
-        }
-        match self.inner().network.call(&leader, Request::ReadIndex, MAJORITY_LIMIT * 2).await {
-            Ok(Response::ReadIndex(answer)) => answer,
-            Ok(_) => {
-                Err(ReadIndexError(format!("node {} returned an unexpected response type", leader.node)))
+    pub fn read_index(&self) -> BoxFuture<'_, Result<LogIndex, ReadIndexError>> {
+        Box::pin(async move {
+            let Some(leader) = self.leader() else {
+                return Err(ReadIndexError("the quorum leader is unknown".to_owned()));
+            };
+            if leader.node == self.node() {
+                return self.read_index_here().await;
             }
-            Err(error) => Err(ReadIndexError(format!("node {}: {error}", leader.node))),
-        }
+            match self.inner().network.call(&leader, Request::ReadIndex, MAJORITY_LIMIT * 2).await {
+                Ok(Response::ReadIndex(answer)) => answer,
+                Ok(_) => {
+                    Err(ReadIndexError(format!("node {} returned an unexpected response type", leader.node)))
+                }
+                Err(error) => Err(ReadIndexError(format!("node {}: {error}", leader.node))),
+            }
+        })
     }
 
     pub(crate) async fn read_index_here(&self) -> Result<LogIndex, ReadIndexError> {

@@ -7,6 +7,7 @@ use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_image::{Broker, Image, Leaving, Rejection, StopBroker};
 use aquifer_runtime::CancellationToken;
 use aquifer_types::{BrokerEpoch, NodeId};
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
@@ -43,105 +44,111 @@ impl ForwardingActivity {
     }
 
     /// Waits until the clients have switched to the new leaders, for a limited time. `failed` ends the wait.
-    pub async fn until_finished(&self, failed: &CancellationToken) {
-        if self.active_until().is_none() {
-            return;
-        }
-        info!(limit = ?FORWARDING_LIMIT, "forwarding produce requests until their clients have found the new leaders");
-        let finished = async {
-            while let Some(until) = self.active_until() {
-                sleep_until(until).await;
+    pub fn until_finished<'a>(&'a self, failed: &'a CancellationToken) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if self.active_until().is_none() {
+                return;
             }
-        };
-        failed.run_until_cancelled(timeout(FORWARDING_LIMIT, finished)).await;
+            info!(limit = ?FORWARDING_LIMIT, "forwarding produce requests until their clients have found the new leaders");
+            let finished = async {
+                while let Some(until) = self.active_until() {
+                    sleep_until(until).await;
+                }
+            };
+            failed.run_until_cancelled(timeout(FORWARDING_LIMIT, finished)).await;
+        })
     }
 }
 
 /// Has others lead what `node` leads, still serving; returns when it leads nothing, or will not be rid of more. `failed` ends
 /// the wait. False if the controllers did not answer: without them nothing can be handed over or offloaded.
-pub async fn depart(
-    metadata: &MetadataClient,
+pub fn depart<'a>(
+    metadata: &'a MetadataClient,
     node: NodeId,
     broker_epoch: BrokerEpoch,
-    failed: &CancellationToken,
-) -> bool {
-    let began_with = metadata.image().led_count(node);
-    let asking = async {
-        loop {
-            match metadata.propose(StopBroker { node, broker_epoch }).await {
-                // The controllers' leader may have changed just now. That it is said twice does no harm.
-                Err(ProposeError::Unavailable { .. } | ProposeError::Unknown { .. }) => {
-                    sleep(ASK_AGAIN).await;
+    failed: &'a CancellationToken,
+) -> BoxFuture<'a, bool> {
+    Box::pin(async move {
+        let began_with = metadata.image().led_count(node);
+        let asking = async {
+            loop {
+                match metadata.propose(StopBroker { node, broker_epoch }).await {
+                    // The controllers' leader may have changed just now. That it is said twice does no harm.
+                    Err(ProposeError::Unavailable { .. } | ProposeError::Unknown { .. }) => {
+                        sleep(ASK_AGAIN).await;
+                    }
+                    answer => break answer,
                 }
-                answer => break answer,
+            }
+        };
+        match timeout(ASK_LIMIT, asking).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(ProposeError::Rejected(Rejection::UnknownBroker { .. }))) => return true,
+            Ok(Err(error)) => {
+                warn!(%error, partitions = began_with, "the controlled shutdown request failed; partitions remain assigned to this broker");
+                return true;
+            }
+            Err(_) => {
+                warn!(
+                    partitions = began_with,
+                    "the controllers did not respond to the controlled shutdown request within {ASK_LIMIT:?}; partitions remain assigned to this broker"
+                );
+                return false;
             }
         }
-    };
-    match timeout(ASK_LIMIT, asking).await {
-        Ok(Ok(_)) => {}
-        Ok(Err(ProposeError::Rejected(Rejection::UnknownBroker { .. }))) => return true,
-        Ok(Err(error)) => {
-            warn!(%error, partitions = began_with, "the controlled shutdown request failed; partitions remain assigned to this broker");
-            return true;
-        }
-        Err(_) => {
-            warn!(
-                partitions = began_with,
-                "the controllers did not respond to the controlled shutdown request within {ASK_LIMIT:?}; partitions remain assigned to this broker"
+        let image = metadata.image();
+        if image.led_count(node) > 0 && has_takers(&image, node) {
+            let (partitions, limit) = (image.led_count(node), DRAIN_LIMIT);
+            info!(
+                partitions,
+                ?limit,
+                "waiting for other brokers to become the leaders of this broker's partitions"
             );
-            return false;
         }
-    }
-    let image = metadata.image();
-    if image.led_count(node) > 0 && has_takers(&image, node) {
-        let (partitions, limit) = (image.led_count(node), DRAIN_LIMIT);
-        info!(
-            partitions,
-            ?limit,
-            "waiting for other brokers to become the leaders of this broker's partitions"
-        );
-    }
-    let mut changes = metadata.changes();
-    let rid = changes.wait_for(|image| image.led_count(node) == 0 || !has_takers(image, node));
-    tokio::select! {
-        _ = timeout(DRAIN_LIMIT, rid) => {}
-        () = failed.cancelled() => {}
-    }
-    let image = metadata.image();
-    match image.led_count(node) {
-        0 if began_with == 0 => {}
-        0 => {
-            info!(partitions = began_with, "handed over all partitions to other brokers");
-            sleep(FAREWELL).await;
+        let mut changes = metadata.changes();
+        let rid = changes.wait_for(|image| image.led_count(node) == 0 || !has_takers(image, node));
+        tokio::select! {
+            _ = timeout(DRAIN_LIMIT, rid) => {}
+            () = failed.cancelled() => {}
         }
-        stayed if !has_takers(&image, node) => {
-            warn!(stayed, "no other broker is in service; partitions remain assigned to this broker");
+        let image = metadata.image();
+        match image.led_count(node) {
+            0 if began_with == 0 => {}
+            0 => {
+                info!(partitions = began_with, "handed over all partitions to other brokers");
+                sleep(FAREWELL).await;
+            }
+            stayed if !has_takers(&image, node) => {
+                warn!(stayed, "no other broker is in service; partitions remain assigned to this broker");
+            }
+            stayed => {
+                warn!(stayed, limit = ?DRAIN_LIMIT, "some partitions were not handed over in time and remain assigned to this broker");
+            }
         }
-        stayed => {
-            warn!(stayed, limit = ?DRAIN_LIMIT, "some partitions were not handed over in time and remain assigned to this broker");
-        }
-    }
-    true
+        true
+    })
 }
 
 /// Waits for others that are stopping at this time, as when a whole cluster is: they still need this node's vote and its copies
 /// of their WAL to put into the store what they have.
-pub async fn until_others_have_stopped(metadata: &MetadataClient, node: NodeId) {
-    let stopping = |image: &Image| -> Vec<NodeId> {
-        let stops = |broker: &&Broker| broker.is_live() && broker.leaving == Some(Leaving::Stop);
-        let others = image.brokers().filter(|broker| broker.node != node).filter(stops);
-        others.map(|broker| broker.node).collect()
-    };
-    let others = stopping(&metadata.image());
-    if others.is_empty() {
-        return;
-    }
-    info!(?others, limit = ?TOGETHER_LIMIT, "waiting for other brokers that are also shutting down (SIGQUIT stops a node immediately)");
-    let mut changes = metadata.changes();
-    let stopped = changes.wait_for(|image| stopping(image).is_empty());
-    if timeout(TOGETHER_LIMIT, stopped).await.is_err() {
-        warn!(limit = ?TOGETHER_LIMIT, "other brokers that are also shutting down did not finish in time; records that they have not uploaded remain in their WALs");
-    }
+pub fn until_others_have_stopped(metadata: &MetadataClient, node: NodeId) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let stopping = |image: &Image| -> Vec<NodeId> {
+            let stops = |broker: &&Broker| broker.is_live() && broker.leaving == Some(Leaving::Stop);
+            let others = image.brokers().filter(|broker| broker.node != node).filter(stops);
+            others.map(|broker| broker.node).collect()
+        };
+        let others = stopping(&metadata.image());
+        if others.is_empty() {
+            return;
+        }
+        info!(?others, limit = ?TOGETHER_LIMIT, "waiting for other brokers that are also shutting down (SIGQUIT stops a node immediately)");
+        let mut changes = metadata.changes();
+        let stopped = changes.wait_for(|image| stopping(image).is_empty());
+        if timeout(TOGETHER_LIMIT, stopped).await.is_err() {
+            warn!(limit = ?TOGETHER_LIMIT, "other brokers that are also shutting down did not finish in time; records that they have not uploaded remain in their WALs");
+        }
+    })
 }
 
 fn has_takers(image: &Image, node: NodeId) -> bool {

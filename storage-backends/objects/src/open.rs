@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use aquifer_options::redact_url;
 use aquifer_runtime::{Clock, Pool, Random};
+use futures::future::BoxFuture;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use url::Url;
 
@@ -24,41 +25,43 @@ use crate::store::Store;
 ///
 /// # Errors
 /// The URL or an option is wrong, or the directory cannot be used.
-pub async fn open(
-    url: &str,
-    options: &StoreOptions,
+pub fn open<'a>(
+    url: &'a str,
+    options: &'a StoreOptions,
     clock: Clock,
     random: Random,
-) -> Result<Store, OpenError> {
-    let parsed = parse(url)?;
-    let option = |(option, reason): (&'static str, String)| OpenError::Option {
-        url: shown(&parsed).to_string(),
-        option,
-        reason,
-    };
-    let no_threads = |error: std::io::Error| OpenError::Unusable {
-        url: shown(&parsed).to_string(),
-        reason: format!("could not start the client threads: {error}"),
-    };
-    let metrics = Arc::<Metrics>::default();
-    let backend: Box<dyn Backend> = match parsed.scheme() {
-        "memory" => Box::new(MemoryBackend::default()),
-        "file" => in_background(open_file(&parsed, random.clone()).await?).map_err(no_threads)?,
-        "s3" => {
-            let backend = S3Backend::open(&parsed, &options.s3, clock.clone()).map_err(option)?;
-            in_background(backend).map_err(no_threads)?
-        }
-        "hdfs" => {
-            let threads = Pool::background("aquifer-hdfs").map_err(no_threads)?;
-            let (url, time_limit, options) = (parsed.clone(), options.time_limit, options.hdfs.clone());
-            let (random, metrics) = (random.clone(), Arc::clone(&metrics));
-            // It reads files.
-            let opening = async move { HdfsBackend::open(&url, &options, time_limit, random, metrics) };
-            Box::new(IsolatedBackend::new(threads.run(opening, || true).await.map_err(option)?, threads))
-        }
-        scheme => unreachable!("{scheme} is no scheme that parse() lets pass"),
-    };
-    Ok(Store::new(shown(&parsed), backend, metrics, options, clock, random))
+) -> BoxFuture<'a, Result<Store, OpenError>> {
+    Box::pin(async move {
+        let parsed = parse(url)?;
+        let option = |(option, reason): (&'static str, String)| OpenError::Option {
+            url: shown(&parsed).to_string(),
+            option,
+            reason,
+        };
+        let no_threads = |error: std::io::Error| OpenError::Unusable {
+            url: shown(&parsed).to_string(),
+            reason: format!("could not start the client threads: {error}"),
+        };
+        let metrics = Arc::<Metrics>::default();
+        let backend: Box<dyn Backend> = match parsed.scheme() {
+            "memory" => Box::new(MemoryBackend::default()),
+            "file" => in_background(open_file(&parsed, random.clone()).await?).map_err(no_threads)?,
+            "s3" => {
+                let backend = S3Backend::open(&parsed, &options.s3, clock.clone()).map_err(option)?;
+                in_background(backend).map_err(no_threads)?
+            }
+            "hdfs" => {
+                let threads = Pool::background("aquifer-hdfs").map_err(no_threads)?;
+                let (url, time_limit, options) = (parsed.clone(), options.time_limit, options.hdfs.clone());
+                let (random, metrics) = (random.clone(), Arc::clone(&metrics));
+                // It reads files.
+                let opening = async move { HdfsBackend::open(&url, &options, time_limit, random, metrics) };
+                Box::new(IsolatedBackend::new(threads.run(opening, || true).await.map_err(option)?, threads))
+            }
+            scheme => unreachable!("{scheme} is no scheme that parse() lets pass"),
+        };
+        Ok(Store::new(shown(&parsed), backend, metrics, options, clock, random))
+    })
 }
 
 /// Moves a backend's work, such as hashing, encrypting and copying whole objects, off the threads that serve clients. A single-threaded

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{BoxFuture, LocalBoxFuture, join_all};
 use tokio::time::Instant;
 
 use crate::backend::UploadPlan;
@@ -126,53 +126,57 @@ fn milliseconds(duration: Duration) -> String {
 }
 
 /// Tries and measures `store` below a key of its own, about 80 MB written and read, and removes what it wrote.
-pub async fn probe(store: &Store) -> ProbeReport {
-    let probe = Probe::new(store);
-    let mut report = probe.begin().await;
-    if report.usable() {
-        let checks = &mut report.checks;
-        check(checks, ONCE, probe.create_once()).await;
-        check(checks, "conditional create: one concurrent writer wins", probe.race()).await;
-        check(checks, "range reads: exact, and fail past the end", probe.ranges()).await;
-        check(checks, "listing: complete and sorted", probe.listing()).await;
-        check(checks, DELETE, probe.delete()).await;
-        probe.versioning(checks).await;
-        probe.encryption(checks).await;
-        check(checks, "streaming upload: atomic, and does not overwrite", probe.upload()).await;
-        check(checks, "incomplete uploads: can be listed", probe.orphans()).await;
-        check(checks, "conditional delete (not used)", probe.conditional_delete()).await;
-        for load in LOADS {
-            match probe.measure(load).await {
-                Ok(measured) => report.measurements.extend(measured),
-                Err(error) => {
-                    let outcome = Outcome::Fails(error.to_string());
-                    report.checks.push(Check { name: "sustained load", outcome });
-                    break;
+pub fn probe(store: &Store) -> LocalBoxFuture<'_, ProbeReport> {
+    Box::pin(async move {
+        let probe = Probe::new(store);
+        let mut report = probe.begin().await;
+        if report.usable() {
+            let checks = &mut report.checks;
+            check(checks, ONCE, probe.create_once()).await;
+            check(checks, "conditional create: one concurrent writer wins", probe.race()).await;
+            check(checks, "range reads: exact, and fail past the end", probe.ranges()).await;
+            check(checks, "listing: complete and sorted", probe.listing()).await;
+            check(checks, DELETE, probe.delete()).await;
+            probe.versioning(checks).await;
+            probe.encryption(checks).await;
+            check(checks, "streaming upload: atomic, and does not overwrite", probe.upload()).await;
+            check(checks, "incomplete uploads: can be listed", probe.orphans()).await;
+            check(checks, "conditional delete (not used)", probe.conditional_delete()).await;
+            for load in LOADS {
+                match probe.measure(load).await {
+                    Ok(measured) => report.measurements.extend(measured),
+                    Err(error) => {
+                        let outcome = Outcome::Fails(error.to_string());
+                        report.checks.push(Check { name: "sustained load", outcome });
+                        break;
+                    }
                 }
             }
+            let steady = RetrySummary::of(&store.metrics()).outcome();
+            report.checks.push(Check { name: "stability: no request was retried", outcome: steady });
         }
-        let steady = RetrySummary::of(&store.metrics()).outcome();
-        report.checks.push(Check { name: "stability: no request was retried", outcome: steady });
-    }
-    probe.tidy_up(&mut report).await;
-    report
+        probe.tidy_up(&mut report).await;
+        report
+    })
 }
 
 /// The quick part of [`probe()`]: whether objects can be written, once, read and deleted.
-pub async fn try_out(store: &Store) -> ProbeReport {
-    let probe = Probe::new(store);
-    let mut report = probe.begin().await;
-    if report.usable() {
-        let checks = &mut report.checks;
-        check(checks, ONCE, probe.create_once()).await;
-        check(checks, DELETE, probe.delete()).await;
-        probe.versioning(checks).await;
-        if store.inner.backend.requested_encryption() != S3Encryption::None {
-            probe.encryption(checks).await;
+pub fn try_out(store: &Store) -> BoxFuture<'_, ProbeReport> {
+    Box::pin(async move {
+        let probe = Probe::new(store);
+        let mut report = probe.begin().await;
+        if report.usable() {
+            let checks = &mut report.checks;
+            check(checks, ONCE, probe.create_once()).await;
+            check(checks, DELETE, probe.delete()).await;
+            probe.versioning(checks).await;
+            if store.inner.backend.requested_encryption() != S3Encryption::None {
+                probe.encryption(checks).await;
+            }
         }
-    }
-    probe.tidy_up(&mut report).await;
-    report
+        probe.tidy_up(&mut report).await;
+        report
+    })
 }
 
 /// Whether a probe wrote this object.

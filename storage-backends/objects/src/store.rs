@@ -6,6 +6,7 @@ use std::time::Duration;
 use aquifer_checksum::Checksum;
 use aquifer_runtime::{Clock, Random};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -158,31 +159,33 @@ impl Store {
     ///
     /// # Errors
     /// With [`Effect::Unknown`] only if looking failed too: the object may exist, or appear later.
-    pub async fn put_new(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
-        let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        let call = Call { operation: Operation::PutNew, key, bytes, repeat: RetryPolicy::Idempotent };
-        self.checked(call, key::check(key))?;
-        let _claim = self.inner.uploads.claim(bytes).await;
-        let (inner, parts) = (&self.inner, &parts);
-        let written = inner
-            .attempts
-            .run(call, |before: PriorAttempts| async move {
-                match inner.backend.put_new(key, parts, before.failed_transfers).await {
-                    // Perhaps it was ourselves, in an attempt whose answer got lost.
-                    Err(failure) if failure.kind == ErrorKind::AlreadyExists && before.unknown => {
-                        Err(AttemptError { effect: Effect::Unknown, ..failure })
+    pub fn put_new<'a>(&'a self, key: &'a str, parts: Vec<Bytes>) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let bytes = parts.iter().map(|part| part.len() as u64).sum();
+            let call = Call { operation: Operation::PutNew, key, bytes, repeat: RetryPolicy::Idempotent };
+            self.checked(call, key::check(key))?;
+            let _claim = self.inner.uploads.claim(bytes).await;
+            let (inner, parts) = (&self.inner, &parts);
+            let written = inner
+                .attempts
+                .run(call, |before: PriorAttempts| async move {
+                    match inner.backend.put_new(key, parts, before.failed_transfers).await {
+                        // Perhaps it was ourselves, in an attempt whose answer got lost.
+                        Err(failure) if failure.kind == ErrorKind::AlreadyExists && before.unknown => {
+                            Err(AttemptError { effect: Effect::Unknown, ..failure })
+                        }
+                        result => result,
                     }
-                    result => result,
+                })
+                .await;
+            let written = match written {
+                Err(error) if error.effect == Effect::Unknown => {
+                    self.resolve(error, checksum_of(parts), Priority::Foreground).await
                 }
-            })
-            .await;
-        let written = match written {
-            Err(error) if error.effect == Effect::Unknown => {
-                self.resolve(error, checksum_of(parts), Priority::Foreground).await
-            }
-            result => result,
-        };
-        self.noted(written)
+                result => result,
+            };
+            self.noted(written)
+        })
     }
 
     /// As [`put_new`](Self::put_new), of an object that somebody may have written already: one with the same bytes is success.
@@ -222,32 +225,38 @@ impl Store {
     ///
     /// # Errors
     /// [`ErrorKind::Truncated`] if the object ends before the range does; never fewer bytes.
-    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
-        let bytes = range.end.saturating_sub(range.start);
-        let call = Call { operation: Operation::Get, key, bytes, repeat: RetryPolicy::Read };
-        self.checked(call, key::check(key))?;
-        if bytes == 0 {
-            let failure = AttemptError::none(ErrorKind::Invalid, format!("the range {range:?} is empty"));
-            return self.checked(call, Err(failure)).map(|()| Bytes::new());
-        }
-        let _claim = self.inner.downloads.claim(bytes).await;
-        let (inner, range) = (&self.inner, &range);
-        inner
-            .attempts
-            .run(call, |_| async move {
-                let read = inner.backend.read(key, Some(range.clone())).await?;
-                whole(
-                    read.bytes,
-                    bytes,
-                    (range.end > read.object_size).then(|| {
-                        format!(
-                            "the object has {} bytes, but the range {range:?} was requested",
-                            read.object_size
-                        )
-                    }),
-                )
-            })
-            .await
+    pub fn get_range<'a>(
+        &'a self,
+        key: &'a str,
+        range: Range<u64>,
+    ) -> BoxFuture<'a, Result<Bytes, StoreError>> {
+        Box::pin(async move {
+            let bytes = range.end.saturating_sub(range.start);
+            let call = Call { operation: Operation::Get, key, bytes, repeat: RetryPolicy::Read };
+            self.checked(call, key::check(key))?;
+            if bytes == 0 {
+                let failure = AttemptError::none(ErrorKind::Invalid, format!("the range {range:?} is empty"));
+                return self.checked(call, Err(failure)).map(|()| Bytes::new());
+            }
+            let _claim = self.inner.downloads.claim(bytes).await;
+            let (inner, range) = (&self.inner, &range);
+            inner
+                .attempts
+                .run(call, |_| async move {
+                    let read = inner.backend.read(key, Some(range.clone())).await?;
+                    whole(
+                        read.bytes,
+                        bytes,
+                        (range.end > read.object_size).then(|| {
+                            format!(
+                                "the object has {} bytes, but the range {range:?} was requested",
+                                read.object_size
+                            )
+                        }),
+                    )
+                })
+                .await
+        })
     }
 
     /// Reads a whole object; meant for small ones.
@@ -267,18 +276,20 @@ impl Store {
     ///
     /// # Errors
     /// As [`get`](Self::get).
-    pub async fn get_once(&self, key: &str) -> Result<Bytes, StoreError> {
-        let call = Call { operation: Operation::Get, key, bytes: 0, repeat: RetryPolicy::Never };
-        self.checked(call, key::check(key))?;
-        let read = |_| async move {
-            let read = self.inner.backend.read(key, None).await?;
-            whole(read.bytes, read.object_size, None)
-        };
-        self.inner
-            .attempts
-            .run(call, read)
-            .await
-            .map_err(|error| StoreError { effect: Effect::None, ..error })
+    pub fn get_once<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Bytes, StoreError>> {
+        Box::pin(async move {
+            let call = Call { operation: Operation::Get, key, bytes: 0, repeat: RetryPolicy::Never };
+            self.checked(call, key::check(key))?;
+            let read = |_| async move {
+                let read = self.inner.backend.read(key, None).await?;
+                whole(read.bytes, read.object_size, None)
+            };
+            self.inner
+                .attempts
+                .run(call, read)
+                .await
+                .map_err(|error| StoreError { effect: Effect::None, ..error })
+        })
     }
 
     /// Creates an empty object unless it exists, in one request without retries. A full store may accept it, so it has no effect on
@@ -286,16 +297,18 @@ impl Store {
     ///
     /// # Errors
     /// The object may exist all the same; the call can be repeated.
-    pub async fn create_empty(&self, key: &str) -> Result<(), StoreError> {
-        let call = Call { operation: Operation::PutNew, key, bytes: 0, repeat: RetryPolicy::Never };
-        self.checked(call, key::check(key))?;
-        let create = |_| async move {
-            match self.inner.backend.put_new(key, &[], 0).await {
-                Err(failure) if failure.kind == ErrorKind::AlreadyExists => Ok(()),
-                created => created,
-            }
-        };
-        self.inner.attempts.run(call, create).await
+    pub fn create_empty<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let call = Call { operation: Operation::PutNew, key, bytes: 0, repeat: RetryPolicy::Never };
+            self.checked(call, key::check(key))?;
+            let create = |_| async move {
+                match self.inner.backend.put_new(key, &[], 0).await {
+                    Err(failure) if failure.kind == ErrorKind::AlreadyExists => Ok(()),
+                    created => created,
+                }
+            };
+            self.inner.attempts.run(call, create).await
+        })
     }
 
     /// Size and time of an object.
@@ -314,22 +327,30 @@ impl Store {
         self.look(key, RetryPolicy::Never).await
     }
 
-    async fn look(&self, key: &str, repeat: RetryPolicy) -> Result<ObjectInfo, StoreError> {
-        let call = Call { operation: Operation::Head, key, bytes: 0, repeat };
-        self.checked(call, key::check(key))?;
-        let info = self.inner.attempts.run(call, |_| self.inner.backend.head(key)).await;
-        let info = info.map_err(|error| StoreError { effect: Effect::None, ..error })?;
-        Ok(ObjectInfo { key: key.to_owned(), ..info })
+    fn look<'a>(
+        &'a self,
+        key: &'a str,
+        repeat: RetryPolicy,
+    ) -> BoxFuture<'a, Result<ObjectInfo, StoreError>> {
+        Box::pin(async move {
+            let call = Call { operation: Operation::Head, key, bytes: 0, repeat };
+            self.checked(call, key::check(key))?;
+            let info = self.inner.attempts.run(call, |_| self.inner.backend.head(key)).await;
+            let info = info.map_err(|error| StoreError { effect: Effect::None, ..error })?;
+            Ok(ObjectInfo { key: key.to_owned(), ..info })
+        })
     }
 
     /// Removes an object. That it was absent is success.
     ///
     /// # Errors
     /// The object may be there or gone; ask again.
-    pub async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        let call = Call { operation: Operation::Delete, key, bytes: 0, repeat: RetryPolicy::Idempotent };
-        self.checked(call, key::check(key))?;
-        self.inner.attempts.run(call, |_| self.inner.backend.delete(key)).await
+    pub fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let call = Call { operation: Operation::Delete, key, bytes: 0, repeat: RetryPolicy::Idempotent };
+            self.checked(call, key::check(key))?;
+            self.inner.attempts.run(call, |_| self.inner.backend.delete(key)).await
+        })
     }
 
     /// All objects below `prefix`, by key in byte order. The prefix is of whole segments, `a/b` finds
@@ -337,22 +358,24 @@ impl Store {
     ///
     /// # Errors
     /// The whole listing fails if one of its pages does.
-    pub async fn list(&self, prefix: &str) -> Result<Vec<ObjectInfo>, StoreError> {
-        let call = Call { operation: Operation::List, key: prefix, bytes: 0, repeat: RetryPolicy::Read };
-        let bare = key::check_prefix(prefix);
-        let bare = bare.map_err(|failure| self.inner.attempts.error(call, 0, failure))?;
-        let mut objects = Vec::<ObjectInfo>::new();
-        loop {
-            let after = objects.last().map(|object| object.key.clone());
-            let after = after.as_deref();
-            let page = self.inner.attempts.run(call, |_| self.inner.backend.list(bare, after)).await?;
-            objects.extend(page.objects);
-            if !page.more {
-                break;
+    pub fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<ObjectInfo>, StoreError>> {
+        Box::pin(async move {
+            let call = Call { operation: Operation::List, key: prefix, bytes: 0, repeat: RetryPolicy::Read };
+            let bare = key::check_prefix(prefix);
+            let bare = bare.map_err(|failure| self.inner.attempts.error(call, 0, failure))?;
+            let mut objects = Vec::<ObjectInfo>::new();
+            loop {
+                let after = objects.last().map(|object| object.key.clone());
+                let after = after.as_deref();
+                let page = self.inner.attempts.run(call, |_| self.inner.backend.list(bare, after)).await?;
+                objects.extend(page.objects);
+                if !page.more {
+                    break;
+                }
             }
-        }
-        objects.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        Ok(objects)
+            objects.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+            Ok(objects)
+        })
     }
 
     /// Removes whatever an interrupted write of `key` may have left: the object itself, and parts or
@@ -360,15 +383,17 @@ impl Store {
     ///
     /// # Errors
     /// Something may be left; ask again.
-    pub async fn discard(&self, key: &str) -> Result<(), StoreError> {
-        self.delete(key).await?;
-        let call = Call { operation: Operation::Sweep, key, bytes: 0, repeat: RetryPolicy::Idempotent };
-        let orphans =
-            self.inner.attempts.run(call, |_| self.inner.backend.orphans(Some(key), i64::MAX)).await?;
-        for orphan in &orphans {
-            self.remove_orphan(orphan).await?;
-        }
-        Ok(())
+    pub fn discard<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            self.delete(key).await?;
+            let call = Call { operation: Operation::Sweep, key, bytes: 0, repeat: RetryPolicy::Idempotent };
+            let orphans =
+                self.inner.attempts.run(call, |_| self.inner.backend.orphans(Some(key), i64::MAX)).await?;
+            for orphan in &orphans {
+                self.remove_orphan(orphan).await?;
+            }
+            Ok(())
+        })
     }
 
     /// Removes the folder of keys that are gone, if the store has folders and nothing is in this one. For folders that

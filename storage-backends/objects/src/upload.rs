@@ -37,30 +37,32 @@ pub struct Upload {
 }
 
 impl Upload {
-    pub(crate) async fn begin(
+    pub(crate) fn begin(
         store: Store,
         priority: Priority,
         key: &str,
         expected_bytes: u64,
-    ) -> Result<Self, StoreError> {
-        let call = Call { operation: Operation::Upload, key, bytes: 0, repeat: RetryPolicy::Idempotent };
-        store.checked(call, key::check(key))?;
-        let inner = &store.inner;
-        let begin = |PriorAttempts { failed_transfers, .. }| {
-            inner.backend.begin(key, UploadPlan { expected_bytes, failed_transfers, priority })
-        };
-        let session = inner.retrier(priority).run(call, begin).await?;
-        Ok(Self {
-            session,
-            priority,
-            key: key.to_owned(),
-            pending: Vec::new(),
-            pending_bytes: 0,
-            in_flight: FuturesUnordered::new(),
-            next_part: 0,
-            written: Checksum::default(),
-            dead: false,
-            store,
+    ) -> BoxFuture<'_, Result<Self, StoreError>> {
+        Box::pin(async move {
+            let call = Call { operation: Operation::Upload, key, bytes: 0, repeat: RetryPolicy::Idempotent };
+            store.checked(call, key::check(key))?;
+            let inner = &store.inner;
+            let begin = |PriorAttempts { failed_transfers, .. }| {
+                inner.backend.begin(key, UploadPlan { expected_bytes, failed_transfers, priority })
+            };
+            let session = inner.retrier(priority).run(call, begin).await?;
+            Ok(Self {
+                session,
+                priority,
+                key: key.to_owned(),
+                pending: Vec::new(),
+                pending_bytes: 0,
+                in_flight: FuturesUnordered::new(),
+                next_part: 0,
+                written: Checksum::default(),
+                dead: false,
+                store,
+            })
         })
     }
 
@@ -106,43 +108,45 @@ impl Upload {
     /// # Errors
     /// [`ErrorKind::AlreadyExists`] if the key was taken meanwhile. With [`Effect::Unknown`] the object may
     /// be there, whole.
-    pub async fn finish(mut self) -> Result<(), StoreError> {
-        self.alive()?;
-        if self.pending_bytes > 0 || self.next_part == 0 {
-            self.send_part().await?;
-        }
-        self.settle(0).await?;
-        let call = self.call(Operation::Upload, RetryPolicy::Idempotent);
-        // A large object gets more time. Other uploads keep the short limit, by which an outage is detected.
-        let bytes = if self.priority == Priority::Background { self.size() } else { 0 };
-        let attempts = self.store.inner.retrier(self.priority);
-        let finished = attempts
-            .run(Call { bytes, ..call }, |before| {
-                let complete = self.session.complete();
-                async move {
-                    complete.await.map_err(|failure| {
-                        // Gone or taken: perhaps by ourselves, in an attempt whose answer got lost.
-                        let ours = matches!(failure.kind, ErrorKind::AlreadyExists | ErrorKind::NotFound);
-                        if ours && before.unknown {
-                            AttemptError { effect: Effect::Unknown, ..failure }
-                        } else {
-                            failure
-                        }
-                    })
-                }
-            })
-            .await;
-        let finished = match finished {
-            Err(error) if error.effect == Effect::Unknown => {
-                self.store.resolve(error, self.written, self.priority).await
+    pub fn finish(mut self) -> BoxFuture<'static, Result<(), StoreError>> {
+        Box::pin(async move {
+            self.alive()?;
+            if self.pending_bytes > 0 || self.next_part == 0 {
+                self.send_part().await?;
             }
-            result => result,
-        };
-        if let Err(StoreError { effect: Effect::None, .. }) = &finished {
-            // Certainly not ours: what was uploaded is of no use. If it stays, a sweep finds it.
-            let _ = attempts.run(call, |_| self.session.abort()).await;
-        }
-        self.noted(finished)
+            self.settle(0).await?;
+            let call = self.call(Operation::Upload, RetryPolicy::Idempotent);
+            // A large object gets more time. Other uploads keep the short limit, by which an outage is detected.
+            let bytes = if self.priority == Priority::Background { self.size() } else { 0 };
+            let attempts = self.store.inner.retrier(self.priority);
+            let finished = attempts
+                .run(Call { bytes, ..call }, |before| {
+                    let complete = self.session.complete();
+                    async move {
+                        complete.await.map_err(|failure| {
+                            // Gone or taken: perhaps by ourselves, in an attempt whose answer got lost.
+                            let ours = matches!(failure.kind, ErrorKind::AlreadyExists | ErrorKind::NotFound);
+                            if ours && before.unknown {
+                                AttemptError { effect: Effect::Unknown, ..failure }
+                            } else {
+                                failure
+                            }
+                        })
+                    }
+                })
+                .await;
+            let finished = match finished {
+                Err(error) if error.effect == Effect::Unknown => {
+                    self.store.resolve(error, self.written, self.priority).await
+                }
+                result => result,
+            };
+            if let Err(StoreError { effect: Effect::None, .. }) = &finished {
+                // Certainly not ours: what was uploaded is of no use. If it stays, a sweep finds it.
+                let _ = attempts.run(call, |_| self.session.abort()).await;
+            }
+            self.noted(finished)
+        })
     }
 
     /// As [`finish`](Self::finish), of an object that somebody may have written already: one with the same bytes is success.

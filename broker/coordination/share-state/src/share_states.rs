@@ -11,6 +11,7 @@ use aquifer_peer::{Listener, Peers};
 use aquifer_record::Compression;
 use aquifer_runtime::{Backoff, Random, TaskGroup};
 use aquifer_types::{NodeId, TopicId};
+use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -136,25 +137,27 @@ impl ShareStates {
     }
 
     /// The start offset and the lag of each share partition, in the given order. A share partition that does not exist has neither.
-    pub async fn progress(&self, keys: &[ShareKey]) -> Vec<Result<PartitionProgress>> {
-        let deadline = Instant::now() + self.inner.local.limit;
-        let summaries = (0..keys.len()).map(|at| self.summary_until(&keys[at], deadline));
-        let summaries: Vec<_> = stream::iter(summaries).buffered(SUMMARIES_AT_ONCE).collect().await;
-        let mut started = Vec::new();
-        for (key, summary) in keys.iter().zip(&summaries) {
-            if matches!(summary, Ok(Some(summary)) if summary.start_offset >= 0) {
-                started.push((key.topic_id, key.partition));
+    pub fn progress<'a>(&'a self, keys: &'a [ShareKey]) -> BoxFuture<'a, Vec<Result<PartitionProgress>>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + self.inner.local.limit;
+            let summaries = (0..keys.len()).map(|at| self.summary_until(&keys[at], deadline));
+            let summaries: Vec<_> = stream::iter(summaries).buffered(SUMMARIES_AT_ONCE).collect().await;
+            let mut started = Vec::new();
+            for (key, summary) in keys.iter().zip(&summaries) {
+                if matches!(summary, Ok(Some(summary)) if summary.start_offset >= 0) {
+                    started.push((key.topic_id, key.partition));
+                }
             }
-        }
-        // The end offsets are read after the summaries, so they are not older.
-        let ends = self.inner.end_offsets.query(started).await;
-        let progress = |key: &ShareKey, summary: StateSummary| PartitionProgress {
-            start_offset: Some(summary.start_offset).filter(|offset| *offset >= 0),
-            leader_epoch: summary.leader_epoch.max(0),
-            lag: ends.get(&(key.topic_id, key.partition)).and_then(|end| summary.lag(*end)),
-        };
-        let each = keys.iter().zip(summaries);
-        each.map(|(key, summary)| Ok(summary?.map(|it| progress(key, it)).unwrap_or_default())).collect()
+            // The end offsets are read after the summaries, so they are not older.
+            let ends = self.inner.end_offsets.query(started).await;
+            let progress = |key: &ShareKey, summary: StateSummary| PartitionProgress {
+                start_offset: Some(summary.start_offset).filter(|offset| *offset >= 0),
+                leader_epoch: summary.leader_epoch.max(0),
+                lag: ends.get(&(key.topic_id, key.partition)).and_then(|end| summary.lag(*end)),
+            };
+            let each = keys.iter().zip(summaries);
+            each.map(|(key, summary)| Ok(summary?.map(|it| progress(key, it)).unwrap_or_default())).collect()
+        })
     }
 
     async fn summary_until(&self, key: &ShareKey, deadline: Instant) -> Result<Option<StateSummary>> {
@@ -169,40 +172,42 @@ impl ShareStates {
         self.execute(key, Operation::Delete).await.map(drop)
     }
 
-    async fn execute(&self, key: &ShareKey, operation: Operation) -> Response {
-        let inner = &*self.inner;
-        // Releases below this level do not know the channel.
-        if inner.metadata.image().level() < Level::GROUPS {
-            return Err(ShareStateError::Disabled);
-        }
-        let request = Request { key: key.clone(), operation };
-        if !request.is_valid() {
-            return Err(ShareStateError::InvalidRequest);
-        }
-        if !self.forwards {
-            return inner.local.execute(request).await;
-        }
-        // A query must not create the topic.
-        if request.operation == Operation::Summary
-            && inner.metadata.image().topic_by_name(SHARE_STATE_TOPIC).is_none()
-        {
-            return Ok(Outcome::Summary(None));
-        }
-        let deadline = Instant::now() + inner.local.limit;
-        let mut backoff = Backoff::new(FIRST_RETRY, SLOWEST_RETRY);
-        loop {
-            match inner.attempt(&request, deadline).await {
-                Err(error) if error.is_retriable() => {}
-                // The coordinator's metadata may be older than this broker's.
-                Err(ShareStateError::UnknownPartition) if key.exists_in(&inner.metadata.image()) => {}
-                response => return response,
+    fn execute<'a>(&'a self, key: &'a ShareKey, operation: Operation) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let inner = &*self.inner;
+            // Releases below this level do not know the channel.
+            if inner.metadata.image().level() < Level::GROUPS {
+                return Err(ShareStateError::Disabled);
             }
-            let delay = backoff.next_delay();
-            if Instant::now() + delay >= deadline {
-                return Err(ShareStateError::NotAvailable);
+            let request = Request { key: key.clone(), operation };
+            if !request.is_valid() {
+                return Err(ShareStateError::InvalidRequest);
             }
-            sleep(delay).await;
-        }
+            if !self.forwards {
+                return inner.local.execute(request).await;
+            }
+            // A query must not create the topic.
+            if request.operation == Operation::Summary
+                && inner.metadata.image().topic_by_name(SHARE_STATE_TOPIC).is_none()
+            {
+                return Ok(Outcome::Summary(None));
+            }
+            let deadline = Instant::now() + inner.local.limit;
+            let mut backoff = Backoff::new(FIRST_RETRY, SLOWEST_RETRY);
+            loop {
+                match inner.attempt(&request, deadline).await {
+                    Err(error) if error.is_retriable() => {}
+                    // The coordinator's metadata may be older than this broker's.
+                    Err(ShareStateError::UnknownPartition) if key.exists_in(&inner.metadata.image()) => {}
+                    response => return response,
+                }
+                let delay = backoff.next_delay();
+                if Instant::now() + delay >= deadline {
+                    return Err(ShareStateError::NotAvailable);
+                }
+                sleep(delay).await;
+            }
+        })
     }
 }
 

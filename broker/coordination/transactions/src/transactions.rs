@@ -10,6 +10,7 @@ use aquifer_peer::{Listener, Peers};
 use aquifer_record::Compression;
 use aquifer_runtime::TaskGroup;
 use aquifer_types::NodeId;
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -71,35 +72,39 @@ impl Transactions {
     ///
     /// # Errors
     /// Why the quorum gave none; trying again may help.
-    pub async fn producer_id(&self) -> Result<i64, String> {
-        self.0.producer_ids.next(self.0.node, &self.0.metadata).await
+    pub fn producer_id(&self) -> BoxFuture<'_, Result<i64, String>> {
+        Box::pin(async move { self.0.producer_ids.next(self.0.node, &self.0.metadata).await })
     }
 
     /// InitProducerId with a transactional id. `expected` is who the producer was before, if it goes on after an error.
-    pub async fn init(
-        &self,
-        id: &str,
+    pub fn init<'a>(
+        &'a self,
+        id: &'a str,
         timeout_ms: i32,
         expected: Option<Producer>,
-    ) -> Result<Producer, TransactionError> {
-        check(id)?;
-        if !(1..=self.0.config.max_timeout_ms).contains(&timeout_ms) {
-            return Err(TransactionError::InvalidTimeout);
-        }
-        let init = |new_id| Request::Init { id: id.to_owned(), expected, timeout_ms, new_id };
-        self.with_new_id(id, init).await
+    ) -> BoxFuture<'a, Result<Producer, TransactionError>> {
+        Box::pin(async move {
+            check(id)?;
+            if !(1..=self.0.config.max_timeout_ms).contains(&timeout_ms) {
+                return Err(TransactionError::InvalidTimeout);
+            }
+            let init = |new_id| Request::Init { id: id.to_owned(), expected, timeout_ms, new_id };
+            self.with_new_id(id, init).await
+        })
     }
 
     /// AddPartitionsToTxn of a client.
-    pub async fn join(
-        &self,
-        id: &str,
+    pub fn join<'a>(
+        &'a self,
+        id: &'a str,
         producer: Producer,
         partitions: Partitions,
-    ) -> Result<(), TransactionError> {
-        check(id)?;
-        let (id, protocol) = (id.to_owned(), Protocol::One);
-        self.0.calls.owners.join(Request::Join { id, producer, partitions, protocol }).await
+    ) -> BoxFuture<'a, Result<(), TransactionError>> {
+        Box::pin(async move {
+            check(id)?;
+            let (id, protocol) = (id.to_owned(), Protocol::One);
+            self.0.calls.owners.join(Request::Join { id, producer, partitions, protocol }).await
+        })
     }
 
     /// AddOffsetsToTxn: the group's partition of `__consumer_offsets` joins the transaction.
@@ -113,49 +118,54 @@ impl Transactions {
     }
 
     /// EndTxn. Answers with who writes the next transaction once the end is durable; the partitions are told afterwards.
-    pub async fn end(
-        &self,
-        id: &str,
+    pub fn end<'a>(
+        &'a self,
+        id: &'a str,
         producer: Producer,
         commit: bool,
         protocol: Protocol,
-    ) -> Result<Producer, TransactionError> {
-        check(id)?;
-        let end = |new_id| Request::End { id: id.to_owned(), producer, commit, protocol, new_id };
-        self.with_new_id(id, end).await
+    ) -> BoxFuture<'a, Result<Producer, TransactionError>> {
+        Box::pin(async move {
+            check(id)?;
+            let end = |new_id| Request::End { id: id.to_owned(), producer, commit, protocol, new_id };
+            self.with_new_id(id, end).await
+        })
     }
 
     /// Asks the coordinator, here or on another broker, whether partitions belong to the transaction. With `join` those that do not
     /// join it. For leaders, before they append a batch; the answer is since when that holds, which the append has to be told.
-    pub async fn admit(
-        &self,
-        id: &str,
+    pub fn admit<'a>(
+        &'a self,
+        id: &'a str,
         producer: Producer,
         partitions: Partitions,
         join: bool,
-    ) -> Result<VerificationGuard, TransactionError> {
-        check(id)?;
-        let image = self.0.metadata.image();
-        let topic = image.topic_by_name(TRANSACTIONS_TOPIC).ok_or(TransactionError::NotAvailable)?;
-        let index = partition_for(id, topic.partition_count.unsigned_abs());
-        let leader = image.partition(topic.id, index).and_then(|partition| partition.leader);
-        let node = leader.ok_or(TransactionError::NotAvailable)?;
-        let join = join.then_some(Protocol::Two);
-        let request = VerifyRequest { id: id.to_owned(), producer, partitions, join };
-        let until = Instant::now() + self.0.config.join_backoff_max;
-        loop {
-            let moment = || self.0.calls.writer.partitions.verification_guard();
-            let asked_at = moment();
-            let answer = self.0.calls.member(node, request.clone()).await;
-            // Who joins may have waited until the transaction before had its markers. Its own will have a newer epoch, which keeps out
-            // whatever comes behind them.
-            let admitted = answer.map(|()| if request.join.is_some() { moment() } else { asked_at });
-            let pause = self.0.config.join_backoff;
-            if admitted != Err(TransactionError::ConcurrentTransactions) || Instant::now() + pause > until {
-                return admitted;
+    ) -> BoxFuture<'a, Result<VerificationGuard, TransactionError>> {
+        Box::pin(async move {
+            check(id)?;
+            let image = self.0.metadata.image();
+            let topic = image.topic_by_name(TRANSACTIONS_TOPIC).ok_or(TransactionError::NotAvailable)?;
+            let index = partition_for(id, topic.partition_count.unsigned_abs());
+            let leader = image.partition(topic.id, index).and_then(|partition| partition.leader);
+            let node = leader.ok_or(TransactionError::NotAvailable)?;
+            let join = join.then_some(Protocol::Two);
+            let request = VerifyRequest { id: id.to_owned(), producer, partitions, join };
+            let until = Instant::now() + self.0.config.join_backoff_max;
+            loop {
+                let moment = || self.0.calls.writer.partitions.verification_guard();
+                let asked_at = moment();
+                let answer = self.0.calls.member(node, request.clone()).await;
+                // Who joins may have waited until the transaction before had its markers. Its own will have a newer epoch, which keeps out
+                // whatever comes behind them.
+                let admitted = answer.map(|()| if request.join.is_some() { moment() } else { asked_at });
+                let pause = self.0.config.join_backoff;
+                if admitted != Err(TransactionError::ConcurrentTransactions) || Instant::now() + pause > until
+                {
+                    return admitted;
+                }
+                sleep(pause).await;
             }
-            sleep(pause).await;
-        }
+        })
     }
 
     /// Whether leaders ask the coordinator before they append: `transaction.partition.verification.enable`.
@@ -164,35 +174,39 @@ impl Transactions {
     }
 
     /// DescribeTransactions, one transactional id.
-    pub async fn describe(&self, id: &str) -> Result<Transaction, TransactionError> {
-        check(id)?;
-        match self.0.calls.owners.0.look(id, Query::Describe(id.to_owned())).await? {
-            View::Describe(found) => found.map(|found| *found).ok_or(TransactionError::NotFound),
-            other => unreachable!("the response does not match the request: {other:?}"),
-        }
+    pub fn describe<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Transaction, TransactionError>> {
+        Box::pin(async move {
+            check(id)?;
+            match self.0.calls.owners.0.look(id, Query::Describe(id.to_owned())).await? {
+                View::Describe(found) => found.map(|found| *found).ok_or(TransactionError::NotFound),
+                other => unreachable!("the response does not match the request: {other:?}"),
+            }
+        })
     }
 
     /// DescribeProducers for a partition that another broker leads.
     ///
     /// # Errors
     /// Why `leader` returned none.
-    pub async fn producers_at(
-        &self,
+    pub fn producers_at<'a>(
+        &'a self,
         leader: NodeId,
-        topic: &str,
+        topic: &'a str,
         index: i32,
-    ) -> Result<Vec<ProducerView>, String> {
-        self.0.calls.producers(leader, topic, index).await
+    ) -> BoxFuture<'a, Result<Vec<ProducerView>, String>> {
+        Box::pin(async move { self.0.calls.producers(leader, topic, index).await })
     }
 
     /// ListTransactions: every transactional id that this node coordinates.
-    pub async fn list(&self) -> Result<Vec<ListedTransaction>, TransactionError> {
-        let listed = self.0.calls.owners.0.look_everywhere(|| Query::List).await?;
-        let each = listed.into_iter().flat_map(|view| match view {
-            View::List(listed) => listed,
-            other => unreachable!("the response does not match the request: {other:?}"),
-        });
-        Ok(each.collect())
+    pub fn list(&self) -> BoxFuture<'_, Result<Vec<ListedTransaction>, TransactionError>> {
+        Box::pin(async move {
+            let listed = self.0.calls.owners.0.look_everywhere(|| Query::List).await?;
+            let each = listed.into_iter().flat_map(|view| match view {
+                View::List(listed) => listed,
+                other => unreachable!("the response does not match the request: {other:?}"),
+            });
+            Ok(each.collect())
+        })
     }
 
     /// How producers are to end transactions, by the cluster's level of `transaction.version`.

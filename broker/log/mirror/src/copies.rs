@@ -8,7 +8,7 @@ use aquifer_types::{DiskId, NodeId};
 use aquifer_wal::{Absence, CopyOf, Lsn, Member, Record, Recovered, RecoveredSegment, SealedTail, Verdict};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::channels::{Read, Seal, Sealed, WAL_READ, WAL_SEAL, split_frames};
+use crate::channels::{Read, Seal, WAL_READ, WAL_SEAL, split_frames};
 
 /// How long a mirror may take to sync a seal to its disk.
 const SEAL_LIMIT: Duration = Duration::from_secs(2);

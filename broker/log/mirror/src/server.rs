@@ -9,6 +9,7 @@ use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{LogIndex, NodeId, SegmentId};
 use aquifer_wal::{MirrorCopy, MirrorStore};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
@@ -53,19 +54,22 @@ impl MirrorServer {
 
     /// Stops to mirror, at the shutdown of this `node`. Waits before, at most for `limit`, until all owners have rolled to segments without
     /// it.
-    pub async fn leave(&self, node: NodeId, limit: Duration) {
-        let mirrored_here = |segment: &Segment| {
-            segment.state == SegmentState::Open && segment.members.iter().any(|member| member.node == node)
-        };
-        let mut changes = self.metadata.changes();
-        let left = changes.wait_for(|image| !image.segments().any(mirrored_here));
-        if timeout(limit, left).await.is_err() {
-            info!(
-                "other brokers still use this broker as a WAL mirror; they will switch to other mirrors when this process exits"
-            );
-        }
-        // An error loses nothing: frames that were not written were not acknowledged.
-        let _ = self.store.close().await;
+    pub fn leave(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mirrored_here = |segment: &Segment| {
+                segment.state == SegmentState::Open
+                    && segment.members.iter().any(|member| member.node == node)
+            };
+            let mut changes = self.metadata.changes();
+            let left = changes.wait_for(|image| !image.segments().any(mirrored_here));
+            if timeout(limit, left).await.is_err() {
+                info!(
+                    "other brokers still use this broker as a WAL mirror; they will switch to other mirrors when this process exits"
+                );
+            }
+            // An error loses nothing: frames that were not written were not acknowledged.
+            let _ = self.store.close().await;
+        })
     }
 
     async fn begin(self, caller: Caller, copy: Copy) -> Result<Serve, Declined> {

@@ -102,27 +102,29 @@ impl<C: Copies + 'static> Takeovers<C> {
     ///
     /// # Errors
     /// The store or the metadata may fail all the same.
-    pub async fn accept_loss(&self, owner: NodeId) -> Result<AcceptedLoss, TakeOverError> {
-        let metadata = &self.recoverer.metadata;
-        let led: Vec<_> = metadata.image().led_by(owner).collect();
-        let taken = self.recoverer.take_over(owner, Loss::Accepted).await?;
-        let image = metadata.image();
-        let goes_on = |(topic, index)| {
-            let end = image.stream(image.partition(topic, index)?.data)?.end;
-            Some((image.topic(topic)?.name.to_string(), index, end))
-        };
-        let goes_on_at: Vec<_> = led.into_iter().filter_map(goes_on).collect();
-        if !taken.given_up.is_empty() {
-            for (topic, partition, offset) in &goes_on_at {
-                warn!(
-                    topic,
-                    partition,
-                    offset,
-                    "accepted data loss: acknowledged records from this offset onward may be lost"
-                );
+    pub fn accept_loss(&self, owner: NodeId) -> BoxFuture<'_, Result<AcceptedLoss, TakeOverError>> {
+        Box::pin(async move {
+            let metadata = &self.recoverer.metadata;
+            let led: Vec<_> = metadata.image().led_by(owner).collect();
+            let taken = self.recoverer.take_over(owner, Loss::Accepted).await?;
+            let image = metadata.image();
+            let goes_on = |(topic, index)| {
+                let end = image.stream(image.partition(topic, index)?.data)?.end;
+                Some((image.topic(topic)?.name.to_string(), index, end))
+            };
+            let goes_on_at: Vec<_> = led.into_iter().filter_map(goes_on).collect();
+            if !taken.given_up.is_empty() {
+                for (topic, partition, offset) in &goes_on_at {
+                    warn!(
+                        topic,
+                        partition,
+                        offset,
+                        "accepted data loss: acknowledged records from this offset onward may be lost"
+                    );
+                }
             }
-        }
-        Ok(AcceptedLoss { taken, goes_on_at })
+            Ok(AcceptedLoss { taken, goes_on_at })
+        })
     }
 
     /// Brokers whose takeover is blocked, each with the reason: copies are missing, or the store does not answer.
@@ -135,26 +137,31 @@ impl<C: Copies + 'static> Takeovers<C> {
     ///
     /// # Errors
     /// [`TakeOverError::NotOurs`]: the store belongs to another cluster.
-    pub async fn recover_own(&self) -> Result<(), TakeOverError> {
-        let (owner, mut logged) = (self.recoverer.node, None::<Instant>);
-        while self.recoverer.metadata.image().segments_left_by(owner).next().is_some() {
-            match self.recoverer.take_over(owner, Loss::Refused).await {
-                Ok(TakeoverOutcome { segments, records, .. }) => {
-                    info!(?segments, records, "recovered the WAL segments from a previous run of this node");
-                }
-                Err(error @ TakeOverError::NotOurs(_)) => return Err(error),
-                Err(error) => {
-                    if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-                        logged = Some(Instant::now());
-                        warn!(%error, "could not recover the WAL segments from a previous run of this node yet; retrying");
+    pub fn recover_own(&self) -> BoxFuture<'_, Result<(), TakeOverError>> {
+        Box::pin(async move {
+            let (owner, mut logged) = (self.recoverer.node, None::<Instant>);
+            while self.recoverer.metadata.image().segments_left_by(owner).next().is_some() {
+                match self.recoverer.take_over(owner, Loss::Refused).await {
+                    Ok(TakeoverOutcome { segments, records, .. }) => {
+                        info!(
+                            ?segments,
+                            records, "recovered the WAL segments from a previous run of this node"
+                        );
                     }
-                    self.blocked.send_modify(|blocked| _ = blocked.insert(owner, error.to_string()));
-                    sleep(RETRY).await;
+                    Err(error @ TakeOverError::NotOurs(_)) => return Err(error),
+                    Err(error) => {
+                        if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+                            logged = Some(Instant::now());
+                            warn!(%error, "could not recover the WAL segments from a previous run of this node yet; retrying");
+                        }
+                        self.blocked.send_modify(|blocked| _ = blocked.insert(owner, error.to_string()));
+                        sleep(RETRY).await;
+                    }
                 }
             }
-        }
-        self.blocked.send_if_modified(|blocked| blocked.remove(&owner).is_some());
-        Ok(())
+            self.blocked.send_if_modified(|blocked| blocked.remove(&owner).is_some());
+            Ok(())
+        })
     }
 }
 

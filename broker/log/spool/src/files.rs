@@ -11,6 +11,7 @@ use std::sync::Arc;
 use aquifer_disk::{BlockFile, DeviceFailure, Disk, DiskError, FileEntry};
 use aquifer_types::{ClusterId, ObjectId};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -128,24 +129,26 @@ impl SpoolFiles {
     ///
     /// # Errors
     /// The disk failed.
-    pub async fn open(
+    pub fn open(
         config: &SpoolConfig,
         disk: Arc<dyn Disk>,
         cluster: ClusterId,
-    ) -> Result<Self, DiskError> {
-        let mut state = State::default();
-        for FileEntry { name, length } in disk.list().await? {
-            if let Some(key) = Key::parse(&name) {
-                state.entries.insert(key, Entry::new(length));
-                state.used_bytes += length;
-            } else if name.ends_with(PART) {
-                disk.remove(&name).await?;
+    ) -> BoxFuture<'_, Result<Self, DiskError>> {
+        Box::pin(async move {
+            let mut state = State::default();
+            for FileEntry { name, length } in disk.list().await? {
+                if let Some(key) = Key::parse(&name) {
+                    state.entries.insert(key, Entry::new(length));
+                    state.used_bytes += length;
+                } else if name.ends_with(PART) {
+                    disk.remove(&name).await?;
+                }
             }
-        }
-        let limit_bytes = config.limit_bytes(disk.available().await?.saturating_add(state.used_bytes));
-        info!(path = %disk.path().display(), used_bytes = state.used_bytes, limit_bytes, "opened the spool");
-        let (state, opening) = (Mutex::new(state), tokio::sync::Semaphore::new(1));
-        Ok(Self(Arc::new(Inner { disk, cluster, limit_bytes, config: config.clone(), state, opening })))
+            let limit_bytes = config.limit_bytes(disk.available().await?.saturating_add(state.used_bytes));
+            info!(path = %disk.path().display(), used_bytes = state.used_bytes, limit_bytes, "opened the spool");
+            let (state, opening) = (Mutex::new(state), tokio::sync::Semaphore::new(1));
+            Ok(Self(Arc::new(Inner { disk, cluster, limit_bytes, config: config.clone(), state, opening })))
+        })
     }
 
     /// Its size (`wal.spool.size`).

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aquifer_image::{Image, Level, ObjectState};
 use aquifer_peer::Peers;
 use aquifer_types::{Counted, NodeId, ObjectId};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 
 use crate::{placement, remote};
 
@@ -23,29 +23,37 @@ type Listing = Option<BTreeSet<ObjectId>>;
 ///
 /// # Errors
 /// Why the broker must not be forgotten yet, as a sentence about it.
-pub async fn check_handover(peers: &Peers, image: &Image, node: NodeId) -> Result<(), String> {
-    if image.level() < Level::SPOOL || !image.is_live(node) {
-        return Ok(());
-    }
-    let own = remote::excerpts(peers, node).await;
-    let own =
-        own.map_err(|reason| format!("the node did not report which checkpoints its spool holds: {reason}"))?;
-    let is_committed =
-        |object: &ObjectId| matches!(image.object(*object), Some(ObjectState::Committed { .. }));
-    let objects = own.into_iter().flatten().filter(is_committed);
-    let keepers: Vec<_> = objects.map(|object| (object, placement::keepers(image, object))).collect();
-    let brokers: BTreeSet<NodeId> = keepers.iter().flat_map(|(_, keepers)| keepers).copied().collect();
-    let list = async |broker| Some((broker, remote::excerpts(peers, broker).await.ok()?));
-    // A broker that does not answer counts as having no excerpts.
-    let listings: BTreeMap<_, _> =
-        join_all(brokers.into_iter().map(list)).await.into_iter().flatten().collect();
-    match keepers.iter().filter(|(object, keepers)| !is_handed_over(*object, keepers, &listings)).count() {
-        0 => Ok(()),
-        left => Err(format!(
-            "its spool holds the checkpoints of {} that have not been copied to enough other brokers yet",
-            Counted(left, "object")
-        )),
-    }
+pub fn check_handover<'a>(
+    peers: &'a Peers,
+    image: &'a Image,
+    node: NodeId,
+) -> BoxFuture<'a, Result<(), String>> {
+    Box::pin(async move {
+        if image.level() < Level::SPOOL || !image.is_live(node) {
+            return Ok(());
+        }
+        let own = remote::excerpts(peers, node).await;
+        let own = own.map_err(|reason| {
+            format!("the node did not report which checkpoints its spool holds: {reason}")
+        })?;
+        let is_committed =
+            |object: &ObjectId| matches!(image.object(*object), Some(ObjectState::Committed { .. }));
+        let objects = own.into_iter().flatten().filter(is_committed);
+        let keepers: Vec<_> = objects.map(|object| (object, placement::keepers(image, object))).collect();
+        let brokers: BTreeSet<NodeId> = keepers.iter().flat_map(|(_, keepers)| keepers).copied().collect();
+        let list = async |broker| Some((broker, remote::excerpts(peers, broker).await.ok()?));
+        // A broker that does not answer counts as having no excerpts.
+        let listings: BTreeMap<_, _> =
+            join_all(brokers.into_iter().map(list)).await.into_iter().flatten().collect();
+        match keepers.iter().filter(|(object, keepers)| !is_handed_over(*object, keepers, &listings)).count()
+        {
+            0 => Ok(()),
+            left => Err(format!(
+                "its spool holds the checkpoints of {} that have not been copied to enough other brokers yet",
+                Counted(left, "object")
+            )),
+        }
+    })
 }
 
 fn is_handed_over(object: ObjectId, keepers: &[NodeId], listings: &BTreeMap<NodeId, Listing>) -> bool {

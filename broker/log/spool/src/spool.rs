@@ -14,7 +14,7 @@ use aquifer_peer::Peers;
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{BrokerEpoch, Counted, LogIndex, NodeId, ObjectId};
 use bytes::{Bytes, BytesMut};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::{oneshot, watch};
@@ -109,21 +109,24 @@ impl Spool {
     ///
     /// # Errors
     /// See [`MissingCopies`].
-    pub async fn start(parts: SpoolParts) -> Result<Self, MissingCopies> {
-        let image = parts.metadata.image();
-        if let Some(files) = &parts.files {
-            let only_here = image.backlog().filter(|(_, parked)| parked.holders == [parts.node]);
-            let objects = only_here.filter(|(object, _)| files.entry(Key::Whole(*object)).is_none()).count();
-            if objects > 0 && !parts.accept_missing {
-                return Err(MissingCopies { path: files.path(), objects });
+    pub fn start(parts: SpoolParts) -> BoxFuture<'static, Result<Self, MissingCopies>> {
+        Box::pin(async move {
+            let image = parts.metadata.image();
+            if let Some(files) = &parts.files {
+                let only_here = image.backlog().filter(|(_, parked)| parked.holders == [parts.node]);
+                let objects =
+                    only_here.filter(|(object, _)| files.entry(Key::Whole(*object)).is_none()).count();
+                if objects > 0 && !parts.accept_missing {
+                    return Err(MissingCopies { path: files.path(), objects });
+                }
+                // Metadata that were restored from a backup give these ids out again.
+                files.retain_excerpts(|object| object < image.next_object()).await;
             }
-            // Metadata that were restored from a backup give these ids out again.
-            files.retain_excerpts(|object| object < image.next_object()).await;
-        }
-        let (tell, status) = watch::channel(SpoolStatus::default());
-        let spool = Self { parts: Arc::new(parts), status };
-        upkeep::start(&spool, tell);
-        Ok(spool)
+            let (tell, status) = watch::channel(SpoolStatus::default());
+            let spool = Self { parts: Arc::new(parts), status };
+            upkeep::start(&spool, tell);
+            Ok(spool)
+        })
     }
 
     /// Whether this broker parks objects: it has a spool of some size, and all brokers know of parked objects.
@@ -146,15 +149,22 @@ impl Spool {
     ///
     /// # Errors
     /// It must not be committed, unless the store has it.
-    pub async fn park(&self, object: ObjectId, parts: Vec<Bytes>, quota: Quota) -> Result<(), ParkError> {
-        if !self.is_on() {
-            return Err(ParkError::Off);
-        }
-        if quota == Quota::Ordinary && self.status().is_out_of_ranges {
-            return Err(ParkError::TooManyRanges);
-        }
-        let candidates = placement::candidates(&self.image(), self.parts.node, object);
-        self.copy_to(object, parts, candidates, quota).await
+    pub fn park(
+        &self,
+        object: ObjectId,
+        parts: Vec<Bytes>,
+        quota: Quota,
+    ) -> BoxFuture<'_, Result<(), ParkError>> {
+        Box::pin(async move {
+            if !self.is_on() {
+                return Err(ParkError::Off);
+            }
+            if quota == Quota::Ordinary && self.status().is_out_of_ranges {
+                return Err(ParkError::TooManyRanges);
+            }
+            let candidates = placement::candidates(&self.image(), self.parts.node, object);
+            self.copy_to(object, parts, candidates, quota).await
+        })
     }
 
     /// Gives up an object that this process has spooled but will not commit, so that all brokers delete their replicas. Has no effect on
@@ -171,17 +181,19 @@ impl Spool {
     }
 
     /// Whether enough brokers have room for this many bytes, by their own word.
-    pub async fn could_park(&self, bytes: u64) -> bool {
-        let status = self.status();
-        let room = async |node| match &self.parts.peers {
-            Some(peers) if node != self.parts.node => remote::room_bytes(peers, node).await,
-            _ => status.room_bytes,
-        };
-        let image = self.image();
-        let candidates = placement::candidates(&image, self.parts.node, image.next_object());
-        let rooms = join_all(candidates.into_iter().map(room)).await;
-        let able = rooms.into_iter().filter(|room| *room >= bytes).count();
-        self.is_on() && !status.is_out_of_ranges && able >= self.parts.min_copies
+    pub fn could_park(&self, bytes: u64) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let status = self.status();
+            let room = async |node| match &self.parts.peers {
+                Some(peers) if node != self.parts.node => remote::room_bytes(peers, node).await,
+                _ => status.room_bytes,
+            };
+            let image = self.image();
+            let candidates = placement::candidates(&image, self.parts.node, image.next_object());
+            let rooms = join_all(candidates.into_iter().map(room)).await;
+            let able = rooms.into_iter().filter(|room| *room >= bytes).count();
+            self.is_on() && !status.is_out_of_ranges && able >= self.parts.min_copies
+        })
     }
 
     /// Copies an object to the first [`COPIES`] candidates that take it. Names them as its holders.
@@ -330,15 +342,17 @@ impl Spool {
     ///
     /// # Errors
     /// What each of them said.
-    pub async fn read(&self, object: ObjectId, range: Range<u64>) -> Result<Bytes, String> {
-        let mut refusals = Vec::new();
-        for source in placement::sources(&self.image(), self.parts.node, object) {
-            match self.read_from(source, object, range.clone()).await {
-                Ok(bytes) => return Ok(bytes),
-                Err(reason) => refusals.push(format!("broker {source}: {reason}")),
+    pub fn read(&self, object: ObjectId, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move {
+            let mut refusals = Vec::new();
+            for source in placement::sources(&self.image(), self.parts.node, object) {
+                match self.read_from(source, object, range.clone()).await {
+                    Ok(bytes) => return Ok(bytes),
+                    Err(reason) => refusals.push(format!("broker {source}: {reason}")),
+                }
             }
-        }
-        Err(refusals.join("; "))
+            Err(refusals.join("; "))
+        })
     }
 
     async fn read_from(&self, source: NodeId, object: ObjectId, range: Range<u64>) -> Result<Bytes, String> {
@@ -421,20 +435,23 @@ impl Spool {
     }
 
     /// Gives an object's excerpt to the brokers that should have it, as far as they take it soon.
-    pub async fn keep(&self, object: ObjectId, excerpt: Excerpt) {
-        if excerpt.is_empty() {
-            return;
-        }
-        let content = &excerpt.into_content();
-        let sends = self.keepers(&self.image(), object).into_iter().map(|to| async move {
-            if let Err(reason) =
-                self.send(to, Key::Excerpt(object), content, Quota::Ordinary, ready(())).await
-            {
-                debug!(%object, %to, reason, "could not send an object excerpt to a broker");
+    pub fn keep(&self, object: ObjectId, excerpt: Excerpt) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if excerpt.is_empty() {
+                return;
             }
-        });
-        let limit = EXCERPT_LIMIT + Duration::from_secs_f64(content.length as f64 / EXCERPT_BYTES_PER_SECOND);
-        let _ = timeout(limit, join_all(sends)).await;
+            let content = &excerpt.into_content();
+            let sends = self.keepers(&self.image(), object).into_iter().map(|to| async move {
+                if let Err(reason) =
+                    self.send(to, Key::Excerpt(object), content, Quota::Ordinary, ready(())).await
+                {
+                    debug!(%object, %to, reason, "could not send an object excerpt to a broker");
+                }
+            });
+            let limit =
+                EXCERPT_LIMIT + Duration::from_secs_f64(content.length as f64 / EXCERPT_BYTES_PER_SECOND);
+            let _ = timeout(limit, join_all(sends)).await;
+        })
     }
 
     /// Whether any broker should have an object's excerpt.
@@ -452,8 +469,10 @@ impl Spool {
     ///
     /// # Errors
     /// The disk is full, or failed.
-    pub async fn keep_here(&self, object: ObjectId, excerpt: Excerpt) -> Result<(), String> {
-        self.write_here(Key::Excerpt(object), excerpt.into_content(), Quota::Ordinary, ready(())).await
+    pub fn keep_here(&self, object: ObjectId, excerpt: Excerpt) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            self.write_here(Key::Excerpt(object), excerpt.into_content(), Quota::Ordinary, ready(())).await
+        })
     }
 
     /// Removes this broker's excerpts that are not `needed` by this image, unless their objects may still be committed.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aquifer_peer::{Declined, Listener, Peers};
 use aquifer_types::{ClusterId, NodeId};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 
 use super::FORMATION;
@@ -46,48 +46,50 @@ pub(super) async fn standing(quorum: WeakQuorum) -> Result<FormationStatus, Decl
 /// as the others reach it. Of blank controllers the one with the lowest id founds, and only when *every* other one
 /// was asked and is blank too: a wiped disk must never found a second cluster beside a living one. The rest wait
 /// until there is one, and join. Waits as long as it takes.
-pub async fn agree_on_formation(
-    peers: &Peers,
-    listener: &Listener,
-    address: &str,
-    servers: &[String],
-) -> Formation {
-    FORMATION.serve(listener, (), |(), _, ()| async { Ok(FormationStatus::Blank) });
-    let mut round = 0;
-    loop {
-        let standings = join_all(servers.iter().map(|server| ask(peers, server))).await;
-        let found = standings.iter().flatten();
-        if found
-            .clone()
-            .any(|(_, standing)| matches!(standing, FormationStatus::Member { cluster: Some(_), .. }))
-        {
-            return Formation::Join;
-        }
-        let blank = found.clone().all(|(_, standing)| matches!(standing, FormationStatus::Blank));
-        let lowest = found.map(|(node, _)| *node).min();
-        let everybody = standings.iter().all(Option::is_some);
-        if everybody && blank && lowest.is_none_or(|lowest| lowest >= peers.node()) {
-            return Formation::Bootstrap(BTreeMap::from([(peers.node(), address.to_owned())]));
-        }
-        if round % NOTICE_ROUNDS == 0 {
-            let missing: Vec<_> = servers
-                .iter()
-                .zip(&standings)
-                .filter(|(_, found)| found.is_none())
-                .map(|(server, _)| server)
-                .collect();
-            if missing.is_empty() {
-                tracing::info!(founder = ?lowest, "waiting for the cluster to be bootstrapped");
-            } else {
-                tracing::info!(
-                    ?missing,
-                    "waiting for the other controllers to report whether a cluster already exists"
-                );
+pub fn agree_on_formation<'a>(
+    peers: &'a Peers,
+    listener: &'a Listener,
+    address: &'a str,
+    servers: &'a [String],
+) -> BoxFuture<'a, Formation> {
+    Box::pin(async move {
+        FORMATION.serve(listener, (), |(), _, ()| async { Ok(FormationStatus::Blank) });
+        let mut round = 0;
+        loop {
+            let standings = join_all(servers.iter().map(|server| ask(peers, server))).await;
+            let found = standings.iter().flatten();
+            if found
+                .clone()
+                .any(|(_, standing)| matches!(standing, FormationStatus::Member { cluster: Some(_), .. }))
+            {
+                return Formation::Join;
             }
+            let blank = found.clone().all(|(_, standing)| matches!(standing, FormationStatus::Blank));
+            let lowest = found.map(|(node, _)| *node).min();
+            let everybody = standings.iter().all(Option::is_some);
+            if everybody && blank && lowest.is_none_or(|lowest| lowest >= peers.node()) {
+                return Formation::Bootstrap(BTreeMap::from([(peers.node(), address.to_owned())]));
+            }
+            if round % NOTICE_ROUNDS == 0 {
+                let missing: Vec<_> = servers
+                    .iter()
+                    .zip(&standings)
+                    .filter(|(_, found)| found.is_none())
+                    .map(|(server, _)| server)
+                    .collect();
+                if missing.is_empty() {
+                    tracing::info!(founder = ?lowest, "waiting for the cluster to be bootstrapped");
+                } else {
+                    tracing::info!(
+                        ?missing,
+                        "waiting for the other controllers to report whether a cluster already exists"
+                    );
+                }
+            }
+            round += 1;
+            tokio::time::sleep(ASK_AGAIN).await;
         }
-        round += 1;
-        tokio::time::sleep(ASK_AGAIN).await;
-    }
+    })
 }
 
 async fn ask(peers: &Peers, server: &str) -> Option<(NodeId, FormationStatus)> {

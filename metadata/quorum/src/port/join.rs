@@ -5,6 +5,7 @@ use std::time::Duration;
 use aquifer_image::{Rejection, Supported};
 use aquifer_peer::Peers;
 use aquifer_runtime::CancellationToken;
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::network::PeerNetwork;
@@ -29,18 +30,20 @@ const DISCOVER_LIMIT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Its metadata is not that of the running quorum. Or its node was decommissioned before it started, or no leader speaks to it any more; while one does, [`Quorum::forgotten`] tells.
-pub async fn stay_joined(
+pub fn stay_joined(
     quorum: Quorum,
     peers: Peers,
     address: String,
     servers: Vec<String>,
     stopping: CancellationToken,
-) -> Result<(), Rejection> {
-    let me = Peer { node: quorum.node(), directory: quorum.directory(), address };
-    let network = PeerNetwork::new(peers.clone());
-    let joining = Box::pin(join(&quorum, &peers, &network, &me, &servers));
-    let refused = stopping.run_until_cancelled(joining).await;
-    refused.map_or(Ok(()), Err)
+) -> BoxFuture<'static, Result<(), Rejection>> {
+    Box::pin(async move {
+        let me = Peer { node: quorum.node(), directory: quorum.directory(), address };
+        let network = PeerNetwork::new(peers.clone());
+        let joining = Box::pin(join(&quorum, &peers, &network, &me, &servers));
+        let refused = stopping.run_until_cancelled(joining).await;
+        refused.map_or(Ok(()), Err)
+    })
 }
 
 /// Goes on until the node is refused for good.

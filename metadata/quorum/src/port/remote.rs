@@ -11,6 +11,7 @@ use aquifer_peer::codec::encode_framed;
 use aquifer_peer::{CallError, Declined, Peers, RpcError};
 use aquifer_types::{LogIndex, NodeId};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -75,100 +76,106 @@ impl RemoteQuorum {
     ///
     /// # Errors
     /// The cluster is at a level that this release does not support.
-    pub async fn pull(&self, after: LogIndex) -> Result<FeedChunk, FeedEnded> {
-        let mut download = Download::default();
-        // Whether the last request succeeded and continued a download.
-        let mut advancing = false;
-        loop {
-            let Some(node) = self.controller().await else {
-                sleep(ASK_AGAIN).await;
-                continue;
-            };
-            let introduced = self.lock().introduced;
-            if introduced.is_none_or(|at| at.elapsed() >= ASK_FOR_OTHERS)
-                && self.introduce(node).await.is_none()
-            {
-                self.give_up(node, "the controller did not return the list of controllers").await;
-                continue;
-            }
-            let request = FeedRequest {
-                after: download.position().unwrap_or(after),
-                supported: Supported::here(),
-                accepts_parts: true,
-                resume: download.next_part(),
-            };
-            let request = encode_framed(&request, &Bytes::new());
-            let answer = self.inner.peers.call(node, &METADATA_FEED, request, HOLD + FEED_LIMIT).await;
-            let step = match answer {
-                Ok(answer) => download.accept(answer).await,
-                Err(error) => Err(error.to_string()),
-            };
-            match step {
-                Ok(Step::Continue) => advancing = download.next_part().is_some(),
-                Ok(Step::Done(chunk)) => return Ok(chunk),
-                Ok(Step::Refused(reason)) => {
-                    return Err(FeedEnded { node: self.inner.peers.node(), reason: reason.to_string() });
-                }
-                // Another controller has another snapshot, so switching would discard the parts received so far.
-                Err(_) if advancing && download.next_part().is_some() => {
-                    advancing = false;
+    pub fn pull(&self, after: LogIndex) -> BoxFuture<'_, Result<FeedChunk, FeedEnded>> {
+        Box::pin(async move {
+            let mut download = Download::default();
+            // Whether the last request succeeded and continued a download.
+            let mut advancing = false;
+            loop {
+                let Some(node) = self.controller().await else {
                     sleep(ASK_AGAIN).await;
+                    continue;
+                };
+                let introduced = self.lock().introduced;
+                if introduced.is_none_or(|at| at.elapsed() >= ASK_FOR_OTHERS)
+                    && self.introduce(node).await.is_none()
+                {
+                    self.give_up(node, "the controller did not return the list of controllers").await;
+                    continue;
                 }
-                Err(reason) => self.give_up(node, &reason).await,
+                let request = FeedRequest {
+                    after: download.position().unwrap_or(after),
+                    supported: Supported::here(),
+                    accepts_parts: true,
+                    resume: download.next_part(),
+                };
+                let request = encode_framed(&request, &Bytes::new());
+                let answer = self.inner.peers.call(node, &METADATA_FEED, request, HOLD + FEED_LIMIT).await;
+                let step = match answer {
+                    Ok(answer) => download.accept(answer).await,
+                    Err(error) => Err(error.to_string()),
+                };
+                match step {
+                    Ok(Step::Continue) => advancing = download.next_part().is_some(),
+                    Ok(Step::Done(chunk)) => return Ok(chunk),
+                    Ok(Step::Refused(reason)) => {
+                        return Err(FeedEnded { node: self.inner.peers.node(), reason: reason.to_string() });
+                    }
+                    // Another controller has another snapshot, so switching would discard the parts received so far.
+                    Err(_) if advancing && download.next_part().is_some() => {
+                        advancing = false;
+                        sleep(ASK_AGAIN).await;
+                    }
+                    Err(reason) => self.give_up(node, &reason).await,
+                }
             }
-        }
+        })
     }
 
     /// As [`crate::Quorum::propose`]: once, or with an outcome that is told to be unknown.
-    pub async fn propose(&self, command: Arc<Command>) -> Result<Committed, ProposeError> {
-        let deadline = Instant::now() + self.inner.propose_limit;
-        let proposal = Proposal::new(command);
-        let (bytes, limit) = (proposal.encoded().len(), crate::MAX_COMMAND_BYTES);
-        // The channel would refuse the command too, but that looks like a failed controller.
-        if bytes > limit {
-            return Err(ProposeError::TooLarge { bytes, limit });
-        }
-        loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let Some(node) = self.controller().await.filter(|_| !left.is_zero()) else {
-                return Err(ProposeError::NoLeader { leader: None });
-            };
-            match PROPOSE.call(&self.inner.peers, node, proposal.encoded(), left).await {
-                Ok(Err(error @ ProposeError::Stopped { .. })) => {
-                    self.give_up(node, &error.to_string()).await;
-                }
-                // It may be cut off from the others, and this broker may not be.
-                Ok(Err(error @ (ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }))) => {
-                    self.leave(node);
-                    return Err(error);
-                }
-                Ok(result) => return result,
-                Err(RpcError::InvalidResponse(reason)) => {
-                    self.leave(node);
-                    return Err(ProposeError::Unknown { reason });
-                }
-                Err(RpcError::Call(CallError::NoAnswer(reason))) => {
-                    self.give_up(node, &reason).await;
-                    return Err(ProposeError::Unknown { reason });
-                }
-                Err(RpcError::Call(CallError::NotDelivered(reason))) => self.give_up(node, &reason).await,
+    pub fn propose(&self, command: Arc<Command>) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + self.inner.propose_limit;
+            let proposal = Proposal::new(command);
+            let (bytes, limit) = (proposal.encoded().len(), crate::MAX_COMMAND_BYTES);
+            // The channel would refuse the command too, but that looks like a failed controller.
+            if bytes > limit {
+                return Err(ProposeError::TooLarge { bytes, limit });
             }
-        }
+            loop {
+                let left = deadline.saturating_duration_since(Instant::now());
+                let Some(node) = self.controller().await.filter(|_| !left.is_zero()) else {
+                    return Err(ProposeError::NoLeader { leader: None });
+                };
+                match PROPOSE.call(&self.inner.peers, node, proposal.encoded(), left).await {
+                    Ok(Err(error @ ProposeError::Stopped { .. })) => {
+                        self.give_up(node, &error.to_string()).await;
+                    }
+                    // It may be cut off from the others, and this broker may not be.
+                    Ok(Err(error @ (ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }))) => {
+                        self.leave(node);
+                        return Err(error);
+                    }
+                    Ok(result) => return result,
+                    Err(RpcError::InvalidResponse(reason)) => {
+                        self.leave(node);
+                        return Err(ProposeError::Unknown { reason });
+                    }
+                    Err(RpcError::Call(CallError::NoAnswer(reason))) => {
+                        self.give_up(node, &reason).await;
+                        return Err(ProposeError::Unknown { reason });
+                    }
+                    Err(RpcError::Call(CallError::NotDelivered(reason))) => self.give_up(node, &reason).await,
+                }
+            }
+        })
     }
 
     /// As [`crate::Quorum::read_index`].
-    pub async fn read_index(&self) -> Result<LogIndex, ReadIndexError> {
-        let (node, index) = self.ask_leader(&READ_INDEX).await;
-        if let (Some(node), Err(_)) = (node, &index) {
-            // It may be cut off from the others, and this broker may not be.
-            self.leave(node);
-        }
-        index
+    pub fn read_index(&self) -> BoxFuture<'_, Result<LogIndex, ReadIndexError>> {
+        Box::pin(async move {
+            let (node, index) = self.ask_leader(&READ_INDEX).await;
+            if let (Some(node), Err(_)) = (node, &index) {
+                // It may be cut off from the others, and this broker may not be.
+                self.leave(node);
+            }
+            index
+        })
     }
 
     /// As [`crate::Quorum::describe`].
-    pub async fn describe(&self) -> Result<Described, ReadIndexError> {
-        self.ask_leader(&DESCRIBE).await.1
+    pub fn describe(&self) -> BoxFuture<'_, Result<Described, ReadIndexError>> {
+        Box::pin(async move { self.ask_leader(&DESCRIBE).await.1 })
     }
 
     /// Which controller was asked, and what it heard from the leader.

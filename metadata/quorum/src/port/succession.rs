@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use aquifer_peer::{End, Gone, Peers, Probe};
 use aquifer_runtime::CancellationToken;
+use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::sleep;
@@ -23,13 +24,15 @@ const PROBE_LIMIT: Duration = Duration::from_millis(200);
 const TURN: Duration = Duration::from_millis(100);
 
 /// Runs for the lead whenever the leader's process has certainly ended, until this member stops. For controllers only.
-pub async fn succeed_dead_leaders(
+pub fn succeed_dead_leaders(
     quorum: Quorum,
     peers: Peers,
     stopping: CancellationToken,
-) -> Result<(), Infallible> {
-    stopping.run_until_cancelled(watch(&quorum, &peers)).await;
-    Ok(())
+) -> BoxFuture<'static, Result<(), Infallible>> {
+    Box::pin(async move {
+        stopping.run_until_cancelled(watch(&quorum, &peers)).await;
+        Ok(())
+    })
 }
 
 async fn watch(quorum: &Quorum, peers: &Peers) {
