@@ -16,6 +16,8 @@ mod departure;
 mod handle;
 mod port;
 mod sampling;
+#[cfg(test)]
+mod tests;
 
 pub use active::{HandoverCheck, start, voters};
 pub use departure::{ForwardingActivity, depart, until_others_have_stopped};

@@ -22,6 +22,8 @@ mod owner;
 mod refusal;
 mod shard;
 mod supervisor;
+#[cfg(test)]
+mod tests;
 
 pub use codec::{Reader, SchemaError, Writer};
 pub use coordinator::{Coordinator, Parts, partition_for};
