@@ -284,8 +284,7 @@ fn progress(text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use aquifer_daemon::admin::Symptom;
-    use aquifer_types::NodeId;
+    use aquifer_types::{NodeId, Symptom};
 
     use super::*;
 

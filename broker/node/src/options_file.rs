@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use aquifer_properties::escape;
+use aquifer_options::properties::escape;
 use aquifer_settings::{Origin, RawConfig, is_secret};
 
 /// Its name, as in Kafka.

@@ -140,7 +140,8 @@ fn estimator(image: &Image, owner: NodeId, digest: &LoadDigest) -> impl Fn(Parti
 
 #[cfg(test)]
 mod tests {
-    use aquifer_image::{DrainBroker, MarkDegraded, MovePartition, MovePartitions, Symptom};
+    use aquifer_image::{DrainBroker, MarkDegraded, MovePartition, MovePartitions};
+    use aquifer_types::Symptom;
 
     use super::*;
     use crate::placement::tests::{apply, cluster_of, create, fence, pin};

@@ -9,11 +9,11 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use aquifer_image::{Broker, Image, MarkDegraded, Symptom};
-use aquifer_types::{BrokerEpoch, NodeId};
+use aquifer_image::{Broker, Image, MarkDegraded};
+use aquifer_types::{BrokerEpoch, BrokerVitals, NodeId, Symptom};
 
 use self::samples::{Samples, WINDOW_MS, median};
-use crate::{BrokerVitals, LoadReport};
+use crate::LoadReport;
 
 /// The limits from which a broker is a suspect.
 const SUSPECT: Limits = Limits { disk_us: 25_000.0, stalled_fraction: 0.03, times_peers: 4.0 };

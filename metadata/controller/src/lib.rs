@@ -21,7 +21,6 @@ mod liveness;
 mod mirrors;
 mod placement;
 mod report;
-mod status;
 mod stopping;
 
 pub use balance::{Balancer, MirrorSwap, Round, SAMPLE_INTERVAL_MS};
@@ -32,7 +31,6 @@ pub use liveness::Liveness;
 pub use mirrors::{MIRROR_SLOTS, may_mirror, mirror_brokers, mirrors, mirrors_at_least, racks};
 pub use placement::{PlaceError, place};
 pub use report::{LoadReport, Usage, Vitals};
-pub use status::*;
 pub use stopping::{Hazard, Voters, stop_hazards};
 
 /// A partition, by topic and index.

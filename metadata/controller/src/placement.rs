@@ -93,9 +93,9 @@ pub(crate) mod tests {
 
     use aquifer_image::{
         Bootstrap, Command, CreateTopic, DEFAULT_WEIGHT, DrainBroker, Endpoint, FenceBroker, MarkDegraded,
-        MovePartition, MovePartitions, RegisterBroker, SecurityProtocol, Symptom,
+        MovePartition, MovePartitions, RegisterBroker, SecurityProtocol,
     };
-    use aquifer_types::ClusterId;
+    use aquifer_types::{ClusterId, Symptom};
     use uuid::Uuid;
 
     use super::*;

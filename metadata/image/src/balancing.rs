@@ -1,9 +1,6 @@
 //! What the image records about balancing.
 
-use std::fmt;
-
-use aquifer_types::NodeId;
-use serde::{Deserialize, Serialize};
+use aquifer_types::{NodeId, Symptom};
 
 use crate::entities::{Broker, Endpoint, SecurityProtocol};
 use crate::image::Image;
@@ -13,25 +10,6 @@ pub const DEFAULT_WEIGHT: u16 = 100;
 
 /// The largest `broker.weight`. The smallest is 1.
 pub const MAX_WEIGHT: u16 = 10_000;
-
-/// The reason why a broker is marked as degraded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Symptom {
-    /// Writes to its WAL disk take much longer than on the other brokers.
-    SlowDisk,
-    /// Its process is paused much more often than the other brokers' processes.
-    Stalls,
-}
-
-impl fmt::Display for Symptom {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::SlowDisk => "slow disk",
-            Self::Stalls => "stalls",
-        })
-    }
-}
 
 impl Image {
     /// Whether an operator has paused automatic balancing.

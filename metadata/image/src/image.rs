@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use aquifer_types::{
-    BrokerEpoch, ClusterId, LogIndex, NodeId, ObjectId, ProducerId, SegmentId, StoreId, StreamId, TopicId,
+    BrokerEpoch, ClusterId, LogIndex, NodeId, ObjectId, ProducerId, SegmentId, StoreId, StreamId, Symptom,
+    TopicId,
 };
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::balancing::Symptom;
 use crate::command::ConfigResource;
 use crate::diff::{PartitionChange, TopicChange, partition_changes, topic_changes};
 use crate::entities::{

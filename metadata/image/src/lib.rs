@@ -46,7 +46,7 @@ mod snapshot;
 mod store_change;
 mod supported;
 
-pub use balancing::{DEFAULT_WEIGHT, MAX_WEIGHT, Symptom};
+pub use balancing::{DEFAULT_WEIGHT, MAX_WEIGHT};
 pub use check::Violation;
 pub use codec::{
     DecodeError, decode_command, decode_delta, decode_snapshot, encode_command, encode_delta, encode_snapshot,

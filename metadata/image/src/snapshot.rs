@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aquifer_types::{ClusterId, LogIndex, NodeId, ObjectId, SegmentId, StoreId, StreamId, TopicId};
+use aquifer_types::{ClusterId, LogIndex, NodeId, ObjectId, SegmentId, StoreId, StreamId, Symptom, TopicId};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::balancing::Symptom;
 use crate::command::ConfigResource;
 use crate::entities::{
     Broker, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic, is_default,

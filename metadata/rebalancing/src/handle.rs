@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aquifer_controller::{BalancePlan, BalanceStatus, Balancer, MoveReason};
+use aquifer_controller::Balancer;
 use aquifer_image::Image;
 use aquifer_quorum::{Quorum, Role};
+use aquifer_types::{BalancePlan, BalanceStatus, MoveReason};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -11,12 +11,19 @@
 //!   chosen by the operator ────────── NodeId
 //!   drawn at random ───────────────── ClusterId, TopicId, DiskId, StoreId   (128 bit, base64 as Kafka shows them)
 //! ```
+//!
+//! The reports of the balancer, such as [`BalanceStatus`], are defined here so that tools do not depend on the metadata image.
 
+mod balance;
 mod base64_uuid;
 mod counted;
 mod escape;
 mod number;
 
+pub use balance::{
+    BalancePlan, BalanceState, BalanceStatus, BrokerLoad, BrokerVitals, LoadSample, Move, MoveReason,
+    MoveSubject, PartitionLoad, PlannedBroker, Rates, RecentMove, Symptom,
+};
 pub use base64_uuid::{ClusterId, DiskId, InvalidId, StoreId, TopicId};
 pub use counted::Counted;
 pub use escape::{printable, single_line};

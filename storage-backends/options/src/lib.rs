@@ -9,9 +9,10 @@
 //!        └──> GroupConfig::OPTIONS: names, types, bounds, docs for the reference page, checks and DescribeConfigs
 //! ```
 //!
-//! This crate defines no options itself, and does not read configuration files.
+//! This crate defines no options itself.
 
 mod kind;
+pub mod properties;
 mod read;
 mod redact;
 mod scope;

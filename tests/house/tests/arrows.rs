@@ -5,6 +5,21 @@ use std::collections::BTreeMap;
 use aquifer_house::{expect_none, root, run};
 use serde_json::Value;
 
+/// The folders in `broker/` and the other top-level folders, highest first. A crate depends only on its own layer and lower ones.
+const LAYERS: &[&str] = &[
+    "tests",
+    "node",
+    "serving",
+    "tools",
+    "kafka-client",
+    "coordination",
+    "log",
+    "security",
+    "protocol",
+    "metadata",
+    "storage-backends",
+];
+
 /// What each crate may depend on among ours. A crate that is not here may not exist.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("checksum", &[]),
@@ -25,7 +40,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("record", &["checksum"]),
     ("guard", &[]),
     ("messages", &[]),
-    ("properties", &[]),
     ("sasl", &[]),
     ("access", &["types", "image", "sasl"]),
     ("tls", &["sasl", "options", "pki", "runtime"]),
@@ -162,25 +176,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "kafka-client",
-        &[
-            "sasl",
-            "guard",
-            "kerberos",
-            "messages",
-            "oauth",
-            "options",
-            "properties",
-            "record",
-            "runtime",
-            "tls",
-            "types",
-        ],
+        &["sasl", "guard", "kerberos", "messages", "oauth", "options", "record", "runtime", "tls", "types"],
     ),
-    ("schemas", &["options", "tls"]),
-    (
-        "console",
-        &["schemas", "controller", "kafka-client", "kerberos", "oauth", "options", "runtime", "types"],
-    ),
+    ("schemas", &[]),
+    ("console", &["tls", "schemas", "kafka-client", "kerberos", "oauth", "options", "runtime", "types"]),
     ("planner", &[]),
     ("cli", &["sasl", "kafka-client", "options", "planner", "record", "runtime", "tls", "types"]),
     (
@@ -230,7 +229,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "options",
             "partition",
             "peer",
-            "properties",
             "server",
             "spool",
             "stream",
@@ -249,7 +247,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "audit",
             "client",
             "console",
-            "schemas",
             "controller",
             "disk",
             "admin-apis",
@@ -284,7 +281,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "node",
         &[
             "cli",
-            "controller",
             "daemon",
             "disk",
             "image",
@@ -293,7 +289,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "options",
             "partition",
             "peer",
-            "properties",
             "quorum",
             "record",
             "recovery",
@@ -383,6 +378,29 @@ fn crates_depend_only_on_what_they_may_know() {
 }
 
 #[test]
+fn no_dependency_points_to_a_higher_layer() {
+    let metadata = metadata();
+    let root = root().display().to_string();
+    let layer = |path: &str| {
+        let folder = path.trim_start_matches(&root).trim_start_matches('/').trim_start_matches("broker/");
+        let position = LAYERS.iter().position(|layer| folder.split('/').next() == Some(layer));
+        position.unwrap_or_else(|| panic!("{path} is in none of the LAYERS of arrows.rs"))
+    };
+    let mut offences = Vec::new();
+    for package in metadata["packages"].as_array().expect("packages") {
+        let own = layer(package["manifest_path"].as_str().expect("a path"));
+        for dependency in package["dependencies"].as_array().expect("dependencies") {
+            if dependency["kind"] != "dev"
+                && dependency["path"].as_str().is_some_and(|path| layer(path) < own)
+            {
+                offences.push(format!("{} depends on {}", package["name"], dependency["name"]));
+            }
+        }
+    }
+    expect_none("dependencies on a higher layer", &offences);
+}
+
+#[test]
 fn crates_are_named_like_their_folders() {
     let metadata = metadata();
     let root = root().display().to_string();
@@ -392,7 +410,7 @@ fn crates_are_named_like_their_folders() {
         let folder =
             manifest.trim_start_matches(&root).trim_start_matches('/').trim_end_matches("/Cargo.toml");
         let last = folder.rsplit('/').next().unwrap_or_default();
-        let depth = if folder.starts_with("broker/") && last != "node" { 3 } else { 2 };
+        let depth = if folder.starts_with("broker/") && !LAYERS.contains(&last) { 3 } else { 2 };
         if package["name"] != format!("aquifer-{last}") || folder.split('/').count() != depth {
             offences.push(format!("{} is in {folder}", package["name"]));
         }

@@ -85,9 +85,9 @@ pub(crate) fn sources(image: &Image, node: NodeId, object: ObjectId) -> Vec<Node
 pub(crate) mod tests {
     use aquifer_image::{
         Bootstrap, Command, Endpoint, FenceBroker, MarkDegraded, OfferMirror, RegisterBroker,
-        SecurityProtocol, Symptom,
+        SecurityProtocol,
     };
-    use aquifer_types::{ClusterId, DiskId};
+    use aquifer_types::{ClusterId, DiskId, Symptom};
     use uuid::Uuid;
 
     use super::*;

@@ -1,11 +1,11 @@
 //! The text output of `aquifer balance`.
 
 use aquifer_cli::{Table, cell};
-use aquifer_daemon::admin::{
-    BalancePlan, BalanceStatus, BrokerLoad, DEFAULT_WEIGHT, Move, MoveSubject, PartitionLoad, PauseReport,
-    RecentMove, UnpinReport,
+use aquifer_daemon::admin::{PauseReport, UnpinReport};
+use aquifer_image::DEFAULT_WEIGHT;
+use aquifer_types::{
+    BalancePlan, BalanceStatus, BrokerLoad, Counted, Move, MoveSubject, PartitionLoad, RecentMove,
 };
-use aquifer_types::Counted;
 use indicatif::BinaryBytes;
 
 /// The length of a bar that stands for a broker's share. A full bar is twice as long.

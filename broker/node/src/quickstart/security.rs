@@ -129,7 +129,7 @@ impl QuickstartSecurity {
              ssl.truststore.type=PEM\n\
              ssl.truststore.location={}\n",
             self.password,
-            aquifer_properties::escape(&self.path("ca.pem")),
+            aquifer_options::properties::escape(&self.path("ca.pem")),
         );
         let librdkafka = format!(
             "bootstrap.servers={bootstrap}\n\

@@ -1,7 +1,7 @@
 use std::error::Error;
 use std::fmt;
 
-use aquifer_properties::ProviderError;
+use aquifer_options::properties::ProviderError;
 
 use super::foreign;
 use super::known;

@@ -3,8 +3,8 @@ use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use aquifer_options::properties::{Providers, unexpanded_variable};
 use aquifer_options::{Effect, FromValue, Reach, Spec, Texts, value_of};
-use aquifer_properties::{Providers, unexpanded_variable};
 
 use super::problems::{OptionError, Problems};
 use super::{foreign, idle, known};
@@ -63,7 +63,7 @@ impl RawConfig {
         let shown = path.display().to_string();
         let bytes = fs::read(path)
             .map_err(|error| OptionError::File { path: shown.clone(), reason: error.to_string() })?;
-        let properties = aquifer_properties::read(&bytes).map_err(|error| OptionError::Syntax {
+        let properties = aquifer_options::properties::read(&bytes).map_err(|error| OptionError::Syntax {
             path: shown,
             line: error.line,
             reason: error.reason.to_owned(),

@@ -2,7 +2,7 @@ pub(crate) mod consumers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_controller::BalanceStatus;
+use aquifer_types::BalanceStatus;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +62,7 @@ pub trait Host: Send + Sync + 'static {
     async fn legacy_clients(&self) -> Result<LegacyClients, String>;
 
     /// The site's schema registry, if one is configured.
-    fn schemas(&self) -> Option<&aquifer_schemas::Registry> {
+    fn schemas(&self) -> Option<&crate::Registry> {
         None
     }
 

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Pages are rendered on the server; the script only refreshes them. The templates escape all data from the cluster.
-//! The crate does not handle sockets or TLS, and does not collect metrics.
+//! The crate does not accept connections, and does not collect metrics.
 
 mod admission;
 mod assets;
@@ -22,6 +22,7 @@ mod lags;
 mod layout;
 mod pages;
 mod quantity;
+mod registry;
 mod reply;
 mod sessions;
 mod sign_in_limiter;
@@ -35,4 +36,5 @@ pub use host::consumers::{GroupActivity, Progress, ReadConditions, ReadQuery, Re
 pub use host::{Gathered, TopicRate, TopicRates};
 pub use host::{Host, LegacyClient, LegacyClients, NodeChange, NodeReport};
 pub use lags::Lags;
+pub use registry::{Registry, RegistryConfig};
 pub use sign_in_limiter::Delay;

@@ -4,14 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_image::Image;
-use aquifer_types::{NodeId, TopicId};
+use aquifer_types::{MoveReason, NodeId, TopicId};
 
 use super::by_load::improves;
 use super::round::Transfer;
 use super::shares::{Band, Mobility, NEGLIGIBLE_LOAD, Standing, shift};
 use crate::PartitionKey;
 use crate::placement::InternalTopics;
-use crate::status::MoveReason;
 
 /// The most partitions that move for their number in one round.
 pub(super) const MOST_MOVES: usize = 1_000;

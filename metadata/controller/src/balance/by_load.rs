@@ -5,12 +5,12 @@
 //! the receiver on. A swap is the simplest displacement. No partition moves twice in one plan.
 
 use aquifer_image::{Image, MAX_MOVES_PER_COMMAND};
+use aquifer_types::MoveReason;
 
 use super::loads::{Loads, Period};
 use super::round::Transfer;
 use super::shares::{Band, Mobility, Standing};
 use crate::PartitionKey;
-use crate::status::MoveReason;
 
 /// A move may take a broker past its share by this fraction of the share.
 const OVERSHOOT: f64 = 0.05;

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use aquifer_image::{Broker, Image, Level};
-use aquifer_types::NodeId;
+use aquifer_types::{
+    BalancePlan, BalanceState, BalanceStatus, BrokerLoad, LoadSample, NodeId, PartitionLoad, PlannedBroker,
+    Rates,
+};
 
 use super::loads::{Loads, Period};
 use super::mirroring::open_segments;
@@ -11,9 +14,6 @@ use super::pacing::{self, Obstacle, STEPS_IN_A_ROW};
 use super::round::Transfer;
 use super::shares::{Band, NEGLIGIBLE_LOAD, Side, Standing};
 use super::{Balancer, Hold, older_release, required};
-use crate::status::{
-    BalancePlan, BalanceState, BalanceStatus, BrokerLoad, LoadSample, PartitionLoad, PlannedBroker, Rates,
-};
 
 /// The time between two entries of the history.
 const HISTORY_INTERVAL_MS: u64 = 5_000;

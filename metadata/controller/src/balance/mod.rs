@@ -25,7 +25,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use aquifer_image::{Broker, Image, Level, MarkDegraded};
-use aquifer_types::{LogIndex, NodeId};
+use aquifer_types::{LogIndex, Move, MoveReason, NodeId};
 
 use self::explain::History;
 use self::loads::{Loads, Period};
@@ -40,7 +40,6 @@ use crate::evacuation::LoadDigest;
 use crate::health::Health;
 use crate::placement::healthy_takers;
 use crate::report::LoadReport;
-use crate::status::{Move, MoveReason};
 
 /// The time between two calls of [`Balancer::observe`].
 pub const SAMPLE_INTERVAL_MS: u64 = 2_000;

@@ -6,14 +6,13 @@
 use std::collections::BTreeMap;
 
 use aquifer_image::{Image, MAX_MOVES_PER_COMMAND};
-use aquifer_types::NodeId;
+use aquifer_types::{MoveReason, NodeId};
 
 use super::by_load;
 use super::loads::{Loads, Period, RECENT, SAMPLES};
 use super::round::{Cause, Round, Transfer};
 use super::shares::{Band, Side, Standing, imbalance, shift, standings_over};
 use crate::PartitionKey;
-use crate::status::MoveReason;
 
 /// The number of steps that are followed in a row.
 pub(super) const STEPS_IN_A_ROW: u32 = 2;

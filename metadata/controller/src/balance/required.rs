@@ -1,14 +1,13 @@
 //! The moves that do not depend on balance: away from brokers that leave or are degraded, and to where a user wants a partition.
 
 use aquifer_image::{Broker, Image, MAX_MOVES_PER_COMMAND};
-use aquifer_types::NodeId;
+use aquifer_types::{MoveReason, NodeId};
 
 use super::loads::{Loads, Period};
 use super::round::Transfer;
 use crate::PartitionKey;
 use crate::evacuation::{LoadDigest, evacuate};
 use crate::placement::is_healthy_taker;
-use crate::status::MoveReason;
 
 /// The moves that wait for nothing. Degraded brokers are emptied only with `empties_degraded`.
 pub(super) fn urgent(image: &Image, loads: &Loads, empties_degraded: bool) -> Vec<Transfer> {

@@ -3,12 +3,11 @@
 use std::collections::VecDeque;
 
 use aquifer_image::{Image, MovePartition};
-use aquifer_types::NodeId;
+use aquifer_types::{Move, MoveReason, MoveSubject, NodeId, RecentMove};
 
 use super::mirroring::MirrorSwap;
 use super::shares::Standing;
 use crate::PartitionKey;
-use crate::status::{Move, MoveReason, MoveSubject, RecentMove};
 
 /// The number of moves that the journal keeps.
 const JOURNAL_LENGTH: usize = 100;

@@ -1,9 +1,8 @@
 //! The pause of balancing, marks on degraded brokers, and unpinning of partitions.
 
-use aquifer_types::NodeId;
+use aquifer_types::{NodeId, Symptom};
 
 use super::check_count;
-use crate::balancing::Symptom;
 use crate::command::{MarkDegraded, Outcome, UnpinPartitions};
 use crate::image::Image;
 use crate::limits::MAX_MOVES_PER_COMMAND;

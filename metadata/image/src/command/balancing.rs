@@ -1,9 +1,7 @@
 //! The commands that control automatic balancing.
 
-use aquifer_types::{NodeId, TopicId};
+use aquifer_types::{NodeId, Symptom, TopicId};
 use serde::{Deserialize, Serialize};
-
-use crate::balancing::Symptom;
 
 /// See [`Command::PauseBalancing`](crate::Command::PauseBalancing). Moves that were already requested continue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

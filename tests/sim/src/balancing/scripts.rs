@@ -3,8 +3,8 @@
 use std::f64::consts::TAU;
 use std::time::Duration;
 
-use aquifer_image::{DrainBroker, Symptom};
-use aquifer_types::NodeId;
+use aquifer_image::DrainBroker;
+use aquifer_types::{NodeId, Symptom};
 use tokio::time::sleep;
 
 use super::Pattern;

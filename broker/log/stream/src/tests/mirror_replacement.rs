@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{
-    DrainBroker, MarkDegraded, OfferMirror, OpenSegment, SegmentMember, SegmentState, StopBroker, Symptom,
+    DrainBroker, MarkDegraded, OfferMirror, OpenSegment, SegmentMember, SegmentState, StopBroker,
 };
-use aquifer_types::{DiskId, NodeId, SegmentId};
+use aquifer_types::{DiskId, NodeId, SegmentId, Symptom};
 use aquifer_wal::{Member, Mirror, MirrorAcks};
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};

@@ -5,10 +5,9 @@ use std::convert::Infallible;
 use std::path::Path;
 
 use aquifer_cli::HttpClient;
-use aquifer_controller::BalanceStatus;
 use aquifer_daemon::admin::{AdminClient, SOCKET};
 use aquifer_kafka_client::Client;
-use aquifer_types::Counted;
+use aquifer_types::{BalanceStatus, Counted};
 use futures::future::{join_all, join3};
 use hyper::Method;
 use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval, timeout};

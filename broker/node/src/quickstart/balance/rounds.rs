@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_controller::{Move, MoveSubject, RecentMove};
-use aquifer_types::Counted;
+use aquifer_types::{Counted, Move, MoveSubject, RecentMove};
 
 use super::workload::TOPIC;
 
@@ -94,8 +93,7 @@ fn request_of<'a>(change: &LeaderChange, recent: &'a [RecentMove]) -> Option<&'a
 
 #[cfg(test)]
 mod tests {
-    use aquifer_controller::MoveReason;
-    use aquifer_types::NodeId;
+    use aquifer_types::{MoveReason, NodeId};
 
     use super::*;
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aquifer_controller::{BalancePlan, BalanceState, BalanceStatus, LoadSample};
 use aquifer_image::{Command, Image, Level, PauseBalancing, Topic, UnpinPartitions};
 use aquifer_rebalancing::BalancerHandle;
-use aquifer_types::Counted;
+use aquifer_types::{BalancePlan, BalanceState, BalanceStatus, Counted, LoadSample};
 use serde::{Deserialize, Serialize};
 
 use super::nodes::NodeAdmin;
@@ -168,8 +167,7 @@ fn thin(history: &mut Vec<LoadSample>, max_loads: usize) {
 
 #[cfg(test)]
 mod tests {
-    use aquifer_controller::{Move, MoveReason, MoveSubject};
-    use aquifer_types::NodeId;
+    use aquifer_types::{Move, MoveReason, MoveSubject, NodeId};
 
     use super::*;
 

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use aquifer_controller::{BalancePlan, BalanceStatus};
 use aquifer_heartbeat::Port;
 use aquifer_peer::codec::JsonOrEmpty;
 use aquifer_peer::{Rpc, RpcError, channels};
 use aquifer_quorum::Role;
-use aquifer_types::NodeId;
+use aquifer_types::{BalancePlan, BalanceStatus, NodeId};
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;

@@ -39,11 +39,7 @@ use std::sync::Arc;
 
 use aquifer_audit::Audit;
 use aquifer_client::Source;
-pub use aquifer_controller::{
-    BalancePlan, BalanceStatus, BrokerLoad, Move, MoveSubject, PartitionLoad, RecentMove,
-};
 use aquifer_heartbeat::Port;
-pub use aquifer_image::{DEFAULT_WEIGHT, Symptom};
 use aquifer_rebalancing::BalancerHandle;
 pub use aquifer_recovery::{
     AffectedRange, BadObject, CopyProgress, StoreStatus, VerifyOptions, VerifyProgress, VerifyReport,

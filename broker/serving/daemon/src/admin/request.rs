@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use aquifer_image::Symptom;
-use aquifer_types::NodeId;
+use aquifer_types::{NodeId, Symptom};
 use serde::{Deserialize, Serialize};
 
 /// A question or a wish about one node.

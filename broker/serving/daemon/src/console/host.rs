@@ -7,17 +7,15 @@ use std::time::Duration;
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_console::{
     AccessMode, Console, Gathered, GroupActivity, Host, Lags, LegacyClients, NodeChange, NodeReport, Point,
-    ReadConditions, ReadQuery, SAMPLE_EVERY, TopicPoint, TopicRates, shown,
+    ReadConditions, ReadQuery, Registry, SAMPLE_EVERY, TopicPoint, TopicRates, shown,
 };
-use aquifer_controller::BalanceStatus;
 use aquifer_heartbeat::Port;
 use aquifer_image::{Endpoint, Image};
 use aquifer_peer::codec::{Empty, Json, Raw};
 use aquifer_peer::{Rpc, channels};
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
-use aquifer_schemas::Registry;
 use aquifer_settings::Listener;
-use aquifer_types::NodeId;
+use aquifer_types::{BalanceStatus, NodeId};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;

@@ -1,6 +1,6 @@
 //! The schema registry with which the console decodes records.
 
-use aquifer_schemas::{Registry, RegistryConfig};
+use aquifer_console::{Registry, RegistryConfig};
 use aquifer_settings::HttpSettings;
 
 /// Creates the client, without connecting. Returns `None` if no registry is configured, or if the console is disabled.

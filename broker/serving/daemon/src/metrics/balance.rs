@@ -2,9 +2,9 @@
 
 use std::fmt::Result;
 
-use aquifer_controller::{BalanceState, BalanceStatus, MoveReason};
-use aquifer_image::{Image, Symptom};
+use aquifer_image::Image;
 use aquifer_rebalancing::BalancerHandle;
+use aquifer_types::{BalanceState, BalanceStatus, MoveReason, Symptom};
 
 use super::catalog;
 use super::encoder::Encoder;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use aquifer_image::{DeleteTopic, MarkDegraded, MovePartition, MovePartitions, Symptom};
+use aquifer_image::{DeleteTopic, MarkDegraded, MovePartition, MovePartitions};
 use aquifer_record::legacy::Magic;
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord};
 use aquifer_server::{ForwardError, Forwarder, Server, ServerConfig};
-use aquifer_types::{NodeId, TopicId};
+use aquifer_types::{NodeId, Symptom, TopicId};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError as Code;

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use aquifer_controller::BalanceStatus;
+use aquifer_types::BalanceStatus;
 use async_trait::async_trait;
 
 use super::credentials::SignedIn;

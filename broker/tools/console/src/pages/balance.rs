@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use aquifer_controller::{BalanceState, BalanceStatus, BrokerLoad, MoveSubject, PartitionLoad, RecentMove};
 use aquifer_kafka_client::AclOperation;
+use aquifer_types::{BalanceState, BalanceStatus, BrokerLoad, MoveSubject, PartitionLoad, RecentMove};
 use maud::{Markup, html};
 
 use super::{Outcome, PageContext, PageError, changed, hidden};
@@ -245,8 +245,7 @@ pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Result<O
 
 #[cfg(test)]
 mod tests {
-    use aquifer_controller::{LoadSample, Move, MoveReason, Rates};
-    use aquifer_types::NodeId;
+    use aquifer_types::{LoadSample, Move, MoveReason, NodeId, Rates};
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use aquifer_image::{
     DEFAULT_WEIGHT, DrainBroker, ExpirePrepared, MarkDegraded, MovePartition, PauseBalancing, ResumeBroker,
-    Symptom,
 };
+use aquifer_types::Symptom;
 
 use super::*;
 use crate::placement::tests::{fence, pin, register};

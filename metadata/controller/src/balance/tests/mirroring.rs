@@ -1,7 +1,7 @@
 //! The work of mirroring.
 
-use aquifer_image::{DEFAULT_WEIGHT, MarkDegraded, OfferMirror, OpenSegment, Symptom};
-use aquifer_types::DiskId;
+use aquifer_image::{DEFAULT_WEIGHT, MarkDegraded, OfferMirror, OpenSegment};
+use aquifer_types::{DiskId, Symptom};
 use uuid::Uuid;
 
 use super::*;

@@ -7,13 +7,12 @@ mod mirroring;
 use std::collections::BTreeMap;
 
 use aquifer_image::{HandOver, HandedOver, Image, MovePartitions, RollSegment, SegmentMember};
-use aquifer_types::{NodeId, TopicId};
+use aquifer_types::{BalanceState, MoveReason, NodeId, TopicId};
 
 use super::mirroring::open_segments;
 use super::{Balancer, MirrorSwap, SAMPLE_INTERVAL_MS};
 use crate::placement::tests::{apply, cluster_of, create};
 use crate::report::{LoadReport, Usage};
-use crate::status::{BalanceState, MoveReason};
 
 /// A cluster with the topic `t`.
 struct World {

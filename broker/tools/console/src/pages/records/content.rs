@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use aquifer_kafka_client::ConsumedRecord;
-use aquifer_schemas::{Envelope, KEY_HEADER, Registry, VALUE_HEADER};
+use aquifer_schemas::{Envelope, KEY_HEADER, VALUE_HEADER};
 use tokio::runtime::Handle;
 
 use super::PageContext;
+use crate::Registry;
 
 /// A key or value.
 pub(super) struct Content<'a> {

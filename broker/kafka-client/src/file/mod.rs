@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use aquifer_options::properties::{PROVIDERS, ProviderOption, Providers, unexpanded_variable};
 use aquifer_options::{Options, Spec};
-use aquifer_properties::{PROVIDERS, ProviderOption, Providers, unexpanded_variable};
 use aquifer_tls::{JAVA_TLS_OPTIONS, TlsOptions};
 
 use crate::config::{ClientConfig, ClientOptions, ConfigError};
@@ -74,7 +74,7 @@ impl ClientFile {
         if let Some(texts) = librdkafka::read(bytes) {
             return Ok(texts);
         }
-        let properties = aquifer_properties::read(bytes).map_err(|error| error.to_string())?;
+        let properties = aquifer_options::properties::read(bytes).map_err(|error| error.to_string())?;
         Ok(properties.into_iter().map(|property| (property.name, property.value)).collect())
     }
 
@@ -86,7 +86,7 @@ impl ClientFile {
         let is_raw = librdkafka::is_format_of(options);
         let line = |(name, value): (&String, &String)| match is_raw {
             true => format!("{name}={value}\n"),
-            false => format!("{name}={}\n", aquifer_properties::escape(value)),
+            false => format!("{name}={}\n", aquifer_options::properties::escape(value)),
         };
         let text: String = options.iter().map(line).collect();
         match Self::decode(text.as_bytes()).is_ok_and(|decoded| decoded == *options) {

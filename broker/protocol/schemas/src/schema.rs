@@ -16,12 +16,13 @@ const COMPILER_STACK_BYTES: usize = 256 << 20;
 
 /// A schema as the registry returns it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Source {
+pub struct Source {
     /// The registry omits the type of Avro schemas.
-    pub(crate) format: Option<String>,
-    pub(crate) text: String,
+    pub format: Option<String>,
+    /// The definition of the schema.
+    pub text: String,
     /// The name and text of all direct and indirect references.
-    pub(crate) references: Vec<(String, String)>,
+    pub references: Vec<(String, String)>,
 }
 
 impl Source {
@@ -29,7 +30,8 @@ impl Source {
         self.references.iter().map(|(_, text)| text).chain([&self.text])
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    /// The size of the schema and all its references.
+    pub fn bytes(&self) -> usize {
         self.texts().map(String::len).sum()
     }
 }
@@ -57,7 +59,10 @@ pub struct Decoded {
 
 impl Schema {
     /// Blocks while a thread with a large stack compiles the schema.
-    pub(crate) fn compile(source: &Source) -> Result<Self> {
+    ///
+    /// # Errors
+    /// The schema is invalid, has an unsupported type, or exceeds a limit.
+    pub fn compile(source: &Source) -> Result<Self> {
         let compile: fn(&Source) -> Result<Format> = match source.format.as_deref().unwrap_or("AVRO") {
             "AVRO" => |source| Avro::compile(source).map(Format::Avro),
             "PROTOBUF" => |source| Protobuf::compile(source).map(Format::Protobuf),

@@ -1,4 +1,6 @@
-//! The HTTP client of the registry.
+//! The HTTP client of a Confluent-compatible schema registry.
+
+mod cache;
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -6,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_options::Secret;
+use aquifer_schemas::{Result, Schema, SchemaError, SchemaId, Source};
 use aquifer_tls::{ClientTls, TlsOptions, http_client, http_failure};
 use parking_lot::Mutex;
 use reqwest::StatusCode;
@@ -14,9 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use url::Url;
 
-use crate::cache::Cache;
-use crate::schema::Source;
-use crate::{Result, Schema, SchemaError, SchemaId};
+use self::cache::Cache;
 
 /// The time for one schema with all its references.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(5);

@@ -4,19 +4,18 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_schemas::{Result, Schema, SchemaError, SchemaId};
 use tokio::time::Instant;
 
-use crate::{Result, Schema, SchemaError, SchemaId};
-
-pub(crate) const MAX_SCHEMAS: usize = 500;
+const MAX_SCHEMAS: usize = 500;
 /// The total size of the cached schemas' texts.
 const MAX_SCHEMA_BYTES: usize = 4 << 20;
 /// An id keeps its meaning unless the registry is replaced.
 const SCHEMA_LIFETIME: Duration = Duration::from_secs(3600);
 /// How long a failure is remembered, and the period of [`MAX_FAILURES`].
-pub(crate) const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
+const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
 /// Binary data can resemble the wire format, with another id in each record. Such a topic must not flood the registry.
-pub(crate) const MAX_FAILURES: usize = 100;
+const MAX_FAILURES: usize = 100;
 
 struct Entry {
     schema: Arc<Schema>,
@@ -25,7 +24,7 @@ struct Entry {
 }
 
 #[derive(Default)]
-pub(crate) struct Cache {
+pub(super) struct Cache {
     schemas: HashMap<SchemaId, Entry>,
     /// The oldest failure comes first. One without an id is an outage, and applies to all ids.
     failures: VecDeque<(Instant, Option<SchemaId>, SchemaError)>,
@@ -33,7 +32,7 @@ pub(crate) struct Cache {
 
 impl Cache {
     /// The result for `id`, or `None` if the registry should be queried.
-    pub(crate) fn get(&mut self, id: SchemaId, now: Instant) -> Option<Result<Arc<Schema>>> {
+    pub(super) fn get(&mut self, id: SchemaId, now: Instant) -> Option<Result<Arc<Schema>>> {
         if let Some(entry) = self.schemas.get(&id).filter(|entry| now < entry.loaded + SCHEMA_LIFETIME) {
             return Some(Ok(entry.schema.clone()));
         }
@@ -48,7 +47,7 @@ impl Cache {
         }
     }
 
-    pub(crate) fn insert(&mut self, id: SchemaId, schema: Arc<Schema>, bytes: usize, now: Instant) {
+    pub(super) fn insert(&mut self, id: SchemaId, schema: Arc<Schema>, bytes: usize, now: Instant) {
         self.schemas.insert(id, Entry { schema, bytes, loaded: now });
         while self.schemas.len() > MAX_SCHEMAS
             || self.schemas.values().map(|entry| entry.bytes).sum::<usize>() > MAX_SCHEMA_BYTES
@@ -58,7 +57,33 @@ impl Cache {
         }
     }
 
-    pub(crate) fn fail(&mut self, id: Option<SchemaId>, error: SchemaError, now: Instant) {
+    pub(super) fn fail(&mut self, id: Option<SchemaId>, error: SchemaError, now: Instant) {
         self.failures.push_back((now, id, error));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_schemas::Source;
+
+    use super::*;
+
+    #[test]
+    fn the_cache_and_the_failed_lookups_are_bounded() {
+        let (mut cache, now) = (Cache::default(), Instant::now());
+        let source = Source { format: Some("JSON".into()), ..Source::default() };
+        let schema = Arc::new(Schema::compile(&source).unwrap());
+        let ids = |count: usize| (1..=count as i32).map(SchemaId::Number);
+        ids(MAX_SCHEMAS * 2).for_each(|id| cache.insert(id, schema.clone(), 2, now));
+        assert_eq!(Arc::strong_count(&schema), MAX_SCHEMAS + 1);
+        let (mut cache, other) = (Cache::default(), SchemaId::Guid(0));
+        for id in ids(MAX_FAILURES) {
+            assert!(cache.get(id, now).is_none());
+            cache.fail(Some(id), SchemaError::new("missing"), now);
+        }
+        assert!(matches!(cache.get(other, now), Some(Err(_))));
+        assert!(cache.get(other, now + FAILURE_LIFETIME).is_none());
+        cache.fail(None, SchemaError::new("outage"), now);
+        assert!(matches!(cache.get(other, now), Some(Err(error)) if error.to_string() == "outage"));
     }
 }

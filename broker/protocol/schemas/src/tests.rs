@@ -1,12 +1,6 @@
 //! Limits and edge cases. `tests/compat/tests/compat/console_records.rs` decodes the output of Confluent's serializers.
 
-use std::sync::Arc;
-
-use tokio::time::Instant;
-
-use crate::cache::{Cache, FAILURE_LIFETIME, MAX_FAILURES, MAX_SCHEMAS};
-use crate::schema::Source;
-use crate::{Envelope, Result, Schema, SchemaError, SchemaId, logical};
+use crate::{Envelope, Result, Schema, Source, logical};
 
 fn compile(format: &str, text: &str) -> Result<Schema> {
     Schema::compile(&Source { format: Some(format.into()), text: text.into(), references: Vec::new() })
@@ -116,22 +110,4 @@ fn a_small_schema_that_is_expensive_to_compile_is_rejected() {
     let ordinary =
         format!(r#"option java_package = "\"{dots}"; /* {dots} */ message M {{ {fields} }} // {dots}"#);
     assert_eq!(decode("PROTOBUF", &ordinary, &[0, 8, 7]), r#"{"f1":7}"#);
-}
-
-#[test]
-fn the_cache_and_the_failed_lookups_are_bounded() {
-    let (mut cache, now) = (Cache::default(), Instant::now());
-    let schema = Arc::new(compile("JSON", "{}").unwrap());
-    let ids = |count: usize| (1..=count as i32).map(SchemaId::Number);
-    ids(MAX_SCHEMAS * 2).for_each(|id| cache.insert(id, schema.clone(), 2, now));
-    assert_eq!(Arc::strong_count(&schema), MAX_SCHEMAS + 1);
-    let (mut cache, other) = (Cache::default(), SchemaId::Guid(0));
-    for id in ids(MAX_FAILURES) {
-        assert!(cache.get(id, now).is_none());
-        cache.fail(Some(id), SchemaError::new("missing"), now);
-    }
-    assert!(matches!(cache.get(other, now), Some(Err(_))));
-    assert!(cache.get(other, now + FAILURE_LIFETIME).is_none());
-    cache.fail(None, SchemaError::new("outage"), now);
-    assert!(matches!(cache.get(other, now), Some(Err(error)) if error.to_string() == "outage"));
 }

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use regex::Regex;
 
-use crate::syntax;
+use super::syntax;
 
 /// The option that lists the providers by name.
 pub const PROVIDERS: &str = "config.providers";

@@ -4,8 +4,6 @@
 //!   bytes ──> read: names and values, as java.util.Properties loads them
 //!                └──> Providers::resolve: ${file:PATH:KEY}, ${directory:PATH:FILE} and ${env:NAME} replaced
 //! ```
-//!
-//! The crate does not know which options exist.
 
 mod providers;
 mod syntax;

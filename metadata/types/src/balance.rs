@@ -1,8 +1,10 @@
-//! What the balancer tells operators. These types are the JSON output of `aquifer balance`.
+//! The reports of the balancer. These types are the JSON output of `aquifer balance`.
 
-use aquifer_image::Symptom;
-use aquifer_types::NodeId;
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
+
+use crate::NodeId;
 
 /// The state of the balancer, and the load that it sees.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -82,6 +84,25 @@ pub struct BrokerLoad {
     pub ratio: Option<f64>,
     /// Its health, unless it has not reported recently.
     pub vitals: Option<BrokerVitals>,
+}
+
+/// The reason why a broker is marked as degraded. The metadata log and its snapshots store this type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Symptom {
+    /// Writes to its WAL disk take much longer than on the other brokers.
+    SlowDisk,
+    /// Its process is paused much more often than the other brokers' processes.
+    Stalls,
+}
+
+impl fmt::Display for Symptom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::SlowDisk => "slow disk",
+            Self::Stalls => "stalls",
+        })
+    }
 }
 
 /// A broker's work per second.
