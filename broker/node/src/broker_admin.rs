@@ -1,7 +1,7 @@
-//! Selects the node that a command of the admin API is sent to, and provides the prompts that these commands share.
+//! Selects the node that a command of the admin API is sent to, and provides the output helpers that these commands share.
 
 use std::error::Error;
-use std::io::{IsTerminal as _, Write as _, stderr, stdin};
+use std::io::{Write as _, stderr};
 use std::time::{Duration, UNIX_EPOCH};
 
 use aquifer_cli::{ConnectionArgs, OutputFormat};
@@ -107,20 +107,6 @@ impl BrokerArgs {
 /// Prints a line to standard error, so that it does not disturb a script that reads standard output.
 pub(crate) fn note(text: &str) {
     let _ = writeln!(stderr(), "{}", printable(text));
-}
-
-/// Asks the operator to confirm an irreversible operation with this consequence.
-pub(crate) fn confirm(consequence: &str) -> Result<(), Box<dyn Error>> {
-    if !stdin().is_terminal() {
-        return Err(format!("{consequence}. No change was made; add --yes to confirm").into());
-    }
-    let _ = write!(stderr(), "{}.\nType 'yes' to continue: ", printable(consequence));
-    let mut answer = String::new();
-    stdin().read_line(&mut answer)?;
-    match answer.trim().eq_ignore_ascii_case("yes") {
-        true => Ok(()),
-        false => Err("the operation was not confirmed, and no change was made".into()),
-    }
 }
 
 /// A Unix time in milliseconds, in UTC.

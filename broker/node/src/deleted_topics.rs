@@ -1,7 +1,7 @@
 //! `aquifer topic deleted`, `undelete` and `purge`, which use the admin API of a running broker.
 
 use aquifer_cli::topic::TopicArguments;
-use aquifer_cli::{Outcome, Table};
+use aquifer_cli::{Outcome, Table, confirm};
 use aquifer_daemon::admin::{AdminClient, DeletedTopicReport, PurgeRequest, UndeleteRequest};
 use aquifer_types::Counted;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
@@ -10,7 +10,7 @@ use indicatif::BinaryBytes;
 use serde_json::json;
 
 use crate::balance::topic_name;
-use crate::broker_admin::{BrokerArgs, confirm, note, timestamp};
+use crate::broker_admin::{BrokerArgs, note, timestamp};
 
 /// The subcommands of `aquifer topic`: those of `aquifer-cli`, and those of this module.
 #[derive(Debug)]
@@ -139,10 +139,8 @@ async fn purge(Purge { selection, yes, broker }: &Purge) -> Outcome {
     let client = broker.client()?;
     let DeletedTopicReport { topic, id, bytes, deleted_ms, .. } = selection.find(list(&client).await?)?;
     let size = BinaryBytes(bytes);
-    if !yes {
-        let deleted = timestamp(deleted_ms);
-        confirm(&format!("purging erases topic '{topic}' ({size}, deleted at {deleted}) permanently"))?;
-    }
+    let deleted = timestamp(deleted_ms);
+    confirm(yes, &format!("purging erases topic '{topic}' ({size}, deleted at {deleted}) permanently"))?;
     let (path, body) =
         (format!("/v1/topics/{topic}/purge"), serde_json::to_vec(&PurgeRequest { id, deleted_ms })?);
     let purged: DeletedTopicReport = client.send(Method::POST, &path, body).await?;

@@ -1,5 +1,7 @@
 use std::fmt;
 
+use crate::units::signed_bytes;
+
 /// The type of an option, with its bounds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
@@ -14,7 +16,7 @@ pub enum Kind {
     },
     /// The level of gzip: -1 is its default, 1 to 9 from the fastest to the smallest.
     GzipLevel,
-    /// Bytes: a whole number, or one with a unit (`KiB`, `MiB`, `GiB`, `TiB`).
+    /// Bytes: a whole number, or one with a unit (`KiB`, `MiB`, `GiB`, `TiB`, `PiB`).
     Bytes {
         /// The least.
         min: i64,
@@ -121,7 +123,7 @@ impl Kind {
         match self {
             Kind::Int { min, max } => within(text.parse().ok(), min, max)
                 .ok_or_else(|| format!("a whole number {}", Bounds(min, max))),
-            Kind::Bytes { min, max } => within(bytes(text), min, max)
+            Kind::Bytes { min, max } => within(signed_bytes(text), min, max)
                 .ok_or_else(|| format!("a number of bytes such as 1073741824 or 1GiB, {}", Bounds(min, max))),
             Kind::Double { min, max } => match text.parse::<f64>() {
                 Ok(number) if (min..=max).contains(&number) => Ok(Value::Double(number)),
@@ -253,16 +255,6 @@ fn bounded<N: PartialOrd + fmt::Display>(number: N, min: N, max: N) -> Result<N,
     } else {
         Err(format!("Value must be at least {min}"))
     }
-}
-
-fn bytes(text: &str) -> Option<i64> {
-    const UNITS: [(&str, i64); 4] = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
-    for (unit, factor) in UNITS {
-        if let Some(number) = text.strip_suffix(unit) {
-            return number.trim().parse::<i64>().ok()?.checked_mul(factor);
-        }
-    }
-    text.parse().ok()
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ mod redact;
 mod scope;
 mod secret;
 mod spec;
+pub mod units;
 
 pub use kind::{BYTES, KafkaType, Kind, MILLIS, NATURAL, POSITIVE, Value, entries, int, long};
 pub use read::{FromValue, Invalid, NEVER, Nothing, Options, Texts, value_of};

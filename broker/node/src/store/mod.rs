@@ -6,7 +6,7 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_cli::Progress;
+use aquifer_cli::{Progress, confirm};
 use aquifer_daemon::admin::{
     AdminClient, ChangeStep, JobState, StoreReport, VerifyOptions, VerifyProgress, VerifyReport,
 };
@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use crate::broker_admin::{BrokerArgs, confirm, note};
+use crate::broker_admin::{BrokerArgs, note};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -116,7 +116,7 @@ pub(crate) async fn run(command: &StoreAdminCommand) -> Result<ExitCode> {
         StoreAdminCommand::Detach { accept_loss, yes, broker } => {
             let client = broker.client()?;
             if *accept_loss && !yes {
-                confirm(&text::loss(&status(&client).await?.status))?;
+                confirm(*yes, &text::loss(&status(&client).await?.status))?;
             }
             let report = step(&client, ChangeStep::Detach { accept_loss: *accept_loss }).await?;
             broker.print(&report, &text::detached(&report));

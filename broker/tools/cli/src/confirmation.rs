@@ -7,7 +7,7 @@ use aquifer_types::printable;
 use crate::Outcome;
 
 /// Asks on the terminal whether to accept `consequence`, unless `--yes` was given.
-pub(crate) fn confirm(yes: bool, consequence: &str) -> Outcome {
+pub fn confirm(yes: bool, consequence: &str) -> Outcome {
     if yes {
         return Ok(());
     }

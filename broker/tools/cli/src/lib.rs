@@ -37,6 +37,7 @@ pub mod transaction;
 mod units;
 pub mod user;
 
+pub use confirmation::confirm;
 pub use connect::ConnectionArgs;
 pub use http::HttpClient;
 pub use output::{Outcome, OutputFormat, report, show};

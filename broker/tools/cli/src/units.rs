@@ -2,19 +2,15 @@
 
 use std::time::Duration;
 
+use aquifer_options::units::{self, BINARY_SIZES, DAY, HOUR, MINUTE, SECOND, Strictness};
+
 use crate::assignment::Assignment;
 
-const SECOND: u64 = 1000;
-const MINUTE: u64 = 60 * SECOND;
-const HOUR: u64 = 60 * MINUTE;
-const DAY: u64 = 24 * HOUR;
 /// Longer times and larger sizes stand for "no limit", and are shown only as numbers.
 const LONGEST_SHOWN_MS: u64 = 100 * 365 * DAY;
 const LARGEST_SHOWN_BYTES: u64 = 1 << 60;
 
 const TIMES: [(&str, u64); 5] = [("d", DAY), ("h", HOUR), ("m", MINUTE), ("s", SECOND), ("ms", 1)];
-const BINARY_SIZES: [(&str, u64); 5] =
-    [("PiB", 1 << 50), ("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
 /// Options in bytes whose names do not say so. Other names that end in `.size` count members or threads.
 const SIZE_ENDINGS: [&str; 8] = [
     "_byte_rate",
@@ -125,71 +121,14 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     milliseconds(text).map(Duration::from_millis)
 }
 
-/// Parses `7d` or `1h30m`. Months and years are not accepted, because their length varies.
+/// Parses `7d` or `1h30m`.
 pub(crate) fn milliseconds(text: &str) -> Result<u64, String> {
-    const EXPECTED: &str = "expected a time such as 500ms, 30s, 15m, 1h30m, 7d or 2w";
-    let (mut rest, mut total) = (text.trim(), 0);
-    loop {
-        let (number, after) = split_number(rest);
-        let end = after.find(|letter: char| letter.is_ascii_digit()).unwrap_or(after.len());
-        let unit_ms = match after[..end].trim() {
-            "min" => MINUTE,
-            "w" => 7 * DAY,
-            unit => TIMES.into_iter().find(|(name, _)| *name == unit).ok_or(EXPECTED)?.1,
-        };
-        total = within_range(u128::from(total) + scaled(number, unit_ms, "milliseconds")?)?;
-        rest = &after[end..];
-        if rest.is_empty() {
-            return Ok(total);
-        }
-    }
+    units::milliseconds(text, Strictness::Exact)
 }
 
 /// Parses `512`, `1MiB` or `1.5GB`.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    let (number, unit) = split_number(text.trim());
-    let binary = BINARY_SIZES.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(unit));
-    let unit_bytes = match (binary, unit) {
-        (Some((_, unit_bytes)), _) => unit_bytes,
-        (_, "" | "B") => 1,
-        (_, "kB" | "KB") => 1000,
-        (_, "MB") => 1000_u64.pow(2),
-        (_, "GB") => 1000_u64.pow(3),
-        (_, "TB") => 1000_u64.pow(4),
-        (_, "PB") => 1000_u64.pow(5),
-        _ => {
-            return Err(match unit.to_ascii_uppercase().trim_end_matches('B') {
-                prefix @ ("K" | "M" | "G" | "T" | "P") => format!(
-                    "the unit '{unit}' is ambiguous; write {prefix}iB for powers of 1024, or {prefix}B for powers of 1000"
-                ),
-                _ => "expected a size such as 512, 64KiB, 1MiB or 10GB".to_owned(),
-            });
-        }
-    };
-    within_range(scaled(number, unit_bytes, "bytes")?)
-}
-
-fn split_number(text: &str) -> (&str, &str) {
-    let end = text.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(text.len());
-    (&text[..end], text[end..].trim_start())
-}
-
-/// A decimal number times `factor`, without rounding.
-fn scaled(number: &str, factor: u64, unit: &str) -> Result<u128, String> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = format!("{whole}{fraction}").parse::<u64>().ok();
-    let divisor = u32::try_from(fraction.len()).ok().and_then(|places| 10_u128.checked_pow(places));
-    let (digits, divisor) = digits.zip(divisor).ok_or("the number is missing, invalid or too large")?;
-    let product = u128::from(digits) * u128::from(factor);
-    match product % divisor {
-        0 => Ok(product / divisor),
-        _ => Err(format!("the value is not a whole number of {unit}")),
-    }
-}
-
-/// Kafka's numbers are signed.
-fn within_range(number: u128) -> Result<u64, String> {
-    i64::try_from(number).map(i64::unsigned_abs).map_err(|_| "the value is too large".to_owned())
+    units::bytes(text, Strictness::Exact)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Durations and sizes in configuration values and forms, such as `7 days` and `1 MiB`.
 
+use aquifer_options::units::{self, Strictness};
+
 use crate::format::bytes;
 
 /// The units in which a duration is written, with their milliseconds, largest first.
@@ -45,58 +47,12 @@ impl Quantity {
 
     /// Parses a plain number, or numbers with units such as `7d`, `1h 30m` and `1.5 GiB`.
     pub(crate) fn parse(self, text: &str) -> Option<i64> {
-        let mut rest = text.trim();
-        if let Ok(number) = rest.parse() {
-            return Some(number);
-        }
-        let mut total = None;
-        while !rest.is_empty() {
-            let (number, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-            let tail = tail.trim_start();
-            let (unit, tail) =
-                tail.split_at(tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len()));
-            let part = scaled(number, self.factor(unit)?)?;
-            total = Some(part.checked_add(total.unwrap_or(0))?);
-            rest = tail.trim_start();
-        }
-        total
+        let with_units = match self {
+            Self::Milliseconds => units::milliseconds,
+            Self::Bytes => units::bytes,
+        };
+        text.trim().parse().ok().or_else(|| with_units(text, Strictness::Lenient).ok().map(u64::cast_signed))
     }
-
-    fn factor(self, unit: &str) -> Option<i64> {
-        Some(match self {
-            // Units of time are case-sensitive, because `1M` could mean a month.
-            Self::Milliseconds => match unit {
-                "ms" => 1,
-                "s" | "sec" | "second" | "seconds" => 1000,
-                "m" | "min" | "minute" | "minutes" => 60_000,
-                "h" | "hour" | "hours" => 3_600_000,
-                "d" | "day" | "days" => 86_400_000,
-                "w" | "week" | "weeks" => 604_800_000,
-                _ => return None,
-            },
-            Self::Bytes => match unit.to_ascii_lowercase().as_str() {
-                "b" => 1,
-                "kib" => 1 << 10,
-                "mib" => 1 << 20,
-                "gib" => 1 << 30,
-                "tib" => 1 << 40,
-                "pib" => 1 << 50,
-                "kb" => 1000,
-                "mb" => 1_000_000,
-                "gb" => 1_000_000_000,
-                "tb" => 1_000_000_000_000,
-                _ => return None,
-            },
-        })
-    }
-}
-
-/// The product of a decimal number and a factor, rounded down. Integer arithmetic keeps large values exact.
-fn scaled(number: &str, factor: i64) -> Option<i64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-    let divisor = 10_i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    i64::try_from(digits.checked_mul(factor.into())? / divisor).ok()
 }
 
 /// Whether Kafka defines -1 as "no limit" for this option.
