@@ -1,5 +1,6 @@
 //! Who may do what.
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -127,6 +128,7 @@ impl Client {
     ///
     /// # Errors
     /// They may not be seen, or the cluster has no authorizer.
+    #[boxed]
     pub async fn acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
         let text = |text: &Option<String>| text.clone().map(StrBytes::from_string);
         let request = DescribeAclsRequest::default()
@@ -159,6 +161,7 @@ impl Client {
     ///
     /// # Errors
     /// One of them is refused; others may have been added.
+    #[boxed]
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), ClientError> {
         let text = |text: &String| StrBytes::from_string(text.clone());
         let creations = acls.iter().map(|acl| {
@@ -187,6 +190,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker refuses.
+    #[boxed]
     pub async fn delete_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
         let text = |text: &Option<String>| text.clone().map(StrBytes::from_string);
         let filter = DeleteAclsFilter::default()

@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 
 use aquifer_guard::{Shape, shapes::responses};
-use kafka_protocol::protocol::Request;
+use bytes::BytesMut;
+use kafka_protocol::protocol::{HeaderVersion, Request};
 
 /// The requests of both message crates.
 mod m {
@@ -15,11 +16,47 @@ mod m {
 }
 
 /// A request that this client can send.
-pub(crate) trait Api: Request {
+pub(crate) trait Api: Request + Sync {
     /// The versions that it knows.
     const SUPPORTED_VERSIONS: RangeInclusive<i16>;
     /// The layout of the response, for the guard.
     const RESPONSE: &'static Shape;
+}
+
+/// An [`Api`] as a trait object, so that the async code that sends requests is compiled once for all APIs.
+pub(crate) trait AnyRequest: Sync {
+    fn key(&self) -> i16;
+    fn versions(&self) -> RangeInclusive<i16>;
+    fn response_shape(&self) -> &'static Shape;
+    fn request_header_version(&self, version: i16) -> i16;
+    fn response_header_version(&self, version: i16) -> i16;
+    fn encode_body(&self, frame: &mut BytesMut, version: i16) -> Result<(), String>;
+}
+
+impl<R: Api> AnyRequest for R {
+    fn key(&self) -> i16 {
+        R::KEY
+    }
+
+    fn versions(&self) -> RangeInclusive<i16> {
+        R::SUPPORTED_VERSIONS
+    }
+
+    fn response_shape(&self) -> &'static Shape {
+        R::RESPONSE
+    }
+
+    fn request_header_version(&self, version: i16) -> i16 {
+        R::header_version(version)
+    }
+
+    fn response_header_version(&self, version: i16) -> i16 {
+        R::Response::header_version(version)
+    }
+
+    fn encode_body(&self, frame: &mut BytesMut, version: i16) -> Result<(), String> {
+        self.encode(frame, version).map_err(|error| error.to_string())
+    }
 }
 
 macro_rules! apis {
@@ -35,7 +72,7 @@ macro_rules! apis {
             use kafka_protocol::protocol::Encodable;
             let mut all = Vec::new();
             $(for version in <m::$request as Api>::SUPPORTED_VERSIONS {
-                let mut bytes = bytes::BytesMut::new();
+                let mut bytes = BytesMut::new();
                 let response = <m::$request as Request>::Response::default();
                 response.encode(&mut bytes, version).expect("defaults encode");
                 all.push((<m::$request as Api>::RESPONSE, version, bytes.to_vec()));
@@ -122,7 +159,7 @@ mod tests {
         use kafka_protocol::protocol::Encodable;
         let brokers = vec![m::describe_cluster_response::DescribeClusterBroker::default(); 3];
         let response = m::DescribeClusterResponse::default().with_brokers(brokers);
-        let mut bytes = bytes::BytesMut::new();
+        let mut bytes = BytesMut::new();
         response.encode(&mut bytes, 2).expect("it encodes");
         let passed = aquifer_guard::check_response(&responses::DESCRIBE_CLUSTER, 2, &bytes);
         assert_eq!(passed.expect("it is well formed").trailing, 0);

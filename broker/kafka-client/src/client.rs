@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_runtime::Backoff;
+use aquifer_runtime::{Backoff, boxed};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -13,9 +13,9 @@ use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::apis::Api;
+use crate::apis::{AnyRequest, Api};
 use crate::config::ClientConfig;
-use crate::connection::Connector;
+use crate::connection::{Connector, RawResponse};
 use crate::error::{ClientError, accepted};
 use crate::metadata::{Metadata, Node, TopicPartition, address};
 use crate::pool::Pool;
@@ -85,6 +85,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker answers, or a topic is not there or may not be seen.
+    #[boxed]
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<Metadata, ClientError> {
         let topics = topics.map(|names| {
             names
@@ -115,26 +116,44 @@ impl Client {
         let mut backoff =
             Backoff::new(self.config.options.retry_backoff, self.config.options.retry_backoff_max);
         loop {
-            let error = match attempt().await {
-                Err(error) if error.is_retriable() && self.answered().is_some() => error,
-                done => return done,
-            };
-            *self.leaders.lock() = Arc::default();
-            let limit =
-                if error.is_unknown_topic() { NEW_TOPIC_LIMIT } else { self.config.options.api_timeout };
-            let pause = backoff.next_delay();
-            if begun.elapsed() + pause > limit {
-                return Err(error);
+            match attempt().await {
+                Ok(value) => return Ok(value),
+                Err(error) => self.before_retry(error, begun, &mut backoff).await?,
             }
-            sleep(pause).await;
         }
+    }
+
+    /// Waits until the next attempt is due, or returns `error` if there must be none.
+    #[boxed]
+    async fn before_retry(
+        &self,
+        error: ClientError,
+        begun: Instant,
+        backoff: &mut Backoff,
+    ) -> Result<(), ClientError> {
+        if !error.is_retriable() || self.answered().is_none() {
+            return Err(error);
+        }
+        *self.leaders.lock() = Arc::default();
+        let limit = if error.is_unknown_topic() { NEW_TOPIC_LIMIT } else { self.config.options.api_timeout };
+        let pause = backoff.next_delay();
+        if begun.elapsed() + pause > limit {
+            return Err(error);
+        }
+        sleep(pause).await;
+        Ok(())
     }
 
     /// Sends `request` to the first broker that answers.
     pub(crate) async fn any<R: Api>(&self, request: &R) -> Result<R::Response, ClientError> {
+        self.send_to_any(request).await?.decode()
+    }
+
+    #[boxed]
+    async fn send_to_any(&self, request: &dyn AnyRequest) -> Result<RawResponse, ClientError> {
         let mut failed = None;
         for address in self.candidates() {
-            match self.pool.call(&address, request).await {
+            match self.pool.send(&address, request).await {
                 Err(error @ (ClientError::Connection { .. } | ClientError::Timeout { .. })) => {
                     failed.get_or_insert(error);
                 }
@@ -155,7 +174,7 @@ impl Client {
         for (turn, address) in (0..).zip(self.candidates()) {
             attempts.push(async move {
                 sleep(STAGGER * MAX_STAGGERS.min(turn)).await;
-                let answer = self.pool.call(&address, request).await;
+                let answer = self.to(&address, request).await;
                 (address, answer)
             });
         }
@@ -192,12 +211,12 @@ impl Client {
 
     /// Sends `request` to one broker.
     pub(crate) async fn at<R: Api>(&self, node: i32, request: &R) -> Result<R::Response, ClientError> {
-        self.pool.call(&self.address(node).await?, request).await
+        self.pool.send(&self.address(node).await?, request).await?.decode()
     }
 
     /// Sends `request` to the broker at `address`.
     pub(crate) async fn to<R: Api>(&self, address: &str, request: &R) -> Result<R::Response, ClientError> {
-        self.pool.call(address, request).await
+        self.pool.send(address, request).await?.decode()
     }
 
     /// Sends `request` to each live broker; the answers by its id.
@@ -205,9 +224,18 @@ impl Client {
         &self,
         request: &R,
     ) -> Result<Vec<(i32, Result<R::Response, ClientError>)>, ClientError> {
+        let responses = self.send_to_each(request).await?.into_iter();
+        Ok(responses.map(|(node, response)| (node, response.and_then(RawResponse::decode))).collect())
+    }
+
+    #[boxed]
+    async fn send_to_each(
+        &self,
+        request: &dyn AnyRequest,
+    ) -> Result<Vec<(i32, Result<RawResponse, ClientError>)>, ClientError> {
         let nodes = self.metadata(Some(&[])).await?.nodes;
         let asked =
-            nodes.iter().map(|node| async move { (node.id, self.pool.call(&node.address, request).await) });
+            nodes.iter().map(|node| async move { (node.id, self.pool.send(&node.address, request).await) });
         Ok(join_all(asked).await)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use aquifer_guard::{LEAVING, LEAVING_TAG};
+use aquifer_runtime::boxed;
 use bytes::Bytes;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -76,6 +77,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker answers.
+    #[boxed]
     pub async fn brokers(&self) -> Result<Vec<Broker>, ClientError> {
         let request = DescribeClusterRequest::default()
             .with_include_fenced_brokers(true)
@@ -117,6 +119,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker answers, or it does not tell.
+    #[boxed]
     pub async fn cluster_rights(&self) -> Result<Vec<AclOperation>, ClientError> {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
         self.with_retries(|| async {
@@ -133,6 +136,7 @@ impl Client {
     ///
     /// # Errors
     /// They may not be seen.
+    #[boxed]
     pub async fn reassignments(&self) -> Result<Vec<Reassigned>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default().with_topics(None);
         self.with_retries(|| async {
@@ -159,6 +163,7 @@ impl Client {
     ///
     /// # Errors
     /// It may not be seen, or has no leader for too long.
+    #[boxed]
     pub async fn quorum(&self) -> Result<Quorum, ClientError> {
         let (found, _) = self.describe_quorum().await?;
         let end = found.current_voters.iter().map(|voter| voter.log_end_offset).max().unwrap_or(0);
@@ -195,6 +200,7 @@ impl Client {
     ///
     /// # Errors
     /// A broker does not tell.
+    #[boxed]
     pub async fn sizes(&self) -> Result<BTreeMap<String, i64>, ClientError> {
         let mut sizes = BTreeMap::new();
         for (place, bytes) in self.sizes_of(None).await? {
@@ -207,6 +213,7 @@ impl Client {
     ///
     /// # Errors
     /// A broker does not tell.
+    #[boxed]
     pub async fn partition_sizes(
         &self,
         partitions: &[TopicPartition],
@@ -229,6 +236,7 @@ impl Client {
     ///
     /// # Errors
     /// A broker does not respond, or the user lacks the Describe permission on the cluster.
+    #[boxed]
     pub async fn replica_sizes(
         &self,
         partitions: Option<&[TopicPartition]>,

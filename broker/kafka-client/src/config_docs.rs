@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::protocol::StrBytes;
@@ -15,6 +16,7 @@ impl Client {
     ///
     /// # Errors
     /// The user may not describe the configuration, or the broker is older than Kafka 2.6.
+    #[boxed]
     pub async fn config_documentation(
         &self,
         resource: &Resource,

@@ -1,5 +1,6 @@
 //! Options of topics, brokers and groups while they run.
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
@@ -97,6 +98,7 @@ impl Client {
     ///
     /// # Errors
     /// It is not there, or may not be seen.
+    #[boxed]
     pub async fn configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>, ClientError> {
         let wanted = DescribeConfigsResource::default()
             .with_resource_type(resource.kind.code())
@@ -128,6 +130,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker refuses; then none is changed.
+    #[boxed]
     pub async fn alter_configs(
         &self,
         resource: &Resource,

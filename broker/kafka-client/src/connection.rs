@@ -1,17 +1,20 @@
+//! One connection to a broker: version negotiation, framing, and validation of responses.
+
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
 use aquifer_guard::check_response;
+use aquifer_runtime::boxed;
 use aquifer_tls::{ClientTls, remedy};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::apis::Api;
+use crate::apis::{AnyRequest, Api};
 use crate::config::{ClientConfig, ConfigError};
 use crate::error::{ClientError, accepted};
 use crate::login::{SaslCredentials, log_in};
@@ -48,6 +51,23 @@ pub(crate) struct Connection {
     replace_at: Option<Instant>,
 }
 
+/// The body of a response whose lengths and counts have been validated.
+pub(crate) struct RawResponse {
+    address: String,
+    version: i16,
+    body: Bytes,
+}
+
+impl RawResponse {
+    /// `T` must be the response type of the request, because only that layout was validated.
+    pub(crate) fn decode<T: Decodable>(mut self) -> Result<T, ClientError> {
+        match T::decode(&mut self.body, self.version) {
+            Ok(response) => Ok(response),
+            Err(error) => Err(ClientError::Malformed { address: self.address, reason: error.to_string() }),
+        }
+    }
+}
+
 impl Connector {
     pub(crate) fn new(config: &ClientConfig) -> Result<Self, ConfigError> {
         Ok(Self {
@@ -60,6 +80,7 @@ impl Connector {
     }
 
     /// Connects to `address`, `host:port`, and logs in.
+    #[boxed]
     pub(crate) async fn connect(&self, address: &str) -> Result<Connection, ClientError> {
         let opened = timeout(self.limit, self.open(address)).await;
         let late = || ClientError::Timeout { address: address.to_owned(), limit: self.limit };
@@ -123,63 +144,77 @@ impl Connection {
 
     /// Sends `request` in the newest version that both sides know, and waits for the response.
     pub(crate) async fn call<R: Api>(&mut self, request: &R) -> Result<R::Response, ClientError> {
-        let unsupported = || ClientError::Unsupported { address: self.address.clone(), api: R::RESPONSE.api };
-        let version = self.version::<R>().ok_or_else(unsupported)?;
-        self.call_in(version, request).await
+        self.send(request).await?.decode()
     }
 
-    fn version<R: Api>(&self) -> Option<i16> {
-        let (lowest, highest) = *self.served.get(&R::KEY)?;
-        let version = highest.min(*R::SUPPORTED_VERSIONS.end());
-        (version >= lowest && version >= *R::SUPPORTED_VERSIONS.start()).then_some(version)
+    /// Like [`Self::call`], without decoding the response.
+    pub(crate) async fn send(&mut self, request: &dyn AnyRequest) -> Result<RawResponse, ClientError> {
+        let api = request.response_shape().api;
+        let unsupported = || ClientError::Unsupported { address: self.address.clone(), api };
+        let version = self.version(request).ok_or_else(unsupported)?;
+        self.send_in(version, request).await
+    }
+
+    fn version(&self, request: &dyn AnyRequest) -> Option<i16> {
+        let (lowest, highest) = *self.served.get(&request.key())?;
+        let version = highest.min(*request.versions().end());
+        (version >= lowest && version >= *request.versions().start()).then_some(version)
     }
 
     async fn learn_versions(&mut self) -> Result<(), ClientError> {
-        let said = self.call_in(0, &ApiVersionsRequest::default()).await?;
-        accepted(&self.address, said.error_code, None)?;
+        let response: ApiVersionsResponse =
+            self.send_in(0, &ApiVersionsRequest::default()).await?.decode()?;
+        accepted(&self.address, response.error_code, None)?;
         self.served =
-            said.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
+            response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
         Ok(())
     }
 
-    async fn call_in<R: Api>(&mut self, version: i16, request: &R) -> Result<R::Response, ClientError> {
+    async fn send_in(&mut self, version: i16, request: &dyn AnyRequest) -> Result<RawResponse, ClientError> {
         self.correlation = self.correlation.wrapping_add(1);
         let frame = self.frame(version, request)?;
         let answer = timeout(self.limit, exchange(&mut self.stream, &frame)).await;
         let late = || ClientError::Timeout { address: self.address.clone(), limit: self.limit };
-        let mut answer = answer.map_err(|_| late())?.map_err(|error| broken(&self.address, &error))?;
-        self.decode::<R>(version, &mut answer)
+        let answer = answer.map_err(|_| late())?.map_err(|error| broken(&self.address, &error))?;
+        self.validate(version, request, answer)
     }
 
-    fn frame<R: Api>(&self, version: i16, request: &R) -> Result<BytesMut, ClientError> {
+    fn frame(&self, version: i16, request: &dyn AnyRequest) -> Result<BytesMut, ClientError> {
         let unfit = |error: String| ClientError::Records {
-            what: format!("{} request version {version}", R::RESPONSE.api),
+            what: format!("{} request version {version}", request.response_shape().api),
             reason: error,
         };
         let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
+            .with_request_api_key(request.key())
             .with_request_api_version(version)
             .with_correlation_id(self.correlation)
             .with_client_id(Some(self.client_id.clone()));
         let mut frame = BytesMut::new();
         frame.put_u32(0);
-        header.encode(&mut frame, R::header_version(version)).map_err(|error| unfit(error.to_string()))?;
-        request.encode(&mut frame, version).map_err(|error| unfit(error.to_string()))?;
+        header
+            .encode(&mut frame, request.request_header_version(version))
+            .map_err(|error| unfit(error.to_string()))?;
+        request.encode_body(&mut frame, version).map_err(unfit)?;
         let length =
             i32::try_from(frame.len() - 4).map_err(|_| unfit("the request is too large".to_owned()))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Ok(frame)
     }
 
-    fn decode<R: Api>(&self, version: i16, answer: &mut Bytes) -> Result<R::Response, ClientError> {
+    fn validate(
+        &self,
+        version: i16,
+        request: &dyn AnyRequest,
+        mut answer: Bytes,
+    ) -> Result<RawResponse, ClientError> {
         let malformed = |reason: String| ClientError::Malformed { address: self.address.clone(), reason };
         // The shortest header, a correlation id; one with tagged fields has at least a byte more.
-        let header_version = R::Response::header_version(version);
+        let header_version = request.response_header_version(version);
         if answer.len() < 4 + usize::from(header_version > 0) {
             return Err(malformed(format!("the response is only {} bytes long", answer.len())));
         }
-        let header =
-            ResponseHeader::decode(answer, header_version).map_err(|error| malformed(error.to_string()))?;
+        let header = ResponseHeader::decode(&mut answer, header_version)
+            .map_err(|error| malformed(error.to_string()))?;
         if header.correlation_id != self.correlation {
             return Err(malformed(format!(
                 "the correlation id is {} instead of {}",
@@ -187,8 +222,9 @@ impl Connection {
             )));
         }
         // The decoder allocates what a count claims.
-        check_response(R::RESPONSE, version, answer).map_err(|error| malformed(error.to_string()))?;
-        R::Response::decode(answer, version).map_err(|error| malformed(error.to_string()))
+        check_response(request.response_shape(), version, &answer)
+            .map_err(|error| malformed(error.to_string()))?;
+        Ok(RawResponse { address: self.address.clone(), version, body: answer })
     }
 }
 

@@ -3,6 +3,7 @@ mod fetched;
 use std::collections::BTreeMap;
 
 use aquifer_record::{BatchError, Batches, Header, Records};
+use aquifer_runtime::boxed;
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::error::ResponseError;
@@ -74,6 +75,7 @@ impl<'a> Consumer<'a> {
     ///
     /// # Errors
     /// No leader answers for too long, or an offset is not in its partition.
+    #[boxed]
     pub async fn poll(&mut self) -> Result<Vec<ConsumedRecord>, ClientError> {
         // A leader without news must not hold up what another has: none waits before all have nothing.
         let records = self.fetch(0).await?;

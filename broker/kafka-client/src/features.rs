@@ -1,5 +1,6 @@
 //! The feature levels of a cluster (KIP-584).
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest};
 
@@ -29,6 +30,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker responds. The request is not retried.
+    #[boxed]
     pub async fn features(&self) -> Result<Vec<Feature>, ClientError> {
         features_in(&self.any(&versions_request()).await?)
     }
@@ -37,6 +39,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker responds. The failure of a single broker is part of the result.
+    #[boxed]
     pub async fn features_by_broker(
         &self,
     ) -> Result<Vec<(i32, Result<Vec<Feature>, ClientError>)>, ClientError> {
@@ -48,6 +51,7 @@ impl Client {
     ///
     /// # Errors
     /// A node does not support a level, or the user lacks the Alter permission on the cluster.
+    #[boxed]
     pub async fn upgrade_features(
         &self,
         levels: &[(String, i16)],
@@ -60,6 +64,7 @@ impl Client {
     ///
     /// # Errors
     /// A feature cannot be lowered, or the user lacks the Alter permission on the cluster.
+    #[boxed]
     pub async fn downgrade_features(
         &self,
         levels: &[(String, i16)],

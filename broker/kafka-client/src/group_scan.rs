@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
+use aquifer_runtime::boxed;
 use futures::stream::{self, StreamExt as _};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
@@ -26,6 +27,7 @@ const MAX_NAMED_PARTITIONS: usize = 64;
 impl Client {
     /// The offsets of these groups by group id, only those in `topic` if it is given. A group is absent from the result if its
     /// coordinator failed or refused, or if the scan reached `limit` or its memory bound first.
+    #[boxed]
     pub async fn scan_offsets(
         &self,
         groups: &[&ListedGroup],

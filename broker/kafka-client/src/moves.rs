@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -26,6 +27,7 @@ impl Client {
     ///
     /// # Errors
     /// A whole request fails. The partitions of earlier requests continue to move.
+    #[boxed]
     pub async fn reassign(
         &self,
         targets: &[(TopicPartition, Option<Vec<i32>>)],
@@ -53,6 +55,7 @@ impl Client {
     ///
     /// # Errors
     /// A whole request fails.
+    #[boxed]
     pub async fn elect_leaders(
         &self,
         partitions: &[TopicPartition],

@@ -1,6 +1,7 @@
 //! Carries requests to the admin API of an Aquifer broker, in a tagged field of DescribeCluster.
 
 use aquifer_guard::ADMIN_TAG;
+use aquifer_runtime::boxed;
 use bytes::Bytes;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -12,6 +13,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker responds, or the login fails.
+    #[boxed]
     pub async fn admin_broker(&self) -> Result<Option<i32>, ClientError> {
         self.live_brokers().await?;
         let id = payload(self.any(&carrying(Bytes::new())).await)?;
@@ -22,6 +24,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker does not respond. It may have executed the request.
+    #[boxed]
     pub async fn admin_request(&self, broker: i32, request: Bytes) -> Result<Option<Bytes>, ClientError> {
         payload(self.at(broker, &carrying(request)).await)
     }

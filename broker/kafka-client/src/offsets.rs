@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aquifer_runtime::boxed;
 use futures::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
@@ -39,6 +40,7 @@ impl Client {
     ///
     /// # Errors
     /// One of them is not there, or has no leader for too long.
+    #[boxed]
     pub async fn offsets(
         &self,
         partitions: &[TopicPartition],
@@ -54,6 +56,7 @@ impl Client {
     }
 
     /// The offset of a place in those of these partitions that can tell it at once. `topics` says who leads them.
+    #[boxed]
     pub async fn known_offsets(
         &self,
         topics: &[Topic],

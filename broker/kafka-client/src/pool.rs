@@ -1,11 +1,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use aquifer_runtime::boxed;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::apis::Api;
-use crate::connection::{Connection, Connector};
+use crate::apis::AnyRequest;
+use crate::connection::{Connection, Connector, RawResponse};
 use crate::error::ClientError;
 
 /// Idle connections that are kept for each address.
@@ -30,9 +31,14 @@ impl Pool {
     }
 
     /// Sends `request` to the broker at `address`.
-    pub(crate) async fn call<R: Api>(&self, address: &str, request: &R) -> Result<R::Response, ClientError> {
+    #[boxed]
+    pub(crate) async fn send(
+        &self,
+        address: &str,
+        request: &dyn AnyRequest,
+    ) -> Result<RawResponse, ClientError> {
         let mut connection = self.take(address).await?;
-        let answer = connection.call(request).await;
+        let answer = connection.send(request).await;
         // An unsupported request was not sent, so the connection is still usable.
         if matches!(answer, Ok(_) | Err(ClientError::Unsupported { .. })) {
             self.put_back(connection);

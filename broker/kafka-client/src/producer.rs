@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use aquifer_record::{BatchBuilder, Compression, NewRecord};
+use aquifer_runtime::boxed;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -57,6 +58,7 @@ impl<'a> Producer<'a> {
     ///
     /// # Errors
     /// The topic is not there, or may not be written to.
+    #[boxed]
     pub async fn new(client: &'a Client, topic: &str, compression: Compression) -> Result<Self, ClientError> {
         let partitions =
             client.metadata(Some(&[topic])).await?.topics.first().map_or(0, |topic| topic.partitions.len());
@@ -84,6 +86,7 @@ impl<'a> Producer<'a> {
     ///
     /// # Errors
     /// Some were not written. What was written before the error stays.
+    #[boxed]
     pub async fn send(
         &mut self,
         partition: Option<i32>,

@@ -1,5 +1,6 @@
 //! The replication state of the metadata quorum (KIP-595, KIP-836, KIP-853).
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::describe_quorum_response::{Node, ReplicaState};
 use uuid::Uuid;
 
@@ -44,6 +45,7 @@ impl Client {
     ///
     /// # Errors
     /// The user lacks the Describe permission on the cluster, or the quorum has no leader.
+    #[boxed]
     pub async fn quorum_replication(&self) -> Result<QuorumReplication, ClientError> {
         let (log, nodes) = self.describe_quorum().await?;
         let voters = log.current_voters.iter().map(|state| replica(state, true, &nodes));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -26,6 +27,7 @@ impl Client {
     ///
     /// # Errors
     /// They may not be seen.
+    #[boxed]
     pub async fn quotas(&self) -> Result<Vec<Quota>, ClientError> {
         let request = DescribeClientQuotasRequest::default();
         self.with_retries(|| async {
@@ -49,6 +51,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker refuses.
+    #[boxed]
     pub async fn alter_quotas(
         &self,
         entity: &QuotaEntity,

@@ -10,7 +10,7 @@ use aquifer_messages::apis::share_fetch_request::{FetchPartition, FetchTopic};
 use aquifer_messages::apis::share_fetch_response::PartitionData;
 use aquifer_messages::apis::{ShareAcknowledgeRequest, ShareFetchRequest};
 use aquifer_record::{BatchError, Batches, Records};
-use aquifer_runtime::Random;
+use aquifer_runtime::{Random, boxed};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -87,6 +87,7 @@ impl<'a> ShareConsumer<'a> {
     ///
     /// # Errors
     /// The topic does not exist, or the user may not describe it.
+    #[boxed]
     pub async fn new(client: &'a Client, group: &str, topic: &str) -> Result<Self, ClientError> {
         let topic_id = client.metadata(Some(&[topic])).await?.topics.first().and_then(|topic| topic.id);
         let topic_id = topic_id.ok_or_else(|| ClientError::Missing(format!("the id of topic '{topic}'")))?;
@@ -109,6 +110,7 @@ impl<'a> ShareConsumer<'a> {
     ///
     /// # Errors
     /// Share groups are disabled, the user may not read the group or the topic, or no broker responds.
+    #[boxed]
     pub async fn poll(&mut self, limit: u64) -> Result<Vec<ConsumedRecord>, ClientError> {
         if self.assigned.is_empty() {
             sleep_until(self.next_heartbeat).await;
@@ -140,6 +142,7 @@ impl<'a> ShareConsumer<'a> {
     ///
     /// # Errors
     /// The broker does not confirm it. The group then delivers the records again.
+    #[boxed]
     pub async fn acknowledge(&mut self, outcome: Acknowledgement) -> Result<(), ClientError> {
         let Some(Acquired { leader, ranges, delivered }) = self.acquired.take() else { return Ok(()) };
         let mut partitions = BTreeMap::<i32, AcknowledgePartition>::new();
@@ -166,6 +169,7 @@ impl<'a> ShareConsumer<'a> {
     }
 
     /// Closes the sessions and leaves the group. Failures are ignored, because the brokers do both after a timeout.
+    #[boxed]
     pub async fn close(mut self) {
         for leader in std::mem::take(self.sessions.get_mut()).into_keys() {
             let _ = self.client.at(leader, &self.acknowledgement(FINAL_EPOCH, Vec::new())).await;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use aquifer_runtime::boxed;
 use bytes::Bytes;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
@@ -71,6 +72,7 @@ impl Client {
     ///
     /// # Errors
     /// Tokens are disabled, or the user may not create this token.
+    #[boxed]
     pub async fn create_token(
         &self,
         owner: Option<&TokenPrincipal>,
@@ -111,6 +113,7 @@ impl Client {
     ///
     /// # Errors
     /// Tokens are disabled, or the user has not logged in.
+    #[boxed]
     pub async fn tokens(&self, owners: &[TokenPrincipal]) -> Result<Vec<DelegationToken>, ClientError> {
         let filter = owners.iter().map(|it| {
             DescribeDelegationTokenOwner::default()
@@ -135,6 +138,7 @@ impl Client {
     ///
     /// # Errors
     /// The token has expired, or the user may not renew it.
+    #[boxed]
     pub async fn renew_token(
         &self,
         token: &DelegationToken,
@@ -155,6 +159,7 @@ impl Client {
     ///
     /// # Errors
     /// The user may not expire the token.
+    #[boxed]
     pub async fn expire_token(
         &self,
         token: &DelegationToken,

@@ -1,5 +1,6 @@
 //! Making, growing and deleting topics.
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
@@ -29,6 +30,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker refuses, for instance because it exists.
+    #[boxed]
     pub async fn create_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<(), ClientError> {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
         let configs = topic.configs.iter().map(|(name, value)| {
@@ -56,6 +58,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker responds.
+    #[boxed]
     pub async fn new_topic_options(&self, name: &str) -> Result<Vec<String>, ClientError> {
         let topic = CreatableTopic::default()
             .with_name(topic_name(name))
@@ -73,6 +76,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker refuses, for instance because it has as many.
+    #[boxed]
     pub async fn grow_topic(&self, name: &str, count: i32) -> Result<(), ClientError> {
         let topic = CreatePartitionsTopic::default()
             .with_name(topic_name(name))
@@ -92,6 +96,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker refuses, for instance because there is none.
+    #[boxed]
     pub async fn delete_topic(&self, name: &str) -> Result<(), ClientError> {
         // Brokers learn of a new topic one after the other. That is waited out by a question, as each deletion that fails is one more in the
         // cluster's audit log.

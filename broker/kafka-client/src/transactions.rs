@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use aquifer_runtime::boxed;
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kafka_protocol::error::ResponseError;
@@ -110,6 +111,7 @@ impl Client {
     ///
     /// # Errors
     /// A broker does not respond, or rejects the filter.
+    #[boxed]
     pub async fn transactions(
         &self,
         filter: &TransactionFilter,
@@ -149,6 +151,7 @@ impl Client {
     ///
     /// # Errors
     /// The id does not exist, or the user may not describe it.
+    #[boxed]
     pub async fn describe_transaction(&self, id: &str) -> Result<Transaction, ClientError> {
         let request =
             DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional_id(id)]);
@@ -182,6 +185,7 @@ impl Client {
     ///
     /// # Errors
     /// A coordinator does not respond, or the user may not describe an id.
+    #[boxed]
     pub async fn describe_transactions(&self, ids: &[String]) -> Result<Vec<Transaction>, ClientError> {
         let queries: Vec<_> = ids.iter().map(|id| self.transaction_if_present(id)).collect();
         let found: Vec<_> = stream::iter(queries).buffered(CONCURRENT_DESCRIPTIONS).try_collect().await?;
@@ -199,6 +203,7 @@ impl Client {
     ///
     /// # Errors
     /// A partition does not exist or has no leader, or the user may not read its topic.
+    #[boxed]
     pub async fn producers(
         &self,
         partitions: &[TopicPartition],
@@ -241,6 +246,7 @@ impl Client {
     ///
     /// # Errors
     /// A leader or a coordinator does not respond, or the user may not read a topic.
+    #[boxed]
     pub async fn hanging_transactions(
         &self,
         partitions: &[TopicPartition],
@@ -265,6 +271,7 @@ impl Client {
     ///
     /// # Errors
     /// A coordinator does not respond.
+    #[boxed]
     pub async fn transactions_of(
         &self,
         producers: &[PartitionProducer],
@@ -285,6 +292,7 @@ impl Client {
     ///
     /// # Errors
     /// The user lacks the Alter permission on the cluster, or the producer's epoch has changed.
+    #[boxed]
     pub async fn abort_transaction(&self, producer: &PartitionProducer) -> Result<(), ClientError> {
         let partition = &producer.partition;
         let topic = WritableTxnMarkerTopic::default()
@@ -313,6 +321,7 @@ impl Client {
     ///
     /// # Errors
     /// The user lacks the Write permission on the transactional id.
+    #[boxed]
     pub async fn terminate_transaction(&self, transaction: &Transaction) -> Result<(), ClientError> {
         let id = &transaction.id;
         let request = InitProducerIdRequest::default()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aquifer_runtime::boxed;
 use futures::future::join_all;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -18,6 +19,7 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 impl Client {
     /// Deletes the records before an offset of each partition. Returns the new earliest offset of each partition for which that
     /// succeeded, and the first error of the other partitions.
+    #[boxed]
     pub async fn delete_records(&self, before: &Offsets) -> (Offsets, Result<(), ClientError>) {
         let done = Mutex::new(Offsets::new());
         let outcome = self.with_retries(|| self.delete_remaining(before, &done)).await;

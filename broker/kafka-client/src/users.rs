@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use aquifer_runtime::boxed;
 use aquifer_sasl::ScramMechanism;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -29,6 +30,7 @@ impl Client {
     ///
     /// # Errors
     /// They may not be seen.
+    #[boxed]
     pub async fn users(&self) -> Result<Vec<User>, ClientError> {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
         self.with_retries(|| async {
@@ -57,6 +59,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker refuses.
+    #[boxed]
     pub async fn set_password(
         &self,
         user: &str,
@@ -84,6 +87,7 @@ impl Client {
     ///
     /// # Errors
     /// There is none, or the broker refuses.
+    #[boxed]
     pub async fn delete_password(
         &self,
         user: &str,

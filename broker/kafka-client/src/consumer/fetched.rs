@@ -10,6 +10,7 @@ use std::time::Duration;
 use aquifer_record::{
     BatchError, BatchHeader, Batches, Compression, HEADER_BYTES, Header, TimestampType, decompress,
 };
+use aquifer_runtime::boxed;
 use bytes::{Buf as _, Bytes};
 use futures::future::join_all;
 use kafka_protocol::error::ResponseError;
@@ -43,6 +44,7 @@ impl ConsumedRecord {
 
 impl Client {
     /// Fetches once from each leader of these partitions, without retries. The leaders share one size limit.
+    #[boxed]
     pub async fn fetch_once(
         &self,
         topic: &Topic,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use aquifer_guard::{check_response, shapes::responses};
 use aquifer_messages::apis::{StreamsGroupDescribeRequest, streams_group_describe_response as streams};
+use aquifer_runtime::boxed;
 use bytes::{Buf, Bytes};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
@@ -26,6 +27,7 @@ impl Client {
     ///
     /// # Errors
     /// The group does not exist, its kind is disabled, or the client may not describe it.
+    #[boxed]
     pub async fn group(&self, id: &str) -> Result<Group, ClientError> {
         self.with_retries(|| async {
             let coordinator = self.coordinator(id).await?;
@@ -55,6 +57,7 @@ impl Client {
     ///
     /// # Errors
     /// The client may not describe the group, or its coordinator does not respond.
+    #[boxed]
     pub async fn is_share_group(&self, id: &str) -> Result<bool, ClientError> {
         self.with_retries(|| async {
             match self.describe_as(&self.coordinator(id).await?, id, GroupKind::Share).await {

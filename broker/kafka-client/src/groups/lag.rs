@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aquifer_runtime::boxed;
+
 use super::{Group, GroupKind, GroupOffsets, Member};
 use crate::client::Client;
 use crate::error::ClientError;
@@ -51,6 +53,7 @@ impl Client {
     ///
     /// # Errors
     /// The client may not describe the group, or its coordinator does not respond.
+    #[boxed]
     pub async fn group_lag<'a>(&self, group: &'a Group) -> Result<GroupLag<'a>, ClientError> {
         let offsets = self.group_offsets(&group.id, group.kind == GroupKind::Share).await?;
         let topics = self.metadata(None).await?.topics;

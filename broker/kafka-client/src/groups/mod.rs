@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use aquifer_runtime::boxed;
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId, ListGroupsRequest};
 use kafka_protocol::protocol::StrBytes;
 
@@ -122,6 +123,7 @@ impl Client {
     ///
     /// # Errors
     /// A broker does not list its groups.
+    #[boxed]
     pub async fn groups(&self) -> Result<Vec<ListedGroup>, ClientError> {
         let request = ListGroupsRequest::default();
         self.with_retries(|| async {
@@ -148,6 +150,7 @@ impl Client {
     ///
     /// # Errors
     /// The group does not exist, or has members.
+    #[boxed]
     pub async fn delete_group(&self, id: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(id)]);
         self.with_retries(|| async {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aquifer_runtime::boxed;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -57,6 +58,7 @@ impl Client {
     ///
     /// # Errors
     /// The client may not describe the group, or its coordinator does not respond.
+    #[boxed]
     pub async fn group_offsets(&self, group: &str, is_share: bool) -> Result<GroupOffsets, ClientError> {
         if is_share {
             return Box::pin(self.share_offsets(group)).await;
@@ -69,6 +71,7 @@ impl Client {
     ///
     /// # Errors
     /// The group has members, or an offset is rejected.
+    #[boxed]
     pub async fn reset_offsets(
         &self,
         group: &str,
@@ -86,6 +89,7 @@ impl Client {
     ///
     /// # Errors
     /// Members subscribe to one of the topics, or a share group has any members.
+    #[boxed]
     pub async fn delete_offsets(
         &self,
         group: &str,
@@ -121,6 +125,7 @@ impl Client {
     ///
     /// # Errors
     /// The client may not describe the group, or its coordinator does not respond.
+    #[boxed]
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
         let request = OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(None);
         self.with_retries(|| async {
@@ -146,6 +151,7 @@ impl Client {
     ///
     /// # Errors
     /// The group has members, or an offset is rejected.
+    #[boxed]
     pub async fn commit(
         &self,
         group: &str,

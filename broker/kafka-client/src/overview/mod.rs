@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use aquifer_guard::LEAVING;
+use aquifer_runtime::boxed;
 use kafka_protocol::error::ResponseError;
 use tokio::time::timeout;
 
@@ -88,6 +89,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker answers.
+    #[boxed]
     pub async fn overview(&self, now_ms: i64) -> Result<Overview, ClientError> {
         let live = self.with_retries(|| self.live_brokers()).await?;
         let health = self.health(&live).await;

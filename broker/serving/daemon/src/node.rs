@@ -9,7 +9,7 @@ use aquifer_client::{MetadataClient, Source};
 use aquifer_group_apis::{GROUP_APIS, SHARE_APIS, ShareSessions};
 use aquifer_heartbeat::Port;
 use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits, open_broker, quorum};
-use aquifer_runtime::{Clock, Pool, Random};
+use aquifer_runtime::{Clock, Pool, Random, boxed};
 use aquifer_server::{ApiTable, Server, Services};
 use aquifer_settings::{ClusterSettings, Settings};
 use tokio::sync::watch;
@@ -170,6 +170,7 @@ impl Node {
     }
 
     /// Disconnects a failed node from its clients and peers.
+    #[boxed]
     pub async fn abandon(self) {
         self.layers.abandon().await;
     }

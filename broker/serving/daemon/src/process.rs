@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use aquifer_lifecycle::{Layers, Stop};
+use aquifer_runtime::boxed;
 use aquifer_settings::Settings;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -37,6 +38,7 @@ pub fn exit(code: ExitCode) -> ! {
 }
 
 /// Starts a node. A stop signal during startup exits the process immediately, which loses no data.
+#[boxed(?Send)]
 pub async fn started(
     build: BuildInfo,
     settings: Settings,
@@ -98,6 +100,7 @@ impl StopSignals {
 }
 
 /// Stops the node. SIGINT or SIGQUIT during the shutdown exits immediately; the next start recovers the remaining records from the WAL.
+#[boxed(?Send)]
 pub async fn stop(node: Node, how: Stop, mut signals: StopSignals) -> Result<(), Box<dyn Error>> {
     tokio::select! {
         stopped = node.layers.stop(how) => stopped.map_err(|error| error as _),
@@ -109,6 +112,7 @@ pub async fn stop(node: Node, how: Stop, mut signals: StopSignals) -> Result<(),
 }
 
 /// Waits for a signal, or for an essential part of the node to fail.
+#[boxed(?Send)]
 pub async fn until_stopped(node: &Node, signals: &mut StopSignals) -> Result<Stop, Box<dyn Error>> {
     tokio::select! {
         (name, how) = signals.received() => {

@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use aquifer_kafka_client::{Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource};
+use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -87,6 +88,7 @@ struct Listed {
 }
 
 /// Runs a subcommand of `aquifer acl`.
+#[boxed(?Send)]
 pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
     let client = connect.client()?;

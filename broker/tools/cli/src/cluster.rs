@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use aquifer_kafka_client::{Client, ClientError, Health, NodeOverview};
-use aquifer_runtime::Clock;
+use aquifer_runtime::{Clock, boxed};
 use aquifer_types::Counted;
 use clap::{Args, Subcommand};
 use futures::future::{join, join_all};
@@ -109,6 +109,7 @@ struct NodeStatus {
 }
 
 /// Runs a subcommand of `aquifer cluster`.
+#[boxed(?Send)]
 pub async fn run(arguments: &ClusterArguments) -> Result<ExitCode, Box<dyn Error>> {
     let ClusterCommand::Status { http, http_password_file } = &arguments.command;
     let client = arguments.connect.client()?;

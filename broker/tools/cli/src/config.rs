@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use aquifer_kafka_client::{Client, ConfigEntry, Resource, ResourceKind};
+use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
@@ -70,6 +71,7 @@ struct Entry {
 }
 
 /// Runs a subcommand of `aquifer config`.
+#[boxed(?Send)]
 pub async fn run(arguments: &ConfigArguments) -> Result<(), Box<dyn Error>> {
     let client = arguments.connect.client()?;
     with_hints(&client, Box::pin(execute(&client, arguments))).await

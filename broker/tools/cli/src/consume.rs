@@ -6,6 +6,7 @@ use std::io::{IsTerminal as _, Write as _};
 
 use aquifer_kafka_client::{At, Client, ClientError, ConsumedRecord, Consumer, TopicPartition};
 use aquifer_kafka_client::{ShareConsumer, When, time_text};
+use aquifer_runtime::boxed;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
@@ -96,6 +97,7 @@ enum RecordField {
 }
 
 /// Runs `aquifer consume`.
+#[boxed(?Send)]
 pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
     let client = consume.connect.client()?;
     match &consume.share_group {

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use aquifer_kafka_client::{Client, ClientError, Feature};
+use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -113,6 +114,7 @@ struct ClusterFeature {
 }
 
 /// Runs a subcommand of `aquifer feature`.
+#[boxed(?Send)]
 pub async fn run(arguments: &FeatureArguments) -> Outcome {
     let connect = &arguments.connect;
     let client = connect.client()?;

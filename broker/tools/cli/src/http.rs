@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aquifer_options::Secret;
+use aquifer_runtime::boxed;
 use aquifer_tls::{ClientTls, http_client, http_failure};
 use reqwest::StatusCode;
 
@@ -31,6 +32,7 @@ impl HttpClient {
     ///
     /// # Errors
     /// Why no complete response was received.
+    #[boxed]
     pub async fn get(&self, address: &str, path: &str) -> Result<(StatusCode, String), String> {
         let failed = |error: reqwest::Error| match error.is_timeout() {
             true => format!("no response within {:?}", self.timeout),

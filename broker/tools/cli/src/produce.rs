@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aquifer_kafka_client::{ProducedRecord, Producer};
 use aquifer_record::Compression;
-use aquifer_runtime::Clock;
+use aquifer_runtime::{Clock, boxed};
 use aquifer_types::Counted;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
@@ -126,6 +126,7 @@ impl ProduceError {
 }
 
 /// Runs `aquifer produce`.
+#[boxed(?Send)]
 pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     let client = produce.connect.client()?;
     let producer = Producer::new(&client, &produce.topic, produce.compression.into()).await;

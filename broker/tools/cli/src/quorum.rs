@@ -1,7 +1,7 @@
 //! `aquifer quorum status`
 
 use aquifer_kafka_client::QuorumReplication;
-use aquifer_runtime::Clock;
+use aquifer_runtime::{Clock, boxed};
 use aquifer_types::DiskId;
 use clap::Args;
 use serde::Serialize;
@@ -41,6 +41,7 @@ struct Replica {
 }
 
 /// Runs `aquifer quorum status`.
+#[boxed(?Send)]
 pub async fn run(arguments: &QuorumStatus) -> Outcome {
     let status = Status::from(arguments.connect.client()?.quorum_replication().await?);
     arguments.connect.say(&status, status.text());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 use aquifer_kafka_client::{Client, ClientError, Quota, QuotaEntity};
+use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -72,6 +73,7 @@ struct Listed<'a> {
 }
 
 /// Runs a subcommand of `aquifer quota`.
+#[boxed(?Send)]
 pub async fn run(arguments: &QuotaArguments) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
     let client = connect.client()?;

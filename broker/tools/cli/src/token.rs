@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use aquifer_kafka_client::{Client, DelegationToken, TokenPrincipal, time_text};
+use aquifer_runtime::boxed;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
@@ -87,6 +88,7 @@ struct Created {
 }
 
 /// Runs a subcommand of `aquifer token`.
+#[boxed(?Send)]
 pub async fn run(arguments: &TokenArguments) -> Outcome {
     let connect = &arguments.connect;
     let client = connect.client()?;

@@ -7,6 +7,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use aquifer_kafka_client::{Client, ClientError, NewTopic, Topic};
+use aquifer_runtime::boxed;
 use aquifer_types::Counted;
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
@@ -116,6 +117,7 @@ struct DescribedPartition {
 }
 
 /// Runs a subcommand of `aquifer topic`.
+#[boxed(?Send)]
 pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
     let client = arguments.connect.client()?;
     with_hints(&client, Box::pin(execute(&client, arguments))).await

@@ -7,7 +7,7 @@ use std::time::Duration;
 use aquifer_kafka_client::{
     Client, PartitionProducer, TRANSACTION_STATES, Transaction, TransactionFilter, time_text,
 };
-use aquifer_runtime::Clock;
+use aquifer_runtime::{Clock, boxed};
 use aquifer_types::Counted;
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -152,6 +152,7 @@ struct ListedProducer {
 }
 
 /// Runs a subcommand of `aquifer transaction`.
+#[boxed(?Send)]
 pub async fn run(arguments: &TransactionArguments) -> Result<ExitCode, Box<dyn Error>> {
     let client = arguments.connect.client()?;
     with_hints(&client, Box::pin(execute(&client, arguments))).await

@@ -8,6 +8,7 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use aquifer_kafka_client::{Client, ClientError, DEFAULT_ITERATIONS};
+use aquifer_runtime::boxed;
 use aquifer_sasl::ScramMechanism;
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -67,6 +68,7 @@ struct Listed {
 }
 
 /// Runs a subcommand of `aquifer user`.
+#[boxed(?Send)]
 pub async fn run(arguments: &UserArguments) -> Result<(), Box<dyn Error>> {
     let client = arguments.connect.client()?;
     with_hints(&client, Box::pin(execute(&client, arguments))).await

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError};
-use aquifer_runtime::Clock;
+use aquifer_runtime::{Clock, boxed};
 use bytes::Bytes;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
@@ -111,6 +111,7 @@ impl Console {
     }
 
     /// Answers a request that came whole.
+    #[boxed]
     pub async fn answer(&self, request: &Request<Bytes>, peer: HttpPeer) -> Response<Bytes> {
         let Some(page) = request.uri().path().strip_prefix(PATH).and_then(|rest| rest.strip_prefix('/'))
         else {

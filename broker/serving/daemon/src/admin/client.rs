@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_kafka_client::{Client, ClientError};
+use aquifer_runtime::boxed;
 use aquifer_tls::{http_client, http_failure};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
@@ -74,6 +75,7 @@ impl AdminClient {
     }
 
     /// The id of the process that serves the socket; `None` if there is none, or this user may not connect.
+    #[boxed]
     pub async fn process(&self) -> Option<i32> {
         let Transport::Socket(socket) = &self.0 else { return None };
         let address = SocketAddress::of(socket).ok()?;
@@ -92,6 +94,12 @@ impl AdminClient {
         path: &str,
         body: Vec<u8>,
     ) -> Result<T, AdminError> {
+        let value = self.request(method, path, body).await?;
+        serde_json::from_value(value).map_err(|error| AdminError::Malformed(error.to_string()))
+    }
+
+    #[boxed]
+    async fn request(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Value, AdminError> {
         let (status, value) = match &self.0 {
             Transport::Socket(socket) => Self::exchange(socket, method, path, body).await?,
             Transport::Kafka(remote) => {
@@ -110,7 +118,7 @@ impl AdminClient {
             };
             return Err(AdminError::Refused(reason + advice));
         }
-        serde_json::from_value(value).map_err(|error| AdminError::Malformed(error.to_string()))
+        Ok(value)
     }
 
     async fn exchange(

@@ -6,6 +6,7 @@ mod offsets;
 use std::error::Error;
 
 use aquifer_kafka_client::{Client, GroupKind, ListedGroup};
+use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
@@ -72,6 +73,7 @@ impl From<ListedGroup> for Listed {
 }
 
 /// Runs a subcommand of `aquifer group`.
+#[boxed(?Send)]
 pub async fn run(arguments: &GroupArguments) -> Result<(), Box<dyn Error>> {
     let client = arguments.connect.client()?;
     with_hints(&client, Box::pin(execute(&client, arguments))).await

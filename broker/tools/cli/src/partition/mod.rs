@@ -6,6 +6,7 @@ mod reassign;
 use std::error::Error;
 
 use aquifer_kafka_client::{Client, ClientError, PartitionResults, Reassigned, TopicPartition};
+use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
@@ -75,6 +76,7 @@ struct ListedMove {
 }
 
 /// Runs a subcommand of `aquifer partition`.
+#[boxed(?Send)]
 pub async fn run(arguments: &PartitionArguments) -> Outcome {
     let client = arguments.connect.client()?;
     with_hints(&client, Box::pin(execute(&client, arguments))).await

@@ -5,6 +5,7 @@ mod measurement;
 mod produce;
 mod schedule;
 
+use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 
 use crate::Outcome;
@@ -31,6 +32,7 @@ enum PerfCommand {
 }
 
 /// Runs a subcommand of `aquifer perf`.
+#[boxed(?Send)]
 pub async fn run(arguments: &PerfArguments) -> Outcome {
     let connect = &arguments.connect;
     let client = connect.client()?;

@@ -8,6 +8,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use aquifer_planner::{Plan, Site};
+use aquifer_runtime::boxed;
 use serde::Serialize;
 
 pub use self::arguments::PlanArguments;
@@ -28,6 +29,7 @@ struct Report {
 ///
 /// # Errors
 /// The load is incomplete, or the cluster cannot be measured.
+#[boxed(?Send)]
 pub async fn run(arguments: &PlanArguments) -> Result<ExitCode, Box<dyn Error>> {
     let measured = match arguments.connection.names_cluster() {
         true => Some(measure::measure(&arguments.connection.client()?, arguments.sample()).await?),
