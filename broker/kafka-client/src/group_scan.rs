@@ -77,7 +77,7 @@ impl Client {
         topic: Option<&Topic>,
     ) -> Result<(String, GroupOffsets), ClientError> {
         let mut found = match group.kind {
-            Some(GroupKind::Share) => Box::pin(self.group_offsets(&group.id, true)).await?,
+            Some(GroupKind::Share) => self.group_offsets(&group.id, true).await?,
             _ => Box::pin(self.committed_at(coordinator, &group.id, topic)).await?,
         };
         if let Some(topic) = topic {

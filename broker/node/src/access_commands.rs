@@ -14,6 +14,7 @@ use aquifer_daemon::runtime;
 use hyper::Method;
 
 use crate::arguments::{AccessCommand, Apply};
+use crate::commands::block_on;
 use crate::node_commands::{say, socket};
 
 /// What is wrong with the file.
@@ -35,7 +36,7 @@ pub(crate) fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Error>> {
     AccessSpec::read(&bytes).map_err(|reason| FileError::Wrong { path: file.clone(), reason })?;
     let path = if *dry_run { "/v1/access/preview" } else { "/v1/access" };
     let client = AdminClient::new(socket(admin)?);
-    let changes: Changes = runtime()?.block_on(client.send(Method::POST, path, bytes))?;
+    let changes: Changes = block_on(&runtime()?, client.send(Method::POST, path, bytes))?;
     match (changes.changes.as_slice(), *format) {
         ([], OutputFormat::Text) => show("no changes"),
         (all, _) => {

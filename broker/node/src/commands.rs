@@ -10,6 +10,7 @@ use aquifer_daemon::runtime;
 use aquifer_settings::Format;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
+use tokio::runtime::Runtime;
 
 use crate::arguments::{
     AccessCommand, BalanceCommand, Bundle, Certs, Check, DemoCommand, Doctor, NodeCommand, Quickstart,
@@ -207,10 +208,14 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
 /// Carries out a command that speaks to a cluster.
 pub(crate) fn ask<T>(work: impl Future<Output = Result<T, Box<dyn Error>>>) -> Result<T, Box<dyn Error>> {
     let runtime = runtime()?;
-    // Of one type: otherwise the program has several copies of each command.
-    let work: Pin<Box<dyn Future<Output = _>>> = Box::pin(work);
-    let outcome = runtime.block_on(work);
+    let outcome = block_on(&runtime, work);
     // A read of standard input that nobody ends must not keep the process.
     runtime.shutdown_background();
     outcome
+}
+
+/// Runs `work` as a trait object, so that the runtime's generic code is not compiled again for each command.
+pub(crate) fn block_on<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
+    let work: Pin<Box<dyn Future<Output = T>>> = Box::pin(work);
+    runtime.block_on(work)
 }

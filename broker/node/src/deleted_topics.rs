@@ -140,7 +140,7 @@ async fn purge(Purge { selection, yes, broker }: &Purge) -> Outcome {
     let DeletedTopicReport { topic, id, bytes, deleted_ms, .. } = selection.find(list(&client).await?)?;
     let size = BinaryBytes(bytes);
     let deleted = timestamp(deleted_ms);
-    confirm(yes, &format!("purging erases topic '{topic}' ({size}, deleted at {deleted}) permanently"))?;
+    confirm(*yes, &format!("purging erases topic '{topic}' ({size}, deleted at {deleted}) permanently"))?;
     let (path, body) =
         (format!("/v1/topics/{topic}/purge"), serde_json::to_vec(&PurgeRequest { id, deleted_ms })?);
     let purged: DeletedTopicReport = client.send(Method::POST, &path, body).await?;

@@ -20,6 +20,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::arguments::{AdminSocketArgs, NodeCommand, NodeTarget, NodeWait, Recover};
+use crate::commands::block_on;
 use crate::configuration::known;
 use crate::installed;
 
@@ -45,7 +46,7 @@ struct WaitTimeout {
 
 /// Runs a subcommand of `aquifer node` to its end.
 pub(crate) fn run(command: &NodeCommand) -> Outcome {
-    runtime()?.block_on(async {
+    block_on(&runtime()?, async {
         match command {
             NodeCommand::Drain(wait) => wait_for(wait, "drain", State::Drained).await,
             NodeCommand::Decommission(wait) => wait_for(wait, "decommission", State::Decommissioned).await,
@@ -73,7 +74,7 @@ pub(crate) fn run(command: &NodeCommand) -> Outcome {
 /// Runs `aquifer recover` to its end.
 pub(crate) fn recover(command: &Recover) -> Outcome {
     let target = &command.target;
-    runtime()?.block_on(async {
+    block_on(&runtime()?, async {
         if command.accept_loss {
             let given_up: LossReport =
                 ask(&target.admin.client()?, target, Method::POST, "/accept-loss").await?;

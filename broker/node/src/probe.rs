@@ -9,6 +9,7 @@ use aquifer_runtime::{Clock, Random};
 use aquifer_settings::store_options;
 
 use crate::arguments::ConfigOverrides;
+use crate::commands::block_on;
 use crate::configuration::given;
 
 /// A node waits longer for its store; who probes one wants to know.
@@ -26,7 +27,7 @@ pub(crate) fn run(url: &str, config: Option<&Path>, overrides: &ConfigOverrides)
     logging::start("error");
     let mut options = store_options(&given(config, overrides)?)?;
     options.retry.within = options.retry.within.min(PROBE_RETRIES);
-    runtime()?.block_on(async {
+    block_on(&runtime()?, async {
         let store = aquifer_objects::open(url, &options, Clock::system(), Random::from_os()).await?;
         let report = aquifer_objects::probe(&store).await;
         show(&report.to_string());

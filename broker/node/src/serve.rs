@@ -11,6 +11,7 @@ use aquifer_settings::{Settings, fit_memory};
 use tracing::info;
 
 use crate::arguments::{Check, Serve};
+use crate::commands::block_on;
 use crate::configuration::given;
 use crate::version::BUILD;
 
@@ -31,7 +32,7 @@ pub(crate) fn serve(arguments: &Serve) -> Outcome {
     }
     let settings = Settings::from_raw(&given)?;
     let runtime = runtime()?;
-    let outcome = runtime.block_on(async {
+    let outcome = block_on(&runtime, async {
         let (node, mut signals) = started(BUILD, settings, pages, log_levels).await?;
         notify(READY);
         let how = match until_stopped(&node, &mut signals).await {

@@ -63,7 +63,7 @@ impl Client {
         if is_share {
             return Box::pin(self.share_offsets(group)).await;
         }
-        let committed = Box::pin(self.committed(group)).await?.into_iter();
+        let committed = self.committed(group).await?.into_iter();
         Ok(GroupOffsets { offsets: committed.map(|(key, it)| (key, it.offset)).collect(), share_lags: None })
     }
 
@@ -81,7 +81,7 @@ impl Client {
         if is_share {
             Box::pin(self.alter_share_offsets(group, offsets)).await
         } else {
-            Box::pin(self.commit(group, offsets)).await
+            self.commit(group, offsets).await
         }
     }
 

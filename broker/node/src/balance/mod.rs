@@ -12,13 +12,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::arguments::{AdminArgs, BalanceCommand, Unpin};
+use crate::commands::block_on;
 use crate::node_commands::NOT_NOW;
 
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
 /// Runs a subcommand of `aquifer balance`.
 pub(crate) fn run(command: &BalanceCommand) -> Outcome {
-    runtime()?.block_on(async {
+    block_on(&runtime()?, async {
         match command {
             BalanceCommand::Status(arguments) => query(arguments, "/v1/balance", text::status).await,
             BalanceCommand::Plan(arguments) => query(arguments, "/v1/balance/plan", text::plan).await,

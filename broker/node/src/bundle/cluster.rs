@@ -62,7 +62,7 @@ pub(super) async fn collect(
 }
 
 async fn get<T: serde::de::DeserializeOwned>(client: &AdminClient, path: &str) -> Result<T, String> {
-    match timeout(REQUEST_LIMIT, Box::pin(client.ask(Method::GET, path))).await {
+    match timeout(REQUEST_LIMIT, client.ask(Method::GET, path)).await {
         Ok(response) => response.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no response within {REQUEST_LIMIT:?}")),
     }

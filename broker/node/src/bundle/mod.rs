@@ -26,6 +26,7 @@ use serde_json::Value;
 
 use crate::arguments::Bundle;
 use crate::broker_admin::uses_default_cluster;
+use crate::commands::block_on;
 use crate::doctor;
 use crate::installed;
 use crate::node_commands::say;
@@ -86,7 +87,7 @@ pub(crate) fn run(bundle: &Bundle) -> Outcome {
     logging::start("off");
     let (host, client) = sources(bundle)?;
     let runtime = runtime()?;
-    let mut cluster = client.as_ref().map(|client| (client, runtime.block_on(cluster::describe(client))));
+    let mut cluster = client.as_ref().map(|client| (client, block_on(&runtime, cluster::describe(client))));
     // Without a host, the archive would be empty.
     if let Some((_, Err(error))) = cluster.take_if(|(_, described)| host.is_none() && described.is_err()) {
         return Err(error.into());
@@ -94,7 +95,7 @@ pub(crate) fn run(bundle: &Bundle) -> Outcome {
     let name = archive_name(host.as_ref());
     let path = bundle.output.clone().unwrap_or_else(|| PathBuf::from(format!("{name}.tar.gz")));
     let mut summary = Summary { path: path.display().to_string(), ..Summary::default() };
-    let written: io::Result<()> = runtime.block_on(async {
+    let written: io::Result<()> = block_on(&runtime, async {
         let mut archive = Archive::create(&path, name, host.as_ref().map(Host::secrets).unwrap_or_default())?;
         archive.add("version.txt", crate::version::VERSION)?;
         if let Some(host) = &host {

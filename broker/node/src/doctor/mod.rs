@@ -28,6 +28,7 @@ use hyper::Method;
 use serde::Serialize;
 
 use crate::arguments::{Doctor, Installed};
+use crate::commands::block_on;
 use crate::installed;
 use aquifer_cli::OutputFormat;
 use aquifer_cli::show;
@@ -63,8 +64,8 @@ pub(crate) fn run(doctor: &Doctor) -> Result<ExitCode, Box<dyn Error>> {
     logging::start("off");
     let (of, skip_store) = (&doctor.installed, doctor.skip_store);
     let findings = match doctor.as_unit {
-        true => runtime()?.block_on(look_as_unit(of, skip_store)),
-        false => runtime()?.block_on(look(of, skip_store)),
+        true => block_on(&runtime()?, look_as_unit(of, skip_store)),
+        false => block_on(&runtime()?, look(of, skip_store)),
     };
     let fit = findings.count(State::Problem) == 0;
     match doctor.format {

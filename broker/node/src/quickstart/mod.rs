@@ -16,6 +16,7 @@ use self::advice::{advice, bootstrap, called, cluster_advice, cluster_greeting, 
 use self::cluster::{ExistingData, LocalCluster, Plan, found};
 use self::security::{QuickstartSecurity, SecurityError};
 use crate::arguments::{QUICKSTART_DIR, QUICKSTART_LISTEN, Quickstart};
+use crate::commands::block_on;
 use crate::configuration::given;
 use crate::options_file;
 use crate::version::BUILD;
@@ -57,7 +58,7 @@ pub(crate) fn run(arguments: &Quickstart) -> Outcome {
     // The command that an error suggests must pass both checks.
     check_found(&Quickstart { secure: secured, ..arguments.clone() }, found)?;
     check_secured(arguments, found, secured)?;
-    if arguments.nodes > 1 { runtime()?.block_on(several(arguments, dir)) } else { one(arguments, &dir) }
+    if arguments.nodes > 1 { block_on(&runtime()?, several(arguments, dir)) } else { one(arguments, &dir) }
 }
 
 fn check_listen(listen: &str) -> Result<(), QuickstartError> {
@@ -138,7 +139,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     }
     let pages = pages.stay_if(fit_memory(&mut given, process_use::memory_limit()));
     let settings = Settings::from_raw(&given)?;
-    runtime()?.block_on(async {
+    block_on(&runtime()?, async {
         let began = Instant::now();
         let (node, mut signals) = started(BUILD, settings, pages, log_levels).await?;
         let kafka = node.kafka_address().unwrap_or_default();
@@ -173,7 +174,7 @@ fn log_to(path: &Path) -> Result<LogLevels, QuickstartError> {
 
 /// Stops the node, and says why if that takes long.
 async fn stopped(node: Node, how: Stop, signals: StopSignals) -> Outcome {
-    let mut stopping = Box::pin(stop(node, how, signals));
+    let mut stopping = stop(node, how, signals);
     match timeout(TELL_AFTER, &mut stopping).await {
         Ok(stopped) => stopped,
         Err(_) => {

@@ -15,11 +15,12 @@ use super::arguments::Force;
 use super::force_report::ForceReport;
 use super::node::{Controller, open_existing};
 use super::{dialog, guards};
+use crate::commands::block_on;
 
 pub(super) fn run(arguments: &Force) -> Outcome {
     let controller = Controller::load(&arguments.common.installed)?;
     let runtime = runtime()?;
-    let outcome = runtime.block_on(Box::pin(force(arguments, &controller)));
+    let outcome = block_on(&runtime, force(arguments, &controller));
     // A store that does not respond must not keep the process from exiting.
     runtime.shutdown_background();
     outcome

@@ -14,12 +14,13 @@ use super::arguments::Restore;
 use super::node::{Controller, open_existing};
 use super::restore_report::RestoreReport;
 use super::{dialog, guards};
+use crate::commands::block_on;
 
 /// Runs `aquifer restore` to its end.
 pub(crate) fn run(arguments: &Restore) -> Outcome {
     let controller = Controller::load(&arguments.common.installed)?;
     let runtime = runtime()?;
-    let outcome = runtime.block_on(Box::pin(restore(arguments, &controller)));
+    let outcome = block_on(&runtime, restore(arguments, &controller));
     // A store that does not respond must not keep the process from exiting.
     runtime.shutdown_background();
     outcome

@@ -68,7 +68,7 @@ impl ConsolePort {
         };
         let _busy = slot.busy();
         let request = Request::from_parts(head, body.to_bytes());
-        Box::pin(self.console.answer(&request, peer)).await.map(Full::new)
+        self.console.answer(&request, peer).await.map(Full::new)
     }
 }
 

@@ -1,5 +1,5 @@
 use aquifer_image::*;
-use aquifer_types::{NodeId, TopicId};
+use aquifer_types::{NodeId, Symptom, TopicId};
 use uuid::Uuid;
 
 use crate::fixture::{Cluster, NODE, OTHER, register, register_first_release};

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_image::*;
-use aquifer_types::{BrokerEpoch, ClusterId, LogIndex, NodeId, ObjectId, StoreId, StreamId, TopicId};
+use aquifer_types::{
+    BrokerEpoch, ClusterId, LogIndex, NodeId, ObjectId, StoreId, StreamId, Symptom, TopicId,
+};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;

@@ -49,13 +49,13 @@ impl RemoteClient {
         if let Some(broker) = selected {
             return Ok(broker);
         }
-        let broker = Box::pin(self.client.admin_broker()).await?.ok_or(AdminError::Unsupported)?;
+        let broker = self.client.admin_broker().await?.ok_or(AdminError::Unsupported)?;
         *self.broker.lock() = Some(broker);
         Ok(broker)
     }
 
     async fn send(&self, broker: i32, request: Bytes) -> Result<Option<Bytes>, ClientError> {
-        let response = Box::pin(self.client.admin_request(broker, request)).await;
+        let response = self.client.admin_request(broker, request).await;
         if response.is_err() {
             *self.broker.lock() = None;
         }

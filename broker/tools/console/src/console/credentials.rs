@@ -68,7 +68,7 @@ fn for_user(config: &ClientConfig, mechanism: &str, user: &str, password: &str) 
 async fn connect(config: ClientConfig, user: &str, browser: IpAddr) -> Result<Clients, SignInError> {
     let (clients, failed) = (Clients::new(config), |error| SignInError::of(user, &error));
     let client = clients.for_browser(browser).map_err(failed)?;
-    Box::pin(client.metadata(Some(&[]))).await.map_err(failed)?;
+    client.metadata(Some(&[])).await.map_err(failed)?;
     Ok(clients)
 }
 
