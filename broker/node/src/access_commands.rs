@@ -6,10 +6,10 @@ use std::io::{self, Read as _, stdin};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use aquifer_admin::{AccessSpec, AdminClient, Changes, MAX_BODY_BYTES};
 use aquifer_cli::OutputFormat;
 use aquifer_cli::show;
 use aquifer_cli::without_bom;
-use aquifer_daemon::admin::{AccessSpec, AdminClient, Changes, MAX_BODY_BYTES};
 use aquifer_daemon::runtime;
 use hyper::Method;
 

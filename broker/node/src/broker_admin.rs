@@ -4,8 +4,8 @@ use std::error::Error;
 use std::io::{Write as _, stderr};
 use std::time::{Duration, UNIX_EPOCH};
 
+use aquifer_admin::AdminClient;
 use aquifer_cli::{ConnectionArgs, OutputFormat};
-use aquifer_daemon::admin::AdminClient;
 use aquifer_types::printable;
 use clap::Args;
 use serde::Serialize;

@@ -1,8 +1,8 @@
 //! `aquifer topic deleted`, `undelete` and `purge`, which use the admin API of a running broker.
 
+use aquifer_admin::{AdminClient, DeletedTopicReport, PurgeRequest, UndeleteRequest};
 use aquifer_cli::topic::TopicArguments;
 use aquifer_cli::{Outcome, Table, confirm};
-use aquifer_daemon::admin::{AdminClient, DeletedTopicReport, PurgeRequest, UndeleteRequest};
 use aquifer_types::Counted;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 use hyper::Method;

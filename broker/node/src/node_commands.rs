@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_cli::OutputFormat;
-use aquifer_cli::show;
-use aquifer_daemon::admin::{
+use aquifer_admin::{
     AdminClient, Backlog, Gap, LossReport, NodeReport, Recovery, ResumeOffset, SOCKET, SpoolReport, State,
     Verdict,
 };
+use aquifer_cli::OutputFormat;
+use aquifer_cli::show;
 use aquifer_daemon::runtime;
 use aquifer_settings::metadata_dir;
 use aquifer_types::Counted;

@@ -1,6 +1,6 @@
 //! The version and commit of this binary. `build.rs` determines the commit.
 
-use aquifer_daemon::BuildInfo;
+use aquifer_admin::BuildInfo;
 
 pub(crate) const BUILD: BuildInfo =
     BuildInfo { version: env!("CARGO_PKG_VERSION"), commit: env!("AQUIFER_COMMIT") };

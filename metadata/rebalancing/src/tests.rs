@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use aquifer_client::{ClientConfig, MetadataClient};
-use aquifer_controller::{LoadDigest, LoadReport, MirrorSwap, MoveReason, SAMPLE_INTERVAL_MS};
+use aquifer_controller::{LoadDigest, LoadReport, MirrorSwap, SAMPLE_INTERVAL_MS};
 use aquifer_heartbeat::{Port, address};
 use aquifer_image::{
     CreateTopic, DrainBroker, Endpoint, HandOver, HandedOver, RegisterBroker, SecurityProtocol,
@@ -13,7 +13,7 @@ use aquifer_image::{
 use aquifer_peer::{Listener, Peers, SimulatedNetwork, channels};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{CancellationToken, Random, TaskGroup};
-use aquifer_types::{BrokerEpoch, NodeId, SegmentId, TopicId};
+use aquifer_types::{BrokerEpoch, MoveReason, NodeId, SegmentId, TopicId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

@@ -5,7 +5,7 @@ mod text;
 use std::error::Error;
 use std::process::ExitCode;
 
-use aquifer_daemon::admin::{PauseReport, Queried, UnpinReport};
+use aquifer_admin::{PauseReport, Queried, UnpinReport};
 use aquifer_daemon::runtime;
 use hyper::Method;
 use serde::Serialize;

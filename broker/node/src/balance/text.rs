@@ -1,7 +1,7 @@
 //! The text output of `aquifer balance`.
 
+use aquifer_admin::{PauseReport, UnpinReport};
 use aquifer_cli::{Table, cell};
-use aquifer_daemon::admin::{PauseReport, UnpinReport};
 use aquifer_image::DEFAULT_WEIGHT;
 use aquifer_types::{
     BalancePlan, BalanceStatus, BrokerLoad, Counted, Move, MoveSubject, PartitionLoad, RecentMove,

@@ -3,7 +3,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use aquifer_daemon::admin::Secrets;
+use aquifer_admin::Secrets;
 use aquifer_runtime::Clock;
 use flate2::Compression;
 use flate2::write::GzEncoder;

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use aquifer_daemon::admin::{AdminClient, AdminError, BundleFiles, ClusterBundle};
+use aquifer_admin::{AdminClient, AdminError, BundleFiles, ClusterBundle};
 use futures::{StreamExt as _, stream};
 use hyper::Method;
 use serde_json::Value;

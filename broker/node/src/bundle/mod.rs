@@ -19,6 +19,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use aquifer_admin::{AdminClient, SOCKET, Secrets};
 use aquifer_runtime::Clock;
 use hyper::Method;
 use serde::Serialize;
@@ -31,7 +32,6 @@ use crate::doctor;
 use crate::installed;
 use crate::node_commands::say;
 use aquifer_cli::Outcome;
-use aquifer_daemon::admin::{AdminClient, SOCKET, Secrets};
 use aquifer_daemon::logging;
 use aquifer_daemon::runtime;
 use aquifer_settings::{RawConfig, metadata_dir};

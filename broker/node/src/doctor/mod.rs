@@ -22,6 +22,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use aquifer_admin::{AdminClient, MARKER, NodeReport, SOCKET};
 use aquifer_objects::{ErrorKind, Outcome, Store, StoreOptions};
 use aquifer_runtime::{Clock, Random};
 use hyper::Method;
@@ -32,7 +33,6 @@ use crate::commands::block_on;
 use crate::installed;
 use aquifer_cli::OutputFormat;
 use aquifer_cli::show;
-use aquifer_daemon::admin::{AdminClient, MARKER, NodeReport, SOCKET};
 use aquifer_daemon::keys;
 use aquifer_daemon::logging;
 use aquifer_daemon::process_use;

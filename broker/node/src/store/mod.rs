@@ -6,10 +6,10 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_cli::{Progress, confirm};
-use aquifer_daemon::admin::{
+use aquifer_admin::{
     AdminClient, ChangeStep, JobState, StoreReport, VerifyOptions, VerifyProgress, VerifyReport,
 };
+use aquifer_cli::{Progress, confirm};
 use aquifer_options::{Kind, Value};
 use clap::{Args, Subcommand};
 use hyper::Method;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_daemon::admin::{AffectedRange, CopyProgress, StoreReport, StoreStatus, VerifyReport};
+use aquifer_admin::{AffectedRange, CopyProgress, StoreReport, StoreStatus, VerifyReport};
 use aquifer_types::Counted;
 use indicatif::BinaryBytes;
 
@@ -184,7 +184,7 @@ fn objects(count: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use aquifer_daemon::admin::{BadObject, RestorePointReport};
+    use aquifer_admin::{BadObject, RestorePointReport};
     use aquifer_types::NodeId;
 
     use super::*;

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use aquifer_admin::{BuildInfo, Diagnostics, Health};
 use aquifer_console::Counters;
 use aquifer_groups::Groups;
 use aquifer_image::Image;
@@ -17,8 +18,6 @@ use aquifer_transactions::Transactions;
 use aquifer_types::NodeId;
 use tokio::time::{Instant, sleep};
 
-use crate::BuildInfo;
-use crate::http::Health;
 use crate::metrics::{self, Page};
 use crate::readiness::Readiness;
 
@@ -68,8 +67,20 @@ impl NodeHealth {
         self.layers.get().map_or_else(Vec::new, |health| health.page.group_lags())
     }
 
-    /// What needs attention although this node is ready.
-    pub(crate) fn concerns(&self) -> Vec<String> {
+    /// The other brokers that serve.
+    pub(crate) fn other_brokers(&self) -> Vec<NodeId> {
+        self.image().map_or_else(Vec::new, |image| {
+            image.brokers().filter(|broker| broker.serves()).map(|broker| broker.node).collect()
+        })
+    }
+}
+
+impl Diagnostics for NodeHealth {
+    fn build(&self) -> BuildInfo {
+        self.build
+    }
+
+    fn concerns(&self) -> Vec<String> {
         let Some(BrokerHealth { streams, .. }) = self.layers.get().and_then(|health| health.broker.as_ref())
         else {
             return Vec::new();
@@ -80,22 +91,13 @@ impl NodeHealth {
         concerns.into_iter().chain(streams.store_mismatch()).collect()
     }
 
-    /// The metadata, if this node is a broker and has started.
-    pub(crate) fn image(&self) -> Option<Arc<Image>> {
+    fn image(&self) -> Option<Arc<Image>> {
         Some(self.layers.get()?.page.broker.as_ref()?.metadata.image())
     }
 
-    /// The clients that have sent legacy versions to this broker.
-    pub(crate) fn legacy_clients(&self) -> Vec<aquifer_server::LegacyClient> {
+    fn legacy_clients(&self) -> Vec<aquifer_server::LegacyClient> {
         let broker = self.layers.get().and_then(|health| health.page.broker.as_ref());
         broker.map_or_else(Vec::new, |broker| broker.server.legacy_clients())
-    }
-
-    /// The other brokers that serve.
-    pub(crate) fn other_brokers(&self) -> Vec<NodeId> {
-        self.image().map_or_else(Vec::new, |image| {
-            image.brokers().filter(|broker| broker.serves()).map(|broker| broker.node).collect()
-        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use aquifer_admin::OpenLayers;
 use aquifer_disk::{DeviceInfo, Disk, DiskOptions};
 use aquifer_image::{Endpoint, Image};
 use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSettings};
@@ -17,7 +18,6 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tracing::{error, warn};
 
-use crate::admin::OpenLayers;
 use crate::disk_id;
 
 /// The directory below `wal.dir` in which a damaged mirror is kept for inspection.

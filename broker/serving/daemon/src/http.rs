@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use aquifer_admin::{Health, serve_connection};
 use aquifer_audit::{Actor, Audit, Event};
 use aquifer_console::{Console, HttpPeer};
 use aquifer_options::Secret;
@@ -18,24 +19,13 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
-use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
 use subtle::ConstantTimeEq as _;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Duration, sleep, timeout};
 
 use crate::console_port::ConsolePort;
-
-/// What the port asks of the node.
-pub(crate) trait Health: Send + Sync + 'static {
-    /// Whether clients are served; the text says what is missing.
-    fn ready(&self) -> Result<(), String>;
-    /// All metrics in Prometheus' text format.
-    fn metrics(&self) -> String;
-}
 
 /// Who may ask, and how.
 #[derive(Clone, Debug, Default)]
@@ -63,12 +53,8 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_HANDSHAKE: Duration = Duration::from_secs(10);
 /// Connections beside those that the console is answering. One more closes an idle one, so that a probe never waits.
 const MOST_CONNECTIONS: usize = 128;
-/// The largest request head, and so the most memory that an unfinished request holds.
-const MOST_HEAD_BYTES: usize = 64 << 10;
 /// Pause after a failed accept, as when file descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a connection may live: a scrape takes milliseconds, and a peer that never speaks must not stay.
-const LONGEST_CONNECTION: Duration = Duration::from_secs(60);
 
 /// Serves on `listener` until the group stops.
 ///
@@ -176,23 +162,6 @@ impl HttpPort {
             }
             None => respond(&request, &*self.health, auth),
         }
-    }
-}
-
-/// Serves one connection until it ends, at most so long, or until `stopping`.
-pub(crate) async fn serve_connection<I, S>(stream: I, service: S, stopping: &CancellationToken)
-where
-    I: AsyncRead + AsyncWrite + Unpin,
-    S: Service<Request<Incoming>, Response = Response<Full<Bytes>>, Error = Infallible>,
-{
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .max_buf_size(MOST_HEAD_BYTES)
-        .serve_connection(TokioIo::new(stream), service);
-    tokio::select! {
-        // A client that breaks off is its own affair.
-        _ = timeout(LONGEST_CONNECTION, connection) => {}
-        () = stopping.cancelled() => {}
     }
 }
 

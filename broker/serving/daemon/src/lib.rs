@@ -1,4 +1,4 @@
-//! A running node: its start and shutdown, listeners, admin API, health checks, metrics and HTTP port.
+//! A running node: its start and shutdown, listeners, health checks, metrics and HTTP port.
 //!
 //! This crate decides nothing about records or metadata. It opens the backends that the settings name, gives each layer the
 //! layers below it, and stops them in the opposite order.
@@ -7,8 +7,6 @@
 //!   settings ──> quorum, metadata client, store, WAL, streams, partitions, coordinators, server ──> HTTP, console
 //! ```
 
-pub mod admin;
-mod build_info;
 mod console;
 mod console_port;
 mod disk_id;
@@ -19,7 +17,6 @@ mod host;
 mod http;
 pub mod huge_pages;
 mod internal_certificate;
-mod journal;
 pub mod keys;
 mod lag;
 mod listeners;
@@ -34,10 +31,8 @@ pub mod process;
 pub mod process_use;
 mod readiness;
 mod sampling;
-mod self_check;
 
 pub use aquifer_lifecycle::Stop;
-pub use build_info::BuildInfo;
 pub use host::open_stores;
 pub use log_levels::LogLevels;
 pub use node::Node;

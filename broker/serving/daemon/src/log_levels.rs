@@ -13,6 +13,7 @@ use crate::logging::RecentLines;
 /// The crates that log. A logger covers every target that starts with its name, so `aquifer` covers all of the node's own.
 const CRATES: &[&str] = &[
     "aquifer",
+    "aquifer_admin",
     "aquifer_audit",
     "aquifer_client",
     "aquifer_console",

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use aquifer_access::{AclAuthorizer, AllowAll, Authorizer};
+use aquifer_admin::{
+    BuildInfo, JournalMonitor, NodeOperations, OpenBroker, OpenLayers, RemoteAdmin, SelfCheck, ServingBroker,
+};
 use aquifer_admin_apis::ADMIN_APIS;
 use aquifer_audit::Audit;
 use aquifer_client::{MetadataClient, Source};
@@ -15,16 +18,13 @@ use aquifer_settings::{ClusterSettings, Settings};
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::admin::{self, NodeOperations, OpenBroker, OpenLayers, RemoteAdmin, ServingBroker};
 use crate::console::ConsoleHost;
 use crate::health::{BrokerHealth, NodeHealth, StartedLayers, watch_readiness};
 use crate::host::Machine;
-use crate::journal::JournalMonitor;
 use crate::listeners::{Bound, bind_http};
 use crate::log_levels::LogLevels;
 use crate::metrics::{BrokerLayers, Certificate, Page};
-use crate::self_check::SelfCheck;
-use crate::{BuildInfo, forwarding, http, lag, port};
+use crate::{forwarding, http, lag, port};
 
 /// A running node.
 pub struct Node {
@@ -108,10 +108,18 @@ impl Node {
             broker: OpenBroker::new(settings.storage.is_some()),
             ..OpenLayers::default()
         };
-        let check = SelfCheck::new(node, source.clone(), &health, open.store.clone());
-        let log = log_levels.recent.clone();
-        let (operations, remote_admin) =
-            admin::start(settings, &check, port.as_ref(), takeover_watch, open.clone(), log, serving)?;
+        let check = SelfCheck::new(node, source.clone(), health.clone(), open.store.clone());
+        let recent = log_levels.recent.clone();
+        let log = Box::new(move || recent.text());
+        let (operations, remote_admin) = aquifer_admin::start(
+            settings,
+            &check,
+            port.as_ref(),
+            takeover_watch,
+            open.clone(),
+            log,
+            serving,
+        )?;
         host.start(operations.clone(), port.clone(), serving);
         let readers = Pool::start("aquifer-read")?;
 

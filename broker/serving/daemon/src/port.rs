@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aquifer_access::SALT_BYTES;
+use aquifer_admin::salt;
 use aquifer_client::Source;
 use aquifer_heartbeat::{Port, instance};
 use aquifer_image::{Endpoint, SecurityProtocol};
@@ -78,11 +78,4 @@ pub(crate) async fn start_quorum(
     };
     let network = PeerNetwork::new(port.peers.clone());
     Ok(quorum::start_member(config, network, port, servers, random, tasks).await?.into())
-}
-
-/// For a new password.
-pub(crate) fn salt(random: &Random) -> [u8; SALT_BYTES] {
-    let mut salt = [0; SALT_BYTES];
-    salt.chunks_mut(8).for_each(|part| part.copy_from_slice(&random.next_u64().to_be_bytes()));
-    salt
 }

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use aquifer_admin::BuildInfo;
 use aquifer_lifecycle::{Layers, Stop};
 use aquifer_runtime::boxed;
 use aquifer_settings::Settings;
@@ -12,10 +13,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Duration, sleep};
 use tracing::{info, warn};
 
+use crate::file_modes;
 use crate::huge_pages::SmallPages;
 use crate::log_levels::LogLevels;
 use crate::node::Node;
-use crate::{BuildInfo, file_modes};
 
 /// How long a decommissioned node keeps responding, so that a command that uses this node's socket sees the result.
 const DECOMMISSION_GRACE: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::path::Path;
 
+use aquifer_admin::{AdminClient, SOCKET};
 use aquifer_cli::HttpClient;
-use aquifer_daemon::admin::{AdminClient, SOCKET};
 use aquifer_kafka_client::Client;
 use aquifer_types::{BalanceStatus, Counted};
 use futures::future::{join_all, join3};

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use aquifer_admin::{Action, Answer, Diagnostics as _, Health as _, NodeOperations, Queried, Request, State};
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_console::{
     AccessMode, Console, Gathered, GroupActivity, Host, Lags, LegacyClients, NodeChange, NodeReport, Point,
@@ -29,7 +30,6 @@ use super::LISTENER;
 use super::access::access_mode;
 use super::measurements::{CurrentTraffic, Measurements, Query, STARTING};
 use super::queries::{self, EARLIER_RELEASE, Queries};
-use crate::admin::{Action, Answer, NodeOperations, Queried, Request, State};
 use crate::health::NodeHealth;
 
 const HISTORY: Rpc<Empty, Json<Vec<Point>>> = Rpc::on(&channels::CONSOLE_HISTORY);
@@ -185,7 +185,7 @@ impl Host for ConsoleHost {
     }
 
     fn ready(&self) -> Result<(), String> {
-        crate::http::Health::ready(&*self.health)
+        self.health.ready()
     }
 
     fn concerns(&self) -> Vec<String> {

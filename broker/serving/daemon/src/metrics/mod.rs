@@ -16,6 +16,7 @@ mod topics;
 use std::fmt::Result;
 use std::sync::Arc;
 
+use aquifer_admin::{BuildInfo, JournalMonitor};
 use aquifer_client::MetadataClient;
 use aquifer_group_apis::ShareSessions;
 use aquifer_mirror::{PeerCopies, Takeovers};
@@ -33,8 +34,6 @@ use tokio::sync::watch;
 
 use self::encoder::{Encoder, Metric};
 use self::topics::Topics;
-use crate::BuildInfo;
-use crate::journal::JournalMonitor;
 use crate::lag::Lags;
 use crate::process_use::ProcessUse;
 

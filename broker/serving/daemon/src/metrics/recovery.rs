@@ -2,11 +2,11 @@
 
 use std::fmt::Result;
 
+use aquifer_admin::JournalMonitor;
 use aquifer_image::Image;
 
 use super::catalog;
 use super::encoder::Encoder;
-use crate::journal::JournalMonitor;
 
 pub(super) fn write(out: &mut Encoder<'_>, journal: &JournalMonitor, image: &Image) -> Result {
     if let Some(age) = journal.age(image) {

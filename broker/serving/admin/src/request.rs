@@ -5,33 +5,37 @@ use std::fmt;
 use aquifer_types::{NodeId, Symptom};
 use serde::{Deserialize, Serialize};
 
-/// A question or a wish about one node.
+/// A query or a change that concerns one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Request {
-    pub(crate) node: NodeId,
-    pub(crate) action: Action,
+pub struct Request {
+    /// The node that the request is about.
+    pub node: NodeId,
+    /// The query or change.
+    pub action: Action,
 }
 
-/// What is asked.
+/// The operation of a [`Request`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Action {
-    /// How it stands with the node.
+pub enum Action {
+    /// Reports the state of the node.
     Describe,
-    /// Whether it may stop now.
+    /// Checks whether the node may stop now.
     SafeToStop,
-    /// It shall lead nothing and get nothing new.
+    /// Moves the node's partitions away, and assigns it no new ones.
     Drain,
-    /// It may lead again.
+    /// Lets a drained node lead partitions again.
     Resume,
-    /// It shall be forgotten.
+    /// Removes the node from the cluster permanently.
     Decommission,
 }
 
-/// What is answered.
+/// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub(crate) enum Answer {
+pub enum Answer {
+    /// The response to [`Action::SafeToStop`].
     Verdict(Verdict),
+    /// The response to all other actions.
     Node(NodeReport),
 }
 
@@ -46,7 +50,7 @@ pub struct Verdict {
     pub reasons: Vec<String>,
 }
 
-/// How it stands with a node.
+/// The state of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
     /// The node that the report describes.

@@ -1,4 +1,4 @@
-//! What this node knows of the object store and the spool, for answers about nodes.
+//! Adds the state of the object store and the spool to the reports about nodes.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,14 +17,14 @@ pub const MARKER: &str = "cluster";
 
 /// The storage of this node, as far as it is open; a controller that is no broker has none.
 #[derive(Clone, Default)]
-pub(crate) struct OpenStore {
+pub struct OpenStore {
     stores: Arc<OnceLock<(StoreSet, OpenMetadata)>>,
     streams: Arc<OnceLock<Streams>>,
 }
 
 impl OpenStore {
     /// From now on, the store that is current according to `metadata` is queried.
-    pub(crate) fn set(&self, stores: StoreSet, metadata: OpenMetadata) {
+    pub fn set(&self, stores: StoreSet, metadata: OpenMetadata) {
         // A node opens its stores once.
         let _ = self.stores.set((stores, metadata));
     }
@@ -35,7 +35,7 @@ impl OpenStore {
     }
 
     /// The same for the streams, which come later.
-    pub(crate) fn set_streams(&self, streams: Streams) {
+    pub fn set_streams(&self, streams: Streams) {
         let _ = self.streams.set(streams);
     }
 

@@ -42,7 +42,7 @@ pub(super) struct RemoteResponse {
 }
 
 /// Serves the admin API to Kafka clients.
-pub(crate) struct RemoteAdmin {
+pub struct RemoteAdmin {
     /// Weak, because the routes own the node's health, which owns the server, which owns this.
     service: Weak<AdminService>,
     access: RemoteAccess,

@@ -8,6 +8,7 @@ use aquifer_console::{LegacyClient, LegacyClients};
 use aquifer_heartbeat::Port;
 use aquifer_peer::codec::{Empty, Json};
 use aquifer_peer::{Rpc, channels};
+use aquifer_runtime::boxed;
 use aquifer_types::NodeId;
 use futures::future::join_all;
 
@@ -20,7 +21,7 @@ const QUERY_LIMIT: Duration = Duration::from_secs(3);
 
 /// The query for the whole cluster, shared by the admin socket and the console. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct LegacyClientQuery {
+pub struct LegacyClientQuery {
     check: SelfCheck,
     port: Option<Port>,
 }
@@ -39,7 +40,8 @@ impl LegacyClientQuery {
     }
 
     /// Queries all registered brokers concurrently. A broker that does not respond is reported as missing.
-    pub(crate) async fn run(&self) -> Result<LegacyClients, String> {
+    #[boxed]
+    pub async fn run(&self) -> Result<LegacyClients, String> {
         let (mut clients, mut missing) = (local(&self.check), BTreeMap::new());
         if let Some(port) = &self.port {
             let others = self.brokers()?.into_iter().filter(|node| *node != self.check.node);

@@ -169,7 +169,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::admin::{AdminClient, Router};
+    use crate::{AdminClient, Router};
 
     async fn served_at(path: &Path) -> Result<String, String> {
         let tasks = TaskGroup::new();

@@ -1,4 +1,4 @@
-//! Takes secrets out of texts.
+//! Redacts secrets in the files of a support bundle.
 
 /// What stands in a secret's place.
 pub(super) const HIDDEN: &str = "(hidden)";

@@ -10,27 +10,34 @@ use aquifer_runtime::Clock;
 use crate::journal::JournalMonitor;
 
 /// A broker that has started.
-pub(crate) struct ServingBroker {
-    pub(crate) recovery: Recovery,
-    pub(crate) metadata: MetadataClient,
-    pub(crate) groups: Groups,
-    pub(crate) journal: JournalMonitor,
-    pub(crate) clock: Clock,
+pub struct ServingBroker {
+    /// Verifies and changes the store.
+    pub recovery: Recovery,
+    /// The broker's access to the metadata.
+    pub metadata: MetadataClient,
+    /// The group coordinator.
+    pub groups: Groups,
+    /// The age of the newest restore point.
+    pub journal: JournalMonitor,
+    /// The node's clock.
+    pub clock: Clock,
 }
 
 /// This node's broker, if it has one and that has started. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct OpenBroker {
+pub struct OpenBroker {
     has_role: bool,
     broker: Arc<OnceLock<Arc<ServingBroker>>>,
 }
 
 impl OpenBroker {
-    pub(crate) fn new(has_role: bool) -> Self {
+    /// `has_role` is false on a dedicated controller, which never starts a broker.
+    pub fn new(has_role: bool) -> Self {
         Self { has_role, broker: Arc::default() }
     }
 
-    pub(crate) fn set(&self, broker: ServingBroker) {
+    /// Makes the started broker available to requests.
+    pub fn set(&self, broker: ServingBroker) {
         // A node starts its broker once.
         let _ = self.broker.set(Arc::new(broker));
     }

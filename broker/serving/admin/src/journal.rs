@@ -8,17 +8,17 @@ use aquifer_settings::StorageSettings;
 
 /// A broker's view of the journal of restore points.
 #[derive(Clone)]
-pub(crate) struct JournalMonitor {
+pub struct JournalMonitor {
     is_enabled: bool,
     /// The interval between two restore points.
-    pub(crate) interval: Duration,
+    pub interval: Duration,
     clock: Clock,
     started_ms: i64,
 }
 
 impl JournalMonitor {
     /// The monitor of a broker that starts now.
-    pub(crate) fn new(storage: &StorageSettings, clock: Clock) -> Self {
+    pub fn new(storage: &StorageSettings, clock: Clock) -> Self {
         let interval = storage.journal.interval_with(storage.streams.upload_age);
         Self { is_enabled: storage.journal.enable, interval, started_ms: clock.wall_ms(), clock }
     }
@@ -38,7 +38,7 @@ impl JournalMonitor {
 
     /// The age of the newest restore point; `None` while the journal is inactive. Before the first point it counts from the broker's
     /// start, so that a journal that never works raises the alert too.
-    pub(crate) fn age(&self, image: &Image) -> Option<Duration> {
+    pub fn age(&self, image: &Image) -> Option<Duration> {
         let since_ms = image.restore_point().map_or(self.started_ms, |point| point.at_ms);
         self.inactive_reason(image.level()).is_none().then(|| elapsed(since_ms, self.clock.wall_ms()))
     }

@@ -14,10 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::BuildInfo;
-use crate::admin::OpenStore;
-use crate::health::NodeHealth;
-use crate::http::Health as _;
+use crate::{BuildInfo, Diagnostics, OpenStore};
 
 /// How long a check may take: longer than an election, and short enough for a tool to answer within five seconds.
 pub(crate) const CHECK_LIMIT: Duration = Duration::from_secs(3);
@@ -28,18 +25,19 @@ const RETRY: Duration = Duration::from_millis(200);
 
 /// Checks this node. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct SelfCheck {
+pub struct SelfCheck {
     pub(crate) node: NodeId,
     pub(crate) source: Source,
     /// Weak, because the health owns the server, which owns this check.
-    health: Weak<NodeHealth>,
+    health: Weak<dyn Diagnostics>,
     store: OpenStore,
     build: BuildInfo,
 }
 
 impl SelfCheck {
-    pub(crate) fn new(node: NodeId, source: Source, health: &Arc<NodeHealth>, store: OpenStore) -> Self {
-        Self { node, source, health: Arc::downgrade(health), store, build: health.build }
+    /// Creates the check, which keeps only a weak reference to `health`.
+    pub fn new(node: NodeId, source: Source, health: Arc<dyn Diagnostics>, store: OpenStore) -> Self {
+        Self { node, source, health: Arc::downgrade(&health), store, build: health.build() }
     }
 
     /// Confirms within `limit` that a majority of the voters follows a leader. The error is a message for the operator.
@@ -73,7 +71,7 @@ impl SelfCheck {
     }
 
     /// The node's running layers; `None` after the node has stopped.
-    pub(crate) fn health(&self) -> Option<Arc<NodeHealth>> {
+    pub(crate) fn health(&self) -> Option<Arc<dyn Diagnostics>> {
         self.health.upgrade()
     }
 

@@ -6,6 +6,7 @@ use aquifer_heartbeat::Port;
 use aquifer_peer::codec::JsonOrEmpty;
 use aquifer_peer::{Rpc, RpcError, channels};
 use aquifer_quorum::Role;
+use aquifer_runtime::boxed;
 use aquifer_types::{BalancePlan, BalanceStatus, NodeId};
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
@@ -44,7 +45,7 @@ pub enum Queried<T> {
 
 /// The operations on balancing, shared by the admin socket and the console. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct BalanceOperations {
+pub struct BalanceOperations {
     relay: Arc<Relay>,
     port: Option<Port>,
     /// Present on a controller.
@@ -68,12 +69,14 @@ impl BalanceOperations {
     }
 
     /// The balancer's status, with about `max_loads` values of history at most.
-    pub(crate) async fn status(&self, max_loads: usize) -> Result<Queried<BalanceStatus>, String> {
+    #[boxed]
+    pub async fn status(&self, max_loads: usize) -> Result<Queried<BalanceStatus>, String> {
         self.query(BalanceRequest::Status { max_loads }).await
     }
 
     /// Pauses or resumes balancing.
-    pub(crate) async fn set_paused(&self, paused: bool) -> Result<PauseReport, String> {
+    #[boxed]
+    pub async fn set_paused(&self, paused: bool) -> Result<PauseReport, String> {
         self.change(BalanceRequest::SetPaused { paused }).await
     }
 

@@ -1,4 +1,4 @@
-//! The active controller's answers about nodes.
+//! Executes the admin requests about nodes on the active controller.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

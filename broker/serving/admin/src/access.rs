@@ -17,15 +17,14 @@ use serde_json::error::Category;
 
 use super::access_audit::{Change, record};
 use super::router::{Call, Reply};
-use crate::port::salt;
 
 /// The metadata of this node's broker, once it has them.
 #[derive(Clone, Default)]
-pub(crate) struct OpenMetadata(Arc<OnceLock<MetadataClient>>);
+pub struct OpenMetadata(Arc<OnceLock<MetadataClient>>);
 
 impl OpenMetadata {
     /// From now on users and ACLs can be changed through this node.
-    pub(crate) fn set(&self, metadata: MetadataClient) {
+    pub fn set(&self, metadata: MetadataClient) {
         // A node joins its cluster once.
         let _ = self.0.set(metadata);
     }
@@ -368,6 +367,13 @@ async fn apply(
         done?;
     }
     Ok(changes)
+}
+
+/// A random salt for a new SCRAM credential.
+pub fn salt(random: &Random) -> [u8; SALT_BYTES] {
+    let mut salt = [0; SALT_BYTES];
+    salt.chunks_mut(8).for_each(|part| part.copy_from_slice(&random.next_u64().to_be_bytes()));
+    salt
 }
 
 #[cfg(test)]

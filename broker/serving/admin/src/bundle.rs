@@ -22,8 +22,7 @@ use tokio::time::timeout;
 
 use super::redact::Secrets;
 use super::{Call, OpenBroker, OpenLayers, OpenMetadata, Reply, Router};
-use crate::http::Health as _;
-use crate::logging::RecentLines;
+use crate::health::RecentLog;
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
 const BUNDLE: Rpc<Empty, Json<BundleFiles>> = Rpc::on(&channels::BUNDLE);
@@ -63,7 +62,7 @@ pub(super) struct Collector {
     broker: OpenBroker,
     configuration: String,
     secrets: Secrets,
-    log: RecentLines,
+    log: RecentLog,
 }
 
 impl Collector {
@@ -73,7 +72,7 @@ impl Collector {
         check: SelfCheck,
         port: Option<Port>,
         open: &OpenLayers,
-        log: RecentLines,
+        log: RecentLog,
     ) -> Arc<Self> {
         let variables = secret_variables();
         let secrets = settings.secrets.iter().map(Secret::reveal).chain(variables.iter().map(String::as_str));
@@ -177,10 +176,10 @@ impl Collector {
         let (report, groups) = tokio::join!(self.check.run(), self.groups());
         let render = move || {
             let mut files = vec![
-                ("version.txt".to_owned(), format!("{} ({})", health.build.version, health.build.commit)),
+                ("version.txt".to_owned(), format!("{} ({})", health.build().version, health.build().commit)),
                 ("configuration.txt".to_owned(), self.configuration.clone()),
                 ("health.json".to_owned(), String::from_utf8_lossy(&report).into_owned()),
-                ("log.txt".to_owned(), self.log.text()),
+                ("log.txt".to_owned(), (self.log)()),
             ];
             files.extend(groups.map(|groups| ("groups.jsonl".to_owned(), groups)));
             files.extend(HOST_FILES.into_iter().filter_map(|name| {

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::NodeOperations;
 
 /// This node's takeovers; `None` until its broker has started them.
-pub(crate) type TakeoverWatch = watch::Receiver<Option<Takeovers<PeerCopies>>>;
+pub type TakeoverWatch = watch::Receiver<Option<Takeovers<PeerCopies>>>;
 
 /// The state of a broker's takeover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,47 +1,45 @@
 //! Routes the requests of the admin API by method and path.
 
-use std::future::Future;
-use std::pin::Pin;
-
 use aquifer_audit::Actor;
 use aquifer_types::NodeId;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use hyper::{Method, StatusCode};
+use matchit::Match;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 /// A request, as its handler sees it.
 pub(crate) struct Call {
-    parameters: Vec<(&'static str, String)>,
+    parameters: Vec<(String, String)>,
     body: Bytes,
     /// Who sent it, for the audit log.
     pub(crate) actor: Actor,
 }
 
-/// An answer.
+/// A response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     pub(crate) body: Value,
 }
 
-type Handling = Pin<Box<dyn Future<Output = Reply> + Send>>;
-type Handler = Box<dyn Fn(Call) -> Handling + Send + Sync>;
+type Handler = Box<dyn Fn(Call) -> BoxFuture<'static, Reply> + Send + Sync>;
 
-/// The routes of the API, first match first.
+/// The routes of the API. Each path has one method.
 #[derive(Default)]
 pub(crate) struct Router {
-    routes: Vec<(Method, &'static str, Handler)>,
+    routes: matchit::Router<(Method, Handler)>,
 }
 
 impl Call {
     /// The path's part `{name}`.
     pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
-        self.parameters.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
+        self.parameters.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// What came with the request. It may be secret.
+    /// The body, which may contain secrets.
     pub(crate) fn body(&self) -> &[u8] {
         &self.body
     }
@@ -60,7 +58,7 @@ impl Call {
 }
 
 impl Reply {
-    /// A reason instead of an answer.
+    /// An error response.
     pub(crate) fn error(status: StatusCode, reason: impl Into<String>) -> Self {
         Self { status, body: json!({ "error": reason.into() }) }
     }
@@ -83,46 +81,32 @@ impl Router {
         H: Fn(Call) -> F + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
     {
-        self.routes.push((method, path, Box::new(move |call| Box::pin(handler(call)))));
+        let handler: Handler = Box::new(move |call| Box::pin(handler(call)));
+        let pattern = padded(path).replace(".{", "{");
+        self.routes.insert(pattern, (method, handler)).expect("the routes do not conflict");
         self
     }
 
     /// The answer to a request.
     pub(crate) async fn answer(&self, method: &Method, path: &str, body: Bytes, actor: Actor) -> Reply {
-        let mut known = false;
-        for (of, pattern, handler) in &self.routes {
-            let Some(parameters) = matched(pattern, path) else { continue };
-            if of == method {
-                return handler(Call { parameters, body, actor }).await;
-            }
-            known = true;
+        let padded = padded(path);
+        let Ok(Match { value: (allowed, handler), params }) = self.routes.at(&padded) else {
+            return Reply::error(StatusCode::NOT_FOUND, format!("unknown path {path}"));
+        };
+        if allowed != method {
+            let reason = format!("{path} does not support the method {method}");
+            return Reply::error(StatusCode::METHOD_NOT_ALLOWED, reason);
         }
-        match known {
-            true => Reply::error(
-                StatusCode::METHOD_NOT_ALLOWED,
-                format!("{path} does not support the method {method}"),
-            ),
-            false => Reply::error(StatusCode::NOT_FOUND, format!("unknown path {path}")),
-        }
+        let parameters =
+            params.iter().map(|(name, value)| (name.to_owned(), value[1..].to_owned())).collect();
+        handler(Call { parameters, body, actor }).await
     }
 }
 
-fn matched(pattern: &'static str, path: &str) -> Option<Vec<(&'static str, String)>> {
-    let mut parameters = Vec::new();
-    let (mut wanted, mut actual) = (pattern.split('/'), path.split('/'));
-    loop {
-        match (wanted.next(), actual.next()) {
-            (None, None) => return Some(parameters),
-            (Some(wanted), Some(actual)) => {
-                match wanted.strip_prefix('{').and_then(|name| name.strip_suffix('}')) {
-                    Some(name) => parameters.push((name, actual.to_owned())),
-                    None if wanted == actual => {}
-                    None => return None,
-                }
-            }
-            _ => return None,
-        }
-    }
+/// Prefixes each segment with a dot, because `matchit` matches no empty parameter. The handler must report an empty name: clients
+/// take 404 to mean that the node's release lacks the command.
+fn padded(path: &str) -> String {
+    path.replace('/', "/.")
 }
 
 #[cfg(test)]
@@ -147,6 +131,7 @@ mod tests {
         );
         assert_eq!(answer(Method::POST, "/v1/nodes/7/drain").await.body, json!("drained"));
         assert_eq!(answer(Method::GET, "/v1/nodes/7/drain").await.status, StatusCode::METHOD_NOT_ALLOWED);
+        assert_eq!(answer(Method::POST, "/v1/nodes//drain").await.body, json!("drained"));
         for path in ["/", "/v1/nodes", "/v1/nodes/7/drain/now", "/v2/nodes/7"] {
             assert_eq!(answer(Method::GET, path).await.status, StatusCode::NOT_FOUND, "{path}");
         }

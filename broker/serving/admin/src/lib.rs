@@ -1,5 +1,5 @@
 //! The admin API: HTTP on a Unix socket in `metadata.dir`. Only users who can already read that directory's secrets may connect.
-//! Client listeners accept the requests that [`permissions`] lists, from Kafka principals with those permissions.
+//! Client listeners accept the requests that `permissions.rs` lists, from Kafka principals with those permissions.
 //!
 //! ```text
 //!   aquifer node … ──> admin.sock ──> Router ──> Relay ──ADMIN──> NodeAdmin, on the active controller
@@ -8,17 +8,21 @@
 //! ```
 //!
 //! Operations that change the cluster are served here and not on the HTTP port. Any node accepts requests about any other node, and
-//! forwards them to the active controller. A new operation is an [`Action`] and a line in [`routes`]. It is local until
-//! [`permissions`] lists it.
+//! forwards them to the active controller. A new operation is an [`Action`] and a line in `routes`. It is local until
+//! `permissions.rs` lists it.
 
 mod access;
 mod access_audit;
 mod balance;
 mod balance_relay;
+mod build_info;
 mod bundle;
 mod client;
 mod deleted_topics;
+mod health;
+mod http;
 mod jobs;
+mod journal;
 mod legacy_clients;
 mod nodes;
 mod open_broker;
@@ -30,6 +34,7 @@ mod remote;
 mod remote_client;
 mod request;
 mod router;
+mod self_check;
 mod service;
 mod socket;
 mod storage;
@@ -44,7 +49,7 @@ use aquifer_rebalancing::BalancerHandle;
 pub use aquifer_recovery::{
     AffectedRange, BadObject, CopyProgress, StoreStatus, VerifyOptions, VerifyProgress, VerifyReport,
 };
-use aquifer_runtime::{Random, TaskGroup};
+use aquifer_runtime::{Random, TaskGroup, boxed};
 use aquifer_server::Decommissioner;
 use aquifer_settings::Settings;
 use aquifer_types::NodeId;
@@ -52,68 +57,71 @@ use futures::future::BoxFuture;
 use hyper::Method;
 use serde_json::json;
 
-pub(crate) use self::access::OpenMetadata;
-pub use self::access::{AccessSpec, Changes};
+pub use self::access::{AccessSpec, Changes, OpenMetadata, salt};
 use self::balance::BalanceAdmin;
 pub use self::balance::{PauseReport, UnpinReport};
-pub(crate) use self::balance_relay::BalanceOperations;
-pub use self::balance_relay::Queried;
+pub use self::balance_relay::{BalanceOperations, Queried};
+pub use self::build_info::BuildInfo;
 use self::bundle::Collector;
 pub use self::bundle::{BundleFiles, ClusterBundle};
 pub use self::client::{AdminClient, AdminError};
 pub use self::deleted_topics::{DeletedTopicReport, PurgeRequest, UndeleteRequest};
+pub use self::health::{Diagnostics, Health, RecentLog};
+pub use self::http::serve_connection;
 pub use self::jobs::JobState;
 use self::jobs::Jobs;
-pub(crate) use self::legacy_clients::LegacyClientQuery;
-pub(crate) use self::nodes::NodeAdmin;
-pub(crate) use self::open_broker::{OpenBroker, ServingBroker};
-pub(crate) use self::recovery::TakeoverWatch;
-pub use self::recovery::{Gap, LossReport, Recovery, ResumeOffset};
+pub use self::journal::JournalMonitor;
+pub use self::legacy_clients::LegacyClientQuery;
+use self::nodes::NodeAdmin;
+pub use self::open_broker::{OpenBroker, ServingBroker};
+pub use self::recovery::{Gap, LossReport, Recovery, ResumeOffset, TakeoverWatch};
 pub use self::redact::Secrets;
-pub(crate) use self::relay::Relay;
-pub(crate) use self::remote::RemoteAdmin;
-pub(crate) use self::request::{Action, Answer, Request};
-pub use self::request::{Backlog, NodeReport, SpoolReport, State, Verdict};
-pub(crate) use self::router::{Call, Reply, Router};
+use self::relay::Relay;
+pub use self::remote::RemoteAdmin;
+pub use self::request::{Action, Answer, Backlog, NodeReport, Request, SpoolReport, State, Verdict};
+use self::router::{Call, Reply, Router};
+use self::self_check::CHECK_LIMIT;
+pub use self::self_check::SelfCheck;
 use self::service::AdminService;
-pub(crate) use self::socket::SocketError;
-pub use self::socket::{MAX_BODY_BYTES, SOCKET};
-pub use self::storage::MARKER;
-pub(crate) use self::storage::OpenStore;
+pub use self::socket::{MAX_BODY_BYTES, SOCKET, SocketError};
+pub use self::storage::{MARKER, OpenStore};
 pub use self::store_change::{ChangeStep, RestorePointReport, StoreReport};
-use crate::http::Health;
-use crate::logging::RecentLines;
-use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
-/// What answers need beside the quorum. A broker opens its part while it starts, and questions may come before.
+/// The layers that requests need apart from the quorum. Requests may arrive before a starting broker has opened its layers.
 #[derive(Clone, Default)]
-pub(crate) struct OpenLayers {
-    pub(crate) store: OpenStore,
-    pub(crate) metadata: OpenMetadata,
-    pub(crate) broker: OpenBroker,
-    /// Hears of what operators change.
-    pub(crate) audit: Audit,
-    /// What the HTTP port tells, for whom it does not let in.
-    pub(crate) health: Option<Arc<dyn Health>>,
+pub struct OpenLayers {
+    /// The object store and the streams.
+    pub store: OpenStore,
+    /// The broker's access to the metadata.
+    pub metadata: OpenMetadata,
+    /// The broker, once it serves clients.
+    pub broker: OpenBroker,
+    /// Records the changes that operators make.
+    pub audit: Audit,
+    /// Readiness and metrics, for local commands that have no access to the HTTP port.
+    pub health: Option<Arc<dyn Health>>,
     /// Present on a controller of a cluster.
-    pub(crate) balancer: Option<BalancerHandle>,
+    pub balancer: Option<BalancerHandle>,
 }
 
 /// The operations on nodes, shared by the admin socket, the console and the Kafka API.
 #[derive(Clone)]
-pub(crate) struct NodeOperations {
+pub struct NodeOperations {
     relay: Arc<Relay>,
     store: OpenStore,
     metadata: OpenMetadata,
     check: SelfCheck,
-    pub(crate) balance: BalanceOperations,
-    pub(crate) legacy_clients: LegacyClientQuery,
+    /// Queries and controls the balancer.
+    pub balance: BalanceOperations,
+    /// Collects the legacy clients of all brokers.
+    pub legacy_clients: LegacyClientQuery,
 }
 
 impl NodeOperations {
     /// The active controller's answer, with what this node knows of the store and of itself. Without a quorum the answer says so first:
     /// a leader that has lost its majority would answer from its stale image.
-    pub(crate) async fn ask(&self, request: Request) -> Result<Answer, String> {
+    #[boxed]
+    pub async fn ask(&self, request: Request) -> Result<Answer, String> {
         let Request { node, action } = request;
         let is_query = matches!(action, Action::Describe | Action::SafeToStop);
         let limit = if is_query { CHECK_LIMIT } else { relay::ASK_LIMIT };
@@ -134,7 +142,8 @@ impl NodeOperations {
     }
 
     /// Why this node cannot reach a majority of the metadata quorum; `None` if it just did.
-    pub(crate) async fn quorum_lost(&self) -> Option<String> {
+    #[boxed]
+    pub async fn quorum_lost(&self) -> Option<String> {
         self.check.confirm_quorum(CHECK_LIMIT).await.err()
     }
 
@@ -158,17 +167,17 @@ impl Decommissioner for NodeOperations {
     }
 }
 
-/// Answers about nodes from now on: other nodes over the internal port, and operators on the admin socket, or by what is returned.
+/// Starts to serve the internal port and the admin socket. Returns the handles for the console and the client listeners.
 ///
 /// # Errors
-/// The socket cannot be made.
-pub(crate) fn start(
+/// The socket cannot be created.
+pub fn start(
     settings: &Settings,
     check: &SelfCheck,
     port: Option<&Port>,
     takeover_watch: TakeoverWatch,
     open: OpenLayers,
-    log: RecentLines,
+    log: RecentLog,
     tasks: &TaskGroup,
 ) -> Result<(NodeOperations, RemoteAdmin), SocketError> {
     let (source, min_copies) = (&check.source, settings.min_copies);
@@ -202,7 +211,7 @@ pub(crate) fn start(
     Ok((operations, remote))
 }
 
-/// All that the socket answers.
+/// The routes of the API, except those of support bundles.
 fn routes(
     operations: &NodeOperations,
     takeover_watch: TakeoverWatch,

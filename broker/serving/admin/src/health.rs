@@ -1,0 +1,31 @@
+//! The state of the running node, which the daemon provides.
+
+use std::sync::Arc;
+
+use aquifer_image::Image;
+use aquifer_server::LegacyClient;
+
+use crate::BuildInfo;
+
+/// The node's readiness and metrics.
+pub trait Health: Send + Sync + 'static {
+    /// Whether the node serves clients. The error states why it does not.
+    fn ready(&self) -> Result<(), String>;
+    /// All metrics in Prometheus' text format.
+    fn metrics(&self) -> String;
+}
+
+/// The details that health reports and support bundles add to [`Health`].
+pub trait Diagnostics: Health {
+    /// The version of the running binary.
+    fn build(&self) -> BuildInfo;
+    /// Problems that need attention although the node is ready.
+    fn concerns(&self) -> Vec<String>;
+    /// The metadata, if this node is a broker and has started.
+    fn image(&self) -> Option<Arc<Image>>;
+    /// The clients that have sent legacy versions to this broker.
+    fn legacy_clients(&self) -> Vec<LegacyClient>;
+}
+
+/// Returns the newest log lines of this process, oldest first.
+pub type RecentLog = Box<dyn Fn() -> String + Send + Sync>;
