@@ -11,6 +11,7 @@ use aquifer_messages::apis::share_fetch_response::PartitionData;
 use aquifer_messages::apis::{ShareAcknowledgeRequest, ShareFetchRequest};
 use aquifer_record::{BatchError, Batches, Records};
 use aquifer_runtime::{Random, boxed};
+use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -169,14 +170,15 @@ impl<'a> ShareConsumer<'a> {
     }
 
     /// Closes the sessions and leaves the group. Failures are ignored, because the brokers do both after a timeout.
-    #[boxed]
-    pub async fn close(mut self) {
-        for leader in std::mem::take(self.sessions.get_mut()).into_keys() {
-            let _ = self.client.at(leader, &self.acknowledgement(FINAL_EPOCH, Vec::new())).await;
-        }
-        if self.member_epoch != FIRST_EPOCH {
-            let _ = self.send_heartbeat(FINAL_EPOCH).await;
-        }
+    pub fn close(mut self) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            for leader in std::mem::take(self.sessions.get_mut()).into_keys() {
+                let _ = self.client.at(leader, &self.acknowledgement(FINAL_EPOCH, Vec::new())).await;
+            }
+            if self.member_epoch != FIRST_EPOCH {
+                let _ = self.send_heartbeat(FINAL_EPOCH).await;
+            }
+        })
     }
 
     async fn heartbeat(&mut self) -> Result<(), ClientError> {
