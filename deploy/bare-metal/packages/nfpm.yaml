@@ -3,11 +3,10 @@ name: aquifer
 version: ${AQUIFER_VERSION}
 arch: ${AQUIFER_ARCH}
 section: net
-maintainer: Aquifer <packages@aquifer.invalid>
+maintainer: The Aquifer authors
 description: |
   Kafka for private datacenters.
   A broker for all Kafka clients that keeps its records in the object store that a site runs.
-homepage: https://github.com/aquifer-io/aquifer
 license: Apache-2.0
 
 contents:

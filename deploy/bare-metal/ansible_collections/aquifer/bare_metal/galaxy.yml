@@ -13,4 +13,3 @@ tags:
   - infrastructure
   - database
 dependencies: {}
-repository: https://github.com/aquifer-io/aquifer
