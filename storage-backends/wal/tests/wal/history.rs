@@ -1,14 +1,13 @@
 //! For any history, any moment of a crash and any torn subset of what was in flight, recovery gives back a prefix of what
 //! was appended that holds everything acknowledged; and rot is told from a torn tail.
 
-mod machine;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aquifer_disk::SimulatedFaults;
 use aquifer_wal::{Lsn, OpenError, Record, Recovered};
-use machine::{Machine, Node, flat, record, tag};
+
+use crate::machine::{Machine, Node, flat, record, tag};
 use proptest::prelude::*;
 use tokio::time::{sleep, timeout};
 

@@ -1,12 +1,11 @@
 //! The log in fair weather, and the limits and errors that its users see.
 
-mod machine;
-
 use std::time::Duration;
 
 use aquifer_disk::DiskError;
 use aquifer_wal::{AppendError, FullLimit, Identity, Lsn, OpenError, Verdict, open};
-use machine::{IDENTITY, Machine, flat, record, tags};
+
+use crate::machine::{IDENTITY, Machine, flat, record, tags};
 
 #[tokio::test(start_paused = true)]
 async fn what_was_committed_is_recovered_in_order() {

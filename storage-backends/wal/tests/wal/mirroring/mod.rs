@@ -3,7 +3,5 @@
 mod cluster;
 mod histories;
 mod link;
-#[path = "../machine/mod.rs"]
-mod machine;
 mod read_back;
 mod rolls;

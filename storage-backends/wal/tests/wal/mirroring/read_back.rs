@@ -12,7 +12,7 @@ use aquifer_wal::{
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::small;
+use super::cluster::small;
 use crate::machine::{IDENTITY, record};
 
 const DISK: u128 = 0xd2;

@@ -1,5 +1,4 @@
 //! A machine whose disk is simulated, and a node on it that only has a WAL.
-#![allow(dead_code, reason = "each test file uses a part of it")]
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

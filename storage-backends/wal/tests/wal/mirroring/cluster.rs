@@ -10,7 +10,7 @@ use aquifer_wal::{
     SealedTail, Undecided, Wal, WalConfig, choose, open, records,
 };
 
-use crate::link::{Link, Wire};
+use super::link::{Link, Wire};
 use crate::machine::{IDENTITY, record};
 
 /// A mirror's machine: its disk outlives its processes.

@@ -7,7 +7,7 @@ use aquifer_wal::Lsn;
 use proptest::prelude::*;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -3,7 +3,7 @@ use std::time::Duration;
 use aquifer_wal::{CopyOf, Lsn, MirrorError, MirrorStore, open};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cluster::{Cluster, Host, small};
+use super::cluster::{Cluster, Host, small};
 use crate::machine::IDENTITY;
 
 async fn committed(cluster: &Cluster, lsn: u64) -> bool {

@@ -1,13 +1,12 @@
 //! The recovery table of the module `recovery`, row by row.
 
-mod machine;
-
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use aquifer_disk::DiskError;
 use aquifer_wal::{Absence, Corruption, LossPoint, LostRange, Lsn, Needed, OpenError, Verdict};
-use machine::{Machine, flat, record, tag, tags};
+
+use crate::machine::{Machine, flat, record, tag, tags};
 use tokio::time::sleep;
 
 const FIRST_FILE: &str = "ring-00000001.wal";

@@ -1,13 +1,12 @@
 //! The log on the real engines.
 
-mod machine;
-
 use std::path::Path;
 
 use aquifer_disk::{DiskOptions, Engine};
 use aquifer_runtime::TaskGroup;
 use aquifer_wal::{Wal, WalConfig};
-use machine::{IDENTITY, record, tags};
+
+use crate::machine::{IDENTITY, record, tags};
 
 async fn goes_around_its_ring_and_comes_back(engine: Engine) {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");

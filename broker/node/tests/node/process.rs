@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use aquifer_kafka_client::{Client, ClientConfig, Resource, ResourceKind};
 
-const KAFKA_OPTIONS: &str = include_str!("../../serving/settings/tests/kafka-4.4.0-broker-options.txt");
+const KAFKA_OPTIONS: &str = include_str!("../../../serving/settings/tests/kafka-4.4.0-broker-options.txt");
 
 struct Node {
     process: Child,

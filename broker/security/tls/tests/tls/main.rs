@@ -1,0 +1,4 @@
+//! Keystores and handshakes through the crate's public interface.
+
+mod files;
+mod handshakes;

@@ -1,0 +1,4 @@
+//! The disk engines through their public interface.
+
+mod conformance;
+mod simulated;

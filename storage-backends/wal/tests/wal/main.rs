@@ -1,0 +1,8 @@
+//! The WAL through its public interface.
+
+mod history;
+mod log;
+mod machine;
+mod mirroring;
+mod real;
+mod recovery;
