@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::ServiceError;
 
 /// Keep these in step with `install.sh`.
-const MINIO: &str = "minio/minio-v0.0.0-20260212201848-7aac2a2c5b7c";
+const MINIO: &str = "minio/minio-2025.01.20.14.49.07";
 const HDFS: &str = "hdfs/3.4.3";
 const KMS: &str = "kms/3.4.3";
 const KAFKA: &str = "kafka/4.4.0";

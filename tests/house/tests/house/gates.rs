@@ -28,7 +28,7 @@ fn no_test_is_retried() {
 #[test]
 fn skips_are_reported_only_by_the_function_that_counts_them() {
     let mut offences = Vec::new();
-    let exempt = ["tests/services/src/skip.rs", "tests/house/tests/gates.rs"];
+    let exempt = ["tests/services/src/skip.rs", "tests/house/tests/house/gates.rs"];
     for file in rust_files().iter().filter(|file| !exempt.contains(&file.path.as_str())) {
         for (number, line) in (1..).zip(file.text.lines()) {
             let prints = line.contains("println!") || line.contains("stderr()");
@@ -47,22 +47,30 @@ line="$(basename "$0") $*"
 echo "$line" >>commands
 failure=
 [[ -z $FAIL || $line != *"$FAIL"* ]] || failure='<failure type="test failure"/>
-<system-err>an early message
-the client has failed
+<system-err>the client has failed
 
 thread &apos;second&apos; panicked at second.rs:1:1:
 a record was lost</system-err>'
 case $line in
-  *optimized.toml*) mkdir -p target/debug && cp "$0" target/debug/aquifer && cp "$0" target/debug/aquifer-sim ;;
+  *--no-run) mkdir -p target/debug && cp "$0" target/debug/aquifer-sim ;;
   "cargo nextest run --profile "*)
-    mkdir -p "target/nextest/$4"
-    printf '%s\n' '<testcase name="first"/>' '<testcase name="second">' "$failure" >"target/nextest/$4/junit.xml"
+    mkdir -p "target/nextest/$4" "$AQUIFER_EVIDENCE"/{first,kills.second}
+    touch "$AQUIFER_EVIDENCE"/{first,kills.second}/node.log
+    printf '%s\n' '<testsuite><testcase name="first" time="1"/><testcase classname="faults" name="kills::second" time="20">' \
+      "$failure" '</testcase></testsuite>' >"target/nextest/$4/junit.xml"
     [ -z "$SKIP" ] || echo "SKIPPED: $SKIP" >>"$AQUIFER_SKIP_LOG" ;;
+  "id -u") echo "${USER_ID:-0}" ;;
+  "git rev-"* | "git log"*) echo 1234567 ;;
+  "git diff"*" ${CHANGED:-nothing} "*) echo "$CHANGED" ;;
+  chrt*) exec "${@:3}" ;;
   *--list-planted) echo lying-disk ;;
   *--until-found*) echo "seed 7 failed: a record was lost" ;;
 esac
 [ -z "$failure" ]
 "#;
+
+const STUBBED_PROGRAMS: &str =
+    "apt-get cargo chrt git go id ip javac losetup micromamba mkfs.ext4 mvn npm python3.11 unshare";
 
 /// A directory with the real scripts, and stubs for the programs that they call.
 struct Sandbox(PathBuf);
@@ -71,6 +79,7 @@ struct Run {
     code: Option<i32>,
     /// With single spaces between words.
     summary: String,
+    errors: String,
     commands: String,
 }
 
@@ -78,14 +87,16 @@ impl Sandbox {
     fn new(name: &str) -> Self {
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gates-{name}"));
         let _ = fs::remove_dir_all(&dir);
-        for directory in ["tests/services", "cache/tools/bin"] {
+        for directory in ["tests/services", "tests/sim", "bin"] {
             fs::create_dir_all(dir.join(directory)).expect("created");
         }
-        for file in ["tests/run", "tests/run-part", "tests/allowed-skips.txt"] {
+        for file in ["tests/run", "tests/allowed-skips.txt"] {
             std::os::unix::fs::symlink(root().join(file), dir.join(file)).expect("linked");
         }
-        let tools =
-            ["cargo", "cargo-nextest", "cargo-deny", "git"].map(|tool| format!("cache/tools/bin/{tool}"));
+        fs::write(dir.join("tests/sim/planted-seeds.txt"), "# A comment\nlying-disk 7\n").expect("written");
+        fs::write(dir.join("tests/sim/regression-seeds.txt"), "31 --balancing # A comment\n")
+            .expect("written");
+        let tools: Vec<_> = STUBBED_PROGRAMS.split(' ').map(|tool| format!("bin/{tool}")).collect();
         for file in
             tools.iter().map(String::as_str).chain(["tests/services/install.sh", "tests/lint-scripts"])
         {
@@ -100,7 +111,7 @@ impl Sandbox {
         let output = Command::new(self.0.join("tests/run"))
             .args(arguments)
             .env_clear()
-            .env("PATH", env::var_os("PATH").expect("PATH is set"))
+            .env("PATH", format!("{}/bin:{}", self.0.display(), env::var("PATH").expect("PATH is set")))
             .env("AQUIFER_TEST_CACHE", self.0.join("cache"))
             .envs(variables.iter().copied())
             .output()
@@ -110,6 +121,7 @@ impl Sandbox {
         Run {
             code: output.status.code(),
             summary: summary.split_whitespace().collect::<Vec<_>>().join(" "),
+            errors: String::from_utf8_lossy(&output.stderr).into_owned(),
             commands: fs::read_to_string(self.0.join("commands")).expect("written"),
         }
     }
@@ -119,16 +131,25 @@ impl Run {
     #[track_caller]
     fn assert_ends_with(&self, code: i32, phrases: &[&str]) {
         let complete = phrases.iter().all(|phrase| self.summary.contains(phrase));
-        assert!(self.code == Some(code) && complete, "{:?}: {}\n{}", self.code, self.summary, self.commands);
+        assert!(
+            self.code == Some(code) && complete,
+            "{:?}: {}\n{}\n{}",
+            self.code,
+            self.summary,
+            self.errors,
+            self.commands
+        );
     }
 }
 
 #[test]
-fn a_run_without_failures_passes_and_includes_the_released_binary() {
-    let run = Sandbox::new("passes").run(&[], &[]);
-    let phrases =
-        ["released passed", "deploy passed", "2 tests passed, 0 failed", "1 planted bugs", "0 skipped"];
-    run.assert_ends_with(0, &phrases);
+fn the_standard_tier_has_all_fault_tests_and_installs_only_what_it_uses() {
+    let run = Sandbox::new("passes").run(&[], &[("CI", "true")]);
+    let slowest = "the slowest tests 20 s kills::second";
+    run.assert_ends_with(0, &[slowest, "compat+faults passed", "1 of 1 planted bugs", "0 skipped"]);
+    assert!(run.commands.contains(" or (package(aquifer-faults))\n"), "{}", run.commands);
+    assert!(run.commands.contains("--balancing --seeds 31..32"), "{}", run.commands);
+    assert!(!run.commands.contains("ansible") && !run.summary.contains("deploy"), "{}", run.commands);
 }
 
 #[test]
@@ -138,32 +159,68 @@ fn a_failed_part_fails_the_run_and_the_other_parts_still_run() {
         ("cargo fmt", "lint"),
         ("cargo clippy", "lint"),
         ("check advisories", "lint"),
-        ("install.sh released", "released"),
+        ("cargo check", "features"),
+        (" released ", "install"),
         ("lint-scripts", "scripts"),
-        ("-E not", "unit"),
-        ("-E package(aquifer-compat)", "compat"),
-        ("-E package(aquifer-faults)", "faults"),
-        ("--seeds 0..2000", "sim"),
+        ("-E ((not", "unit"),
+        ("or (package(aquifer-faults))", "compat+faults"),
+        ("--seeds 0..500", "sim"),
+        ("--seeds 500..2000", "seeds"),
         ("--until-found", "sim"),
     ] {
-        let run = sandbox.run(&[], &[("FAIL", command)]);
+        let run = sandbox.run(&["standard", "extended"], &[("FAIL", command)]);
         run.assert_ends_with(1, &[&format!("{part} FAILED"), "deploy passed"]);
         assert!(run.summary.ends_with(&format!("FAILED: {part}")), "{}", run.summary);
-        assert!(run.commands.contains("cargo check"), "lint continues after a failed check");
+        assert!(run.commands.contains("cargo clippy"), "lint continues after a failed check");
     }
-    let cause =
-        r#"second the client has failed thread "second" panicked at second.rs:1:1: a record was lost total"#;
-    sandbox
-        .run(&["unit"], &[("FAIL", "-E not")])
-        .assert_ends_with(1, &["1 tests passed, 1 failed failed: second", cause]);
+}
+
+#[test]
+fn a_failed_test_leaves_evidence_that_later_runs_keep() {
+    let sandbox = Sandbox::new("evidence");
+    let run = sandbox.run(&["faults"], &[("FAIL", "-E")]);
+    let cause = "the client has failed thread 'second' panicked at second.rs:1:1: a record was lost";
+    run.assert_ends_with(1, &["1 tests passed, 1 failed failed: faults kills::second", cause]);
+    sandbox.run(&["faults"], &[]).assert_ends_with(0, &[]);
+
+    let runs: Vec<_> = fs::read_dir(sandbox.0.join("target/evidence")).expect("exists").flatten().collect();
+    let [failed_run] = &runs[..] else { panic!("only the failed run is kept: {runs:?}") };
+    let evidence = failed_run.path().join("kills.second");
+    run.assert_ends_with(1, &[&format!("{}/kills.second", failed_run.file_name().display())]);
+    assert!(fs::read_to_string(evidence.join("output.txt")).expect("exists").contains("a record was lost"));
+    assert!(evidence.join("node.log").exists() && !failed_run.path().join("first").exists());
+}
+
+#[test]
+fn all_missing_prerequisites_are_named_before_anything_is_installed() {
+    let run = Sandbox::new("prerequisites").run(&[], &[("USER_ID", "1000"), ("FAIL", "losetup")]);
+    assert_eq!(run.code, Some(1));
+    assert!(
+        run.errors.contains("  root permissions") && run.errors.contains("  loop devices"),
+        "{}",
+        run.errors
+    );
+    assert!(!run.commands.contains("install.sh"), "{}", run.commands);
+}
+
+#[test]
+fn ci_runs_the_extended_parts_that_a_change_touches_and_the_others_in_turn() {
+    let sandbox = Sandbox::new("due");
+    let without_changes = sandbox.run(&["--due"], &[]).summary + &sandbox.run(&["--due"], &[]).summary;
+    for part in ["seeds", "balancing", "upgrade", "deploy", "plan", "bench", "features"] {
+        assert!(without_changes.contains(&format!("{part} passed")), "{part}: {without_changes}");
+    }
+    for _ in 0..2 {
+        sandbox.run(&["--due"], &[("CHANGED", "tests/deploy")]).assert_ends_with(0, &["deploy passed"]);
+    }
 }
 
 #[test]
 fn suites_do_not_run_against_an_outdated_binary() {
     let sandbox = Sandbox::new("outdated");
-    sandbox.run(&["binaries"], &[]).assert_ends_with(0, &["binaries passed"]);
-    let run = sandbox.run(&[], &[("FAIL", "optimized.toml")]);
-    run.assert_ends_with(1, &["binaries FAILED", "unit passed", "compat NOT RUN", "sim NOT RUN"]);
+    sandbox.run(&["build"], &[]).assert_ends_with(0, &["build passed"]);
+    let run = sandbox.run(&[], &[("FAIL", "--no-run")]);
+    run.assert_ends_with(1, &["build FAILED", "lint passed", "compat NOT RUN", "sim NOT RUN"]);
 }
 
 #[test]
@@ -180,15 +237,19 @@ fn arguments_select_parts_tests_and_seeds() {
     let sandbox = Sandbox::new("arguments");
     let faults = sandbox.run(&["faults", "--full", "power_cuts"], &[]).commands;
     assert!(faults.contains("--profile full") && faults.contains("and test(power_cuts)"), "{faults}");
-    assert!(sandbox.run(&["--full"], &[]).commands.contains("--seeds 0..20000"));
+    assert!(sandbox.run(&["--full"], &[]).commands.contains("--seeds 500..20000"));
     let sim = sandbox.run(&["sim", "5..9"], &[]).commands;
-    assert!(sim.contains("--seeds 5..9") && !sim.contains("nextest run"), "{sim}");
+    assert!(sim.contains("--seeds 5..9") && !sim.contains("nextest run --profile"), "{sim}");
     assert!(
         sim.contains("--until-found --seeds 7..8") && !sim.contains("0..500"),
         "the recorded seed: {sim}"
     );
     let stale = sandbox.run(&["sim"], &[("FAIL", "7..8")]);
-    assert!(stale.code == Some(0) && stale.commands.contains("0..500"), "{}", stale.commands);
+    assert!(
+        stale.code == Some(0) && stale.commands.contains("--until-found --seeds 0..500"),
+        "{}",
+        stale.commands
+    );
     assert_eq!(sandbox.run(&["unknown"], &[]).code, Some(2));
 }
 

@@ -1,0 +1,9 @@
+//! The house rules, with one module for each subject.
+
+mod alerts;
+mod arrows;
+mod builds;
+mod gates;
+mod layout;
+mod sizes;
+mod words;

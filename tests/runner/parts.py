@@ -1,0 +1,136 @@
+"""The parts of the two tiers: what each part runs, what it needs, and when CI runs it."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from . import lint, simulation
+from .step import Step
+
+
+@dataclass(frozen=True)
+class Part:
+    name: str
+    description: str
+    # A part is either a nextest filter, or a function that needs nothing but CPU time.
+    tests: str = ""
+    function: Callable[[Step], None] | None = None
+    # Components of tests/services/install.sh, separated by spaces.
+    installs: str = ""
+    needs_build: bool = True
+    # For the extended tier: the Git pathspecs that make the part due, separated by spaces,
+    # and the part's duration on two cores, including its installation.
+    covers: str = ""
+    minutes: int = 0
+
+
+COMPAT = "tests/compat/tests/compat"
+
+# A test that guards against lost, duplicated or exposed records belongs in the standard tier.
+EXTENDED = [
+    Part(
+        "seeds",
+        "the simulation's seeds 500 to 1 999",
+        function=simulation.more_seeds,
+        covers="tests/sim metadata broker/log broker/coordination broker/serving/lifecycle "
+        "storage-backends/wal",
+        minutes=15,
+    ),
+    Part(
+        "balancing",
+        "the simulation's balancing scenarios",
+        function=simulation.balancing,
+        covers="tests/sim metadata/controller metadata/heartbeat metadata/rebalancing",
+        minutes=10,
+    ),
+    Part(
+        "upgrade",
+        "a rolling upgrade from a released commit",
+        tests="package(aquifer-compat) and test(/^upgrade::/)",
+        installs="released kafka",
+        covers=f"{COMPAT}/upgrade.rs metadata broker/log broker/coordination storage-backends/wal",
+        minutes=6,
+    ),
+    Part(
+        "deploy",
+        "the Ansible collection, the packages, the container image and the chart",
+        tests="package(aquifer-deploy)",
+        installs="minio kcat ansible hosts rpmhosts containers nfpm",
+        covers="deploy tests/deploy broker/node broker/serving/admin",
+        minutes=20,
+    ),
+    Part(
+        "browser",
+        "the web console's diagnosis pages in Chromium",
+        tests="package(aquifer-compat) and test(/^console_diagnosis::/)",
+        installs="browser",
+        covers=f"{COMPAT}/console* tests/compat/scripts broker/tools/console broker/kafka-client",
+        minutes=3,
+    ),
+    Part(
+        "plan",
+        "the planner's figures, compared with a running cluster",
+        tests="package(aquifer-compat) and test(/^plan::/)",
+        installs="kafka",
+        covers=f"{COMPAT}/plan.rs broker/tools/planner broker/tools/cli/src/plan* broker/log/maintenance",
+        minutes=3,
+    ),
+    Part(
+        "bench",
+        "a short run of each benchmark",
+        tests="package(aquifer-bench) and kind(test)",
+        installs="kafka",
+        covers="tests/bench",
+        minutes=5,
+    ),
+    Part(
+        "features",
+        "the binary compiles without the features that only tests enable",
+        function=lint.release_features,
+        needs_build=False,
+        covers="*Cargo.toml Cargo.lock",
+        minutes=3,
+    ),
+]
+
+
+def without_extended_tests(part: Part) -> Part:
+    extended = " or ".join(f"({other.tests})" for other in EXTENDED if other.tests)
+    return replace(part, tests=f"({part.tests}) and not ({extended})")
+
+
+UNIT = without_extended_tests(
+    Part(
+        "unit",
+        "unit, property, conformance and house-rule tests",
+        tests="not (package(aquifer-compat) or package(aquifer-faults))",
+        installs="minio hdfs kms kafka kerberos",
+    )
+)
+
+STANDARD = [
+    Part("lint", "rustfmt, cargo-deny and clippy", function=lint.rust, needs_build=False),
+    Part(
+        "scripts",
+        "formatting, lints and types of the code in other languages",
+        function=lint.scripts,
+        installs="linters matrix kafka",
+        needs_build=False,
+    ),
+    UNIT,
+    without_extended_tests(
+        Part(
+            "compat",
+            "real Kafka clients and tools against the binary",
+            tests="package(aquifer-compat)",
+            installs="minio hdfs kafka streams applications clients matrix kcat kerberos logins prometheus "
+            "browser",
+        )
+    ),
+    Part(
+        "faults",
+        "kills, network partitions, failing stores and disks, clock jumps and power cuts",
+        tests="package(aquifer-faults)",
+        installs="minio hdfs kafka kcat kerberos faketime uml",
+    ),
+    Part("sim", "500 seeds, the restore scenarios and every planted bug", function=simulation.standard),
+]

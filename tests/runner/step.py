@@ -1,0 +1,132 @@
+"""A step of a run: its commands, its log, and its lines in the summary."""
+
+import os
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+QUOTED_LINES = 25
+
+
+@dataclass
+class Run:
+    """The settings and the state that all steps share."""
+
+    full: bool
+    # The test filter or the range of seeds on the command line.
+    selection: str
+    cache: Path
+    target: Path
+    evidence: Path
+    started: float = field(default_factory=time.monotonic)
+    steps: list["Step"] = field(default_factory=list)
+    processes: set["subprocess.Popen[str]"] = field(default_factory=set)
+    interrupted: threading.Event = field(default_factory=threading.Event)
+
+    @property
+    def seconds(self) -> float:
+        return time.monotonic() - self.started
+
+    @property
+    def skips(self) -> Path:
+        return self.evidence / "skips"
+
+    def step(
+        self, name: str, action: Callable[["Step"], None], *, quiet: bool = False, idle: bool = False
+    ) -> bool:
+        """Runs a step, and returns whether it has passed. A quiet step writes only to its log."""
+        step, started = Step(self, name, quiet=quiet, idle=idle), self.seconds
+        self.steps.append(step)
+        announce(f"{name}: started" + (f" in the background, with the log {step.log}" if quiet else ""))
+        try:
+            action(step)
+        finally:
+            step.seconds = self.seconds - started
+        step.outcome = "FAILED" if step.failed else "passed"
+        announce(f"{name}: {step.outcome}")
+        return not step.failed
+
+    def omit(self, name: str, reason: str) -> None:
+        self.steps.append(Step(self, name, outcome="NOT RUN", notes=[reason]))
+
+    def skip(self, reason: str) -> None:
+        with self.skips.open("a") as skips:
+            skips.write(f"SKIPPED: {reason}\n")
+
+    def interrupt(self) -> None:
+        self.interrupted.set()
+        for process in list(self.processes):
+            process.terminate()
+
+
+@dataclass(frozen=True)
+class Test:
+    name: str
+    seconds: float
+    passed: bool
+
+
+@dataclass
+class Step:
+    run: Run
+    name: str
+    quiet: bool = False
+    # The commands get only the CPU time that other processes leave unused.
+    idle: bool = False
+    outcome: str = "INTERRUPTED"
+    failed: bool = False
+    seconds: float = 0
+    notes: list[str] = field(default_factory=list)
+    tests: list[Test] = field(default_factory=list)
+
+    @property
+    def log(self) -> Path:
+        return self.run.evidence / f"{self.name}.log"
+
+    def execute(self, *command: str | Path) -> tuple[bool, list[str]]:
+        """Returns whether the command has succeeded, and its output."""
+        if self.run.interrupted.is_set():
+            raise KeyboardInterrupt
+        words = (["chrt", "--idle", "0"] if self.idle else []) + [os.fspath(word) for word in command]
+        process = subprocess.Popen(
+            words,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+        )
+        self.run.processes.add(process)
+        lines = []
+        with self.log.open("a", buffering=1) as log:
+            log.write(f"$ {' '.join(words)}\n")
+            for line in process.stdout or []:
+                lines.append(line.rstrip())
+                log.write(line)
+                if not self.quiet:
+                    print(line, end="", flush=True)
+        process.wait()
+        self.run.processes.discard(process)
+        if self.run.interrupted.is_set():
+            raise KeyboardInterrupt
+        return process.returncode == 0, lines
+
+    def check(self, subject: str, *command: str | Path) -> list[str]:
+        """Returns the command's output. If the command fails, the step continues, and fails at its end."""
+        passed, lines = self.execute(*command)
+        if not passed:
+            self.fail(subject, lines[-QUOTED_LINES:])
+        return lines
+
+    def fail(self, subject: str, details: list[str]) -> None:
+        self.failed = True
+        self.notes += [f"failed: {subject}", *(f"  {line[:500]}" for line in details if line.strip())]
+
+
+def announce(text: str) -> None:
+    sys.stdout.write(f"\n== {text} ({time.strftime('%T')})\n")
+    sys.stdout.flush()
