@@ -21,6 +21,7 @@ class Part:
     # and the part's duration on two cores, including its installation.
     covers: str = ""
     minutes: int = 0
+    always_due: bool = False
 
 
 COMPAT = "tests/compat/tests/compat"
@@ -45,9 +46,10 @@ EXTENDED = [
     Part(
         "upgrade",
         "a rolling upgrade from a released commit",
-        tests="package(aquifer-compat) and test(/^upgrade::/)",
+        tests="package(aquifer-compat) and test(/^upgrade::|of_the_previous_release/)",
         installs="released kafka",
-        covers=f"{COMPAT}/upgrade.rs metadata broker/log broker/coordination storage-backends/wal",
+        # It guards records. It is outside the standard tier only because it builds a second binary.
+        always_due=True,
         minutes=6,
     ),
     Part(
@@ -61,7 +63,7 @@ EXTENDED = [
     Part(
         "browser",
         "the web console's diagnosis pages in Chromium",
-        tests="package(aquifer-compat) and test(/^console_diagnosis::/)",
+        tests="package(aquifer-compat) and test(the_console_explains_why)",
         installs="browser",
         covers=f"{COMPAT}/console* tests/compat/scripts broker/tools/console broker/kafka-client",
         minutes=3,
@@ -130,7 +132,7 @@ STANDARD = [
         "faults",
         "kills, network partitions, failing stores and disks, clock jumps and power cuts",
         tests="package(aquifer-faults)",
-        installs="minio hdfs kafka kcat kerberos faketime uml",
+        installs="minio hdfs kafka clients kcat kerberos faketime uml",
     ),
     Part("sim", "500 seeds, the restore scenarios and every planted bug", function=simulation.standard),
 ]

@@ -18,9 +18,11 @@ RECENT_SECONDS = 24 * 3600
 
 def due(run: Run) -> list[Part]:
     """The parts whose files have changed, and then the parts that have waited longest."""
-    changed = [part for part in EXTENDED if has_changed(run, part)]
-    chosen, minutes = [], run.seconds / 60
-    for part in sorted(EXTENDED, key=lambda part: (part not in changed, last_passed(run, part))):
+    chosen = [part for part in EXTENDED if part.always_due]
+    others = [part for part in EXTENDED if not part.always_due]
+    changed = [part for part in others if has_changed(run, part)]
+    minutes = run.seconds / 60 + sum(part.minutes for part in chosen)
+    for part in sorted(others, key=lambda part: (part not in changed, last_passed(run, part))):
         if minutes + part.minutes <= (MOST_MINUTES if part in changed else USUAL_MINUTES):
             chosen.append(part)
             minutes += part.minutes

@@ -324,25 +324,11 @@ install_prometheus() {
   rm -rf "$unpacked"
 }
 
-# The build reuses the dependencies that the tests have compiled; .config/released.toml explains how.
 install_released() {
-  local repository source=$cache/released/$released/source build
-  repository=$(realpath "$here/../..")
-  build=$(realpath -m "${CARGO_TARGET_DIR:-$repository/target}")
-  git -C "$repository" cat-file -e "$released^{commit}" 2>/dev/null \
+  git -C "$here" cat-file -e "$released^{commit}" 2>/dev/null \
     || fail "the released commit $released is not in this clone; if the clone is shallow, run 'git fetch --unshallow'"
   say "building aquifer $released; this takes a few minutes, once"
-  rm -rf "$source"
-  mkdir -p "$source"
-  git -C "$repository" archive "$released" | tar -xm -C "$source"
-  # The packages, features and the one test select the same features of dependencies as tests/run does.
-  # The final binary goes to a separate directory, so that it does not replace target/debug/aquifer.
-  (cd "$source" && CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$source/target \
-    nice cargo --config "$repository/.config/released.toml" build \
-    --locked --workspace --features aquifer-bench/librdkafka --bin aquifer --test sizes)
-  cp "$source/target/debug/aquifer" "$source/aquifer"
-  mv "$source/aquifer" "$cache/released/$released/aquifer"
-  rm -rf "$source"
+  "$here/build-released" "$released" "$(realpath -m "$cache/released/$released/aquifer")"
 }
 
 # shellcheck source=/dev/null
