@@ -331,6 +331,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("house", &[]),
+    ("dependencies", &[]),
     ("services", &["runtime"]),
     ("harness", &["services"]),
     ("compat", &["harness", "services"]),
@@ -397,7 +398,7 @@ fn crates_depend_only_on_what_they_may_know() {
     let mut offences = Vec::new();
     for (name, dependencies) in crates() {
         let Some((_, allowed)) = ALLOWED.iter().find(|(of, _)| *of == name) else {
-            offences.push(format!("{name} is not in the table of tests/house/tests/arrows.rs"));
+            offences.push(format!("{name} is not in the table of tests/house/tests/house/arrows.rs"));
             continue;
         };
         for dependency in dependencies.iter().filter(|dependency| !allowed.contains(&dependency.as_str())) {
@@ -448,7 +449,7 @@ fn crates_are_named_like_their_folders() {
     expect_none("the crate aquifer-NAME belongs in AREA/NAME or broker/GROUP/NAME", &offences);
 }
 
-fn metadata() -> Value {
+pub(crate) fn metadata() -> Value {
     let json = run("cargo", &["metadata", "--no-deps", "--format-version", "1", "--offline"]);
     serde_json::from_str(&json).expect("cargo prints JSON")
 }
