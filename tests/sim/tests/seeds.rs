@@ -1,21 +1,17 @@
-//! The simulation in short: `tests/run sim` runs the rest.
+//! Determinism and the mix of scenarios. `tests/run sim` runs the seeds and the planted bugs.
 
-use std::process::{Command, Output};
+use std::process::Command;
 
-use aquifer_sim::{GroupType, Planted, Scenario, Tier, WalMode};
+use aquifer_sim::{GroupType, Scenario, WalMode};
 
-fn simulate(arguments: &[&str]) -> (Output, String) {
+fn simulate(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_aquifer-sim")).args(arguments).output().expect("it runs");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    (output, said)
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run_to_the_last_line() {
-    let replay = |seed| {
-        let (_, said) = simulate(&["--replay", seed]);
-        said
-    };
+    let replay = |seed| simulate(&["--replay", seed]);
     let (first, again) = (replay("3"), replay("3"));
     let differing = first.lines().zip(again.lines()).find(|(one, other)| one != other);
     assert_eq!(differing, None);
@@ -27,30 +23,9 @@ fn the_same_seed_gives_the_same_run_to_the_last_line() {
 #[test]
 fn a_replay_of_a_share_group_equals_the_run_without_a_log() {
     assert_eq!(Scenario::new(14, None).group.map(|plan| plan.kind), Some(GroupType::Share));
-    let [(_, run), (_, replay)] = ["--one", "--replay"].map(|mode| simulate(&[mode, "14"]));
+    let [run, replay] = ["--one", "--replay"].map(|mode| simulate(&[mode, "14"]));
     assert!(run.ends_with("fine\n"), "{run}");
     assert_eq!(run.lines().last(), replay.lines().last());
-}
-
-#[test]
-fn a_dozen_seeds_break_no_rule() {
-    let (output, said) = simulate(&["--seeds", "0..12"]);
-    assert!(output.status.success(), "{said}");
-    // Most seeds reach these tiers. `tests/run sim` also requires the rare ones.
-    for tier in [
-        Tier::Merged,
-        Tier::MergedAgain,
-        Tier::Sealed,
-        Tier::ManifestsMerged,
-        Tier::UnsealedByRetention,
-        Tier::UnsealedByDeletion,
-    ] {
-        let count = format!("{tier:?}: ");
-        assert!(
-            said.contains(&count) && !said.contains(&format!("{count}0")),
-            "no seed reached {tier:?}: {said}"
-        );
-    }
 }
 
 #[test]
@@ -79,28 +54,5 @@ fn a_destroyed_cluster_is_restored_with_another_number_of_nodes() {
     for scenario in (0..200).map(|seed| Scenario::restore(seed, None)) {
         let disaster = scenario.disaster.expect("a restore scenario has a disaster");
         assert_ne!(disaster.controllers + disaster.brokers, scenario.nodes(), "seed {}", scenario.seed);
-    }
-    let (output, said) = simulate(&["--restore", "--seeds", "0..2"]);
-    assert!(output.status.success(), "{said}");
-}
-
-#[test]
-fn planted_bugs_are_found() {
-    // The quick ones; `tests/run sim` looks for all of them.
-    for planted in [
-        Planted::EarlyAnswer,
-        Planted::LosingStore,
-        Planted::UndetectedSubstitute,
-        Planted::SharedProducerId,
-        Planted::IdleController,
-        Planted::CarelessAssignor,
-        Planted::NoSpool,
-        Planted::HastyMark,
-        Planted::IncompleteManifest,
-        Planted::EarlyGrant,
-        Planted::SkippingLoad,
-    ] {
-        let (output, said) = simulate(&["--planted", planted.name(), "--seeds", "0..500", "--until-found"]);
-        assert!(output.status.success(), "{} is not found: {said}", planted.name());
     }
 }
