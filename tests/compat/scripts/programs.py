@@ -7,6 +7,7 @@ record that was sent once, in its partition's order, and the log holds nothing e
 connection that kcat noted as lost: the test knows whether a node was stopped.
 """
 
+import atexit
 import os
 import subprocess
 import sys
@@ -45,6 +46,7 @@ class Program:
         self.writer, self.reader = self.processes[0], self.processes[-1]
         self.grown = [0] * PARTITIONS
         self.read = []
+        atexit.register(self.print_notes)
         threading.Thread(target=self.consume, daemon=True).start()
 
     def consume(self):
@@ -56,11 +58,17 @@ class Program:
             last[partition] = number
             self.grown[partition] = offset + 1
             self.read.append(number)
+        if not enough.is_set():
+            errors.append((self.topic, "the consumer exited", self.reader.wait()))
 
     def notes(self):
         """What its processes said on standard error."""
         # Not read(): the processes write where this file's position is.
         return os.pread(self.noted.fileno(), 2**24, 0).decode().splitlines()
+
+    def print_notes(self):
+        """Keeps the clients' last messages in the output of a failed test."""
+        print(f"standard error of {self.topic}:", *self.notes()[-50:], sep="\n", file=sys.stderr)
 
     def rebalances(self):
         return sum("rebalanced" in line for line in self.notes())
