@@ -61,10 +61,9 @@ pub(crate) struct RecordId {
 impl RecordId {
     /// The record's value: who it is, and a filling that follows from it.
     pub(crate) fn value(self, filling: usize) -> Vec<u8> {
-        let mut value = Vec::with_capacity(16 + filling);
-        value.extend_from_slice(&self.producer.to_be_bytes());
-        value.extend_from_slice(&self.number.to_be_bytes());
-        value.resize(16 + filling, self.filler());
+        let mut value = vec![self.filler(); 16 + filling];
+        value[..8].copy_from_slice(&self.producer.to_be_bytes());
+        value[8..16].copy_from_slice(&self.number.to_be_bytes());
         value
     }
 
@@ -73,7 +72,9 @@ impl RecordId {
         let (producer, rest) = value.split_first_chunk::<8>()?;
         let (number, filling) = rest.split_first_chunk::<8>()?;
         let id = Self { producer: u64::from_be_bytes(*producer), number: u64::from_be_bytes(*number) };
-        filling.iter().all(|byte| *byte == id.filler()).then_some(id)
+        // Comparing slices is much faster than comparing each byte.
+        let expected = [id.filler(); 1024];
+        filling.chunks(expected.len()).all(|chunk| *chunk == expected[..chunk.len()]).then_some(id)
     }
 
     fn filler(self) -> u8 {
