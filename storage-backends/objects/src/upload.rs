@@ -214,8 +214,11 @@ impl Upload {
         }
     }
 
-    /// Waits until at most `left` parts are on their way.
-    async fn settle(&mut self, left: usize) -> Result<(), StoreError> {
+    /// Waits until at most `left` parts are in flight, and therefore in memory. It is cancel safe.
+    ///
+    /// # Errors
+    /// As for [`write`](Self::write).
+    pub async fn settle(&mut self, left: usize) -> Result<(), StoreError> {
         while self.in_flight.len() > left
             && let Some(sent) = self.in_flight.next().await
         {

@@ -30,6 +30,9 @@ const SINGLE_PUT_SMALL_BATCHES_BYTES: u64 = 8 << 20;
 const SMALL_BATCH_BYTES: u64 = 8 << 10;
 /// Bytes that are laid out at a time.
 const PORTION_BYTES: usize = 1 << 20;
+/// Maximum number of an object's parts in flight while spooled objects await upload. Those uploads need memory too, and they slow the
+/// store down, so that a merge would fill all of `store.background.bytes.in.flight`.
+const PARTS_DURING_CATCH_UP: usize = 4;
 /// The first and the longest pause after an object could not be parked.
 const PARK_PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 /// How often the log repeats that.
@@ -218,10 +221,14 @@ impl NewObject {
     /// Adds a batch, in the order of the format.
     pub async fn add(&mut self, kind: StreamKind, stream: u64, batch: Batch) -> Result<(), StoreError> {
         self.writer.add(kind, stream, batch);
-        match next_portion(&mut self.writer).await {
-            Some(portion) => self.sink.write(portion).await,
-            None => Ok(()),
+        let Some(portion) = next_portion(&mut self.writer).await else { return Ok(()) };
+        self.sink.write(portion).await?;
+        if let Sink::Streamed(upload) = &mut self.sink
+            && self.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0)
+        {
+            upload.settle(PARTS_DURING_CATCH_UP).await?;
         }
+        Ok(())
     }
 
     /// Sends the parts that are in flight while the caller waits for more batches. It resolves only if that fails, and is cancel safe.
