@@ -17,8 +17,6 @@ const SEED_LIMIT: Duration = Duration::from_secs(900);
 const PREFIX: &str = "outcome";
 /// The word that begins the line with the tiers of a seed.
 const TIERS_PREFIX: &str = "reached";
-/// A run of at least this many seeds fails if it never reaches a tier.
-const ALL_TIERS_WITHIN: u64 = 1_000;
 
 /// The options that select a scenario, apart from the seed.
 #[derive(Clone, Copy)]
@@ -122,7 +120,7 @@ pub(crate) async fn run(
     println!("{done} of {count} seeds, {failed} failed, {known_defects} with a known defect, {seconds:.1} s");
     if variant.planted.is_none() && variant.kind == Kind::Faults {
         println!("seeds that reached each tier: {reached:?}");
-        if let Some((tier, _)) = reached.iter().find(|(_, seeds)| **seeds == 0 && done >= ALL_TIERS_WITHIN) {
+        if let Some(tier) = Tier::ALL.iter().find(|it| reached[*it] == 0 && done >= it.required_within()) {
             println!("no seed reached the tier {tier:?}");
             return ExitCode::FAILURE;
         }

@@ -53,6 +53,19 @@ impl Tier {
         Self::UnsealedByCompaction,
         Self::UnsealedByVacuum,
     ];
+
+    /// A run of at least this many seeds fails if it never reaches the tier.
+    pub fn required_within(self) -> u64 {
+        match self {
+            Self::Merged
+            | Self::MergedAgain
+            | Self::Sealed
+            | Self::ManifestsMerged
+            | Self::UnsealedByRetention
+            | Self::UnsealedByDeletion => 12,
+            _ => 1_000,
+        }
+    }
 }
 
 /// What is known about a range of the previous inventory.
