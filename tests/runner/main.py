@@ -113,8 +113,8 @@ def create_run(full: bool, selection: str) -> Run:
     run = Run(full, selection, cache, target, evidence)
     run.skips.touch()
 
-    for name, directory in {"PATH": "tools/bin", "PKG_CONFIG_PATH": "librdkafka"}.items():
-        os.environ[name] = os.pathsep.join(filter(None, [str(cache / directory), os.environ.get(name)]))
+    for name, path in {"PATH": "tools/bin", "PKG_CONFIG_PATH": "librdkafka"}.items():
+        os.environ[name] = os.pathsep.join(filter(None, [str(cache / path), os.environ.get(name)]))
     os.environ.update(
         AQUIFER_TEST_CACHE=str(cache),
         AQUIFER_BIN=str(target / ("dist" if full else "debug") / "aquifer"),

@@ -23,7 +23,9 @@ def summarize(run: Run) -> bool:
             print(f"  {test.seconds:7.0f} s  {test.name}")
         print()
     for step in run.steps:
-        print(f"  {step.name:<18} {step.outcome:<11} {step.seconds:5.0f} s", *["(at idle priority)"] * step.idle)
+        print(
+            f"  {step.name:<18} {step.outcome:<11} {step.seconds:5.0f} s", *["(at idle priority)"] * step.idle
+        )
         for note in step.notes:
             print(f"      {note}")
     print(f"  {'total':<30} {run.seconds:5.0f} s\n")

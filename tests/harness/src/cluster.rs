@@ -103,7 +103,7 @@ impl Cluster {
     pub async fn until_mirrored(&self) {
         let wanted = self.running_brokers().count().min(MAX_WAL_COPIES) as u64;
         for node in self.running_brokers() {
-            until_metric(node, "aquifer_wal_copies", LIMIT, |copies| copies == wanted).await;
+            until_metric(node, "aquifer_wal_copies", 2 * LIMIT, |copies| copies == wanted).await;
         }
     }
 

@@ -73,7 +73,7 @@ impl Layers {
                 // Without the WAL, no task may be left that learns of the result.
                 match timeout(SELF_FENCE_LIMIT, broker.metadata.propose(broker.fence())).await {
                     Ok(Err(error)) => {
-                        info!(%error, "other brokers take over when this broker's session expires")
+                        info!(%error, "other brokers take over when this broker's session expires");
                     }
                     Ok(Ok(_)) | Err(_) => info!("requested a takeover by the other brokers"),
                 }

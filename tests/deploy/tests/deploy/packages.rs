@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aquifer_deploy::{Host, Hosts, Recap, in_own_namespaces, play};
 use aquifer_harness::aquifer;
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::{Artifact, free_port, or_skip};
 
 const PACKAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/bare-metal/packages");
 
@@ -259,4 +259,23 @@ fn the_rpm_and_the_archive_hold_the_same_program() {
         String::from_utf8_lossy(&parts).contains("\"pkg:cargo/tokio@"),
         "the list of contents names tokio"
     );
+}
+
+#[test]
+fn the_unpacked_binary_runs_the_demo_and_its_symbols_are_in_another_package() {
+    let Some(nfpm) = or_skip(Artifact::Nfpm.find()) else { return };
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    build("0.1.0", dir.path(), &nfpm);
+    let shell = |script: &str| {
+        let output =
+            Command::new("sh").args(["-ec", script]).current_dir(dir.path()).output().expect("sh starts");
+        assert!(output.status.success(), "{script}: {output:?}");
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    };
+    shell("dpkg-deb -x aquifer_*.deb . && dpkg-deb -x symbols/aquifer-symbols_*.deb .");
+    let build_id = shell("readelf --notes usr/bin/aquifer | sed -n 's/.*Build ID: //p'");
+    let symbols = format!("usr/lib/debug/.build-id/{}/{}.debug", &build_id[..2], &build_id[2..]);
+    assert!(!shell("readelf --sections usr/bin/aquifer").contains(".symtab"));
+    assert!(shell(&format!("readelf --sections {symbols}")).contains(".symtab"));
+    shell(&format!("usr/bin/aquifer quickstart --demo --listen 127.0.0.1:{}", free_port()));
 }
