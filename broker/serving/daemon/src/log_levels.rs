@@ -47,6 +47,14 @@ const CRATES: &[&str] = &[
     "sled",
 ];
 
+/// Pairs of a logger and another logger that it covers, although its name is not a prefix of the other name.
+const PARENTS: [(&str, &str); 4] = [
+    ("aquifer_daemon::admin", "aquifer_admin"),
+    ("aquifer_daemon", "aquifer_admin"),
+    ("aquifer_stream", "aquifer_maintenance"),
+    ("aquifer_stream", "aquifer_tier"),
+];
+
 /// A filter that its [`LogLevels`] can replace.
 pub(crate) type Filter = reload::Layer<EnvFilter, Registry>;
 
@@ -65,7 +73,9 @@ impl LogLevels {
     pub(crate) fn of(filter: EnvFilter) -> (Filter, Self) {
         let initial = filter.to_string();
         let (layer, filter) = reload::Layer::new(filter);
-        (layer, Self { initial, overrides: Mutex::default(), filter, recent: RecentLines::default() })
+        let levels = Self { initial, overrides: Mutex::default(), filter, recent: RecentLines::default() };
+        levels.apply(&BTreeMap::new());
+        (layer, levels)
     }
 
     /// The level of each logger that had one at startup. Directives about spans and fields are not loggers.
@@ -75,12 +85,36 @@ impl LogLevels {
             Some((logger.to_owned(), level.parse().ok()?))
         })
     }
+
+    /// The levels that are set for a logger itself or for one of its [`PARENTS`].
+    fn configured(&self, overrides: &BTreeMap<String, LevelFilter>) -> BTreeMap<String, LevelFilter> {
+        let mut levels: BTreeMap<_, _> = self.initial_levels().collect();
+        levels.extend(overrides.clone());
+        for (parent, child) in PARENTS {
+            if let Some(level) = levels.get(parent).copied() {
+                levels.entry(child.to_owned()).or_insert(level);
+            }
+        }
+        levels
+    }
+
+    fn apply(&self, overrides: &BTreeMap<String, LevelFilter>) {
+        let configured =
+            self.configured(overrides).into_iter().map(|(logger, level)| match logger.as_str() {
+                ROOT_LOGGER => level.to_string(),
+                target => format!("{target}={level}"),
+            });
+        // Of two directives for one target the later one applies.
+        let directives: Vec<_> = std::iter::once(self.initial.clone()).chain(configured).collect();
+        if let Err(error) = self.filter.reload(EnvFilter::new(directives.join(","))) {
+            warn!(%error, "could not change the log level");
+        }
+    }
 }
 
 impl Loggers for LogLevels {
     fn levels(&self) -> BTreeMap<String, LevelFilter> {
-        let mut set: BTreeMap<_, _> = self.initial_levels().collect();
-        set.extend(self.overrides.lock().clone());
+        let mut set = self.configured(&self.overrides.lock());
         let root = *set.entry(ROOT_LOGGER.to_owned()).or_insert(LevelFilter::OFF);
         let inherited = CRATES.iter().map(|name| {
             // In sorted order the last prefix is the longest.
@@ -97,15 +131,7 @@ impl Loggers for LogLevels {
             Some(level) => overrides.insert(logger.to_owned(), level),
             None => overrides.remove(logger),
         };
-        let changed = overrides.iter().map(|(logger, level)| match logger.as_str() {
-            ROOT_LOGGER => level.to_string(),
-            target => format!("{target}={level}"),
-        });
-        // Of two directives for one target the later one applies.
-        let directives: Vec<_> = std::iter::once(self.initial.clone()).chain(changed).collect();
-        if let Err(error) = self.filter.reload(EnvFilter::new(directives.join(","))) {
-            warn!(%error, "could not change the log level");
-        }
+        self.apply(&overrides);
     }
 }
 
@@ -115,6 +141,18 @@ mod tests {
     use tracing_subscriber::layer::SubscriberExt as _;
 
     use super::*;
+
+    #[test]
+    fn the_stream_logger_covers_the_object_tier_unless_that_has_its_own_level() {
+        let (filter, levels) = LogLevels::of(EnvFilter::new("warn,aquifer_stream=info"));
+        let _subscriber = tracing::subscriber::set_default(tracing_subscriber::registry().with(filter));
+        let state = || (enabled!(target: "aquifer_tier::put", Level::INFO), levels.levels()["aquifer_tier"]);
+        assert_eq!(state(), (true, LevelFilter::INFO));
+        levels.set("aquifer_stream", Some(LevelFilter::ERROR));
+        assert_eq!(state(), (false, LevelFilter::ERROR));
+        levels.set("aquifer_tier", Some(LevelFilter::DEBUG));
+        assert_eq!(state(), (true, LevelFilter::DEBUG));
+    }
 
     #[test]
     fn a_changed_level_takes_effect_and_is_listed_until_it_is_removed() {
