@@ -52,7 +52,8 @@ def main() -> int:
         return 1
 
     run = create_run(arguments.full, arguments.selection)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
     schedule = Schedule(run)
     build = arguments.due or "build" in words or "binaries" in words or any(p.needs_build for p in parts)
     try:

@@ -89,7 +89,7 @@ EXTENDED = [
         "the binary compiles without the features that only tests enable",
         function=lint.release_features,
         needs_build=False,
-        covers="*Cargo.toml Cargo.lock",
+        covers="Cargo.toml Cargo.lock broker metadata storage-backends",
         minutes=3,
     ),
 ]

@@ -1,12 +1,11 @@
 """Decides which steps run, and which of them run concurrently."""
 
-import os
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from . import nextest, rotation
 from .parts import EXTENDED, STANDARD, UNIT, Part
-from .step import Run, Step
+from .step import IS_ROOT, Run, Step
 
 TOOLS = ["nextest", "deny", "librdkafka", "glibc"]
 
@@ -23,9 +22,9 @@ class Schedule:
         if not self.run.step("tools", partial(install, TOOLS)):
             return False
         installation = self.background.submit(
-            self.install, "install", parts, quiet=build and os.getuid() == 0
+            self.install, "install", parts, quiet=build and IS_ROOT
         )
-        if os.getuid() != 0:
+        if not IS_ROOT:
             installation.result()  # sudo may need the terminal.
         self.built = build and self.run.step("build", nextest.build)
         installation.result()

@@ -35,6 +35,8 @@ def simulate(step: Step, seeds: str, *options: str) -> None:
 def find_planted_bugs(step: Step) -> None:
     bugs = step.check("the list of planted bugs", simulator(step), "--list-planted")
     recorded = {bug: seed for bug, seed in rows(PLANTED_SEEDS)}
+    if absent := sorted(recorded.keys() - set(bugs)):
+        step.fail(f"the simulator lacks these bugs of {PLANTED_SEEDS}", absent)
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
         seeds = pool.map(lambda bug: find(step, bug, recorded.get(bug)), bugs)
         found = {bug: seed for bug, seed in zip(bugs, seeds, strict=True) if seed}

@@ -1,15 +1,20 @@
 """A step of a run: its commands, its log, and its lines in the summary."""
 
 import os
+import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 QUOTED_LINES = 25
+POLL_SECONDS = 1
+IS_ROOT = os.getuid() == 0
 
 
 @dataclass
@@ -24,7 +29,7 @@ class Run:
     evidence: Path
     started: float = field(default_factory=time.monotonic)
     steps: list["Step"] = field(default_factory=list)
-    processes: set["subprocess.Popen[str]"] = field(default_factory=set)
+    processes: set["subprocess.Popen[bytes]"] = field(default_factory=set)
     interrupted: threading.Event = field(default_factory=threading.Event)
 
     @property
@@ -60,7 +65,23 @@ class Run:
     def interrupt(self) -> None:
         self.interrupted.set()
         for process in list(self.processes):
-            process.terminate()
+            with suppress(ProcessLookupError):
+                (os.killpg if IS_ROOT else os.kill)(process.pid, signal.SIGTERM)
+
+    def follow(self, words: list[str], on_output: Callable[[str], None]) -> bool:
+        """Runs a command, and returns whether it has succeeded."""
+        # A pipe would stay open as long as any process that the command has left behind.
+        with tempfile.NamedTemporaryFile("a") as output, open(output.name, errors="replace") as reader:
+            # A process group can be terminated as a whole, but sudo could not use the terminal in it.
+            group = os.setpgrp if IS_ROOT else None
+            process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=group)
+            self.processes.add(process)
+            while process.returncode is None:
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(POLL_SECONDS)
+                on_output(reader.read())
+        self.processes.discard(process)
+        return process.returncode == 0
 
 
 @dataclass(frozen=True)
@@ -92,28 +113,20 @@ class Step:
         if self.run.interrupted.is_set():
             raise KeyboardInterrupt
         words = (["chrt", "--idle", "0"] if self.idle else []) + [os.fspath(word) for word in command]
-        process = subprocess.Popen(
-            words,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            errors="replace",
-        )
-        self.run.processes.add(process)
-        lines = []
+        output = []
         with self.log.open("a", buffering=1) as log:
-            log.write(f"$ {' '.join(words)}\n")
-            for line in process.stdout or []:
-                lines.append(line.rstrip())
-                log.write(line)
+
+            def on_output(text: str) -> None:
+                output.append(text)
+                log.write(text)
                 if not self.quiet:
-                    print(line, end="", flush=True)
-        process.wait()
-        self.run.processes.discard(process)
+                    print(text, end="", flush=True)
+
+            log.write(f"$ {' '.join(words)}\n")
+            passed = self.run.follow(words, on_output)
         if self.run.interrupted.is_set():
             raise KeyboardInterrupt
-        return process.returncode == 0, lines
+        return passed, "".join(output).splitlines()
 
     def check(self, subject: str, *command: str | Path) -> list[str]:
         """Returns the command's output. If the command fails, the step continues, and fails at its end."""

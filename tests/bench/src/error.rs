@@ -10,7 +10,7 @@ pub enum BenchError {
     Service(#[from] ServiceError),
     /// The `aquifer` binary is not there.
     #[error(
-        "there is no aquifer binary: run `cargo build --release -p aquifer-node`, or name one in AQUIFER_BIN (looked at {0})"
+        "there is no aquifer binary: run `cargo build --profile dist -p aquifer-node`, or name one in AQUIFER_BIN (looked at {0})"
     )]
     NoBinary(String),
     /// The operating system refused something.
