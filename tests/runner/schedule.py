@@ -21,9 +21,7 @@ class Schedule:
         """Installs what the parts need while the build runs. Returns whether the tools are installed."""
         if not self.run.step("tools", partial(install, TOOLS)):
             return False
-        installation = self.background.submit(
-            self.install, "install", parts, quiet=build and IS_ROOT
-        )
+        installation = self.background.submit(self.install, "install", parts, quiet=build and IS_ROOT)
         if not IS_ROOT:
             installation.result()  # sudo may need the terminal.
         self.built = build and self.run.step("build", nextest.build)

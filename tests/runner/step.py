@@ -74,7 +74,9 @@ class Run:
         with tempfile.NamedTemporaryFile("a") as output, open(output.name, errors="replace") as reader:
             # A process group can be terminated as a whole, but sudo could not use the terminal in it.
             group = os.setpgrp if IS_ROOT else None
-            process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=group)
+            process = subprocess.Popen(
+                words, stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=group
+            )
             self.processes.add(process)
             while process.returncode is None:
                 with suppress(subprocess.TimeoutExpired):
