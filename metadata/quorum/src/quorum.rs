@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aquifer_image::{Command, Image, Outcome, Rejection, Supported};
+use aquifer_image::{Command, Image, Leaving, Outcome, Rejection, Supported};
 use aquifer_runtime::{CancellationToken, TaskGroup};
 use aquifer_types::{LogIndex, NodeId};
 use futures::future::BoxFuture;
@@ -371,8 +371,9 @@ impl Quorum {
             let raft = &self.inner.raft;
             if half_done {
                 // Who began it was lost before its second step. Until that, the voters of before must agree too, dead ones among them.
+                let retain = self.excludes_a_decommissioned_voter(&voters);
                 let rest = ChangeMembers::ReplaceAllVoters(voters);
-                return self.changed(raft.change_membership(rest, false), limit).await;
+                return self.changed(raft.change_membership(rest, retain), limit).await;
             }
             if voters.contains(&id) {
                 if address.as_ref() == Some(&node.addr) {
@@ -389,6 +390,17 @@ impl Quorum {
                 raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), false).await
             };
             self.changed(change, limit).await
+        })
+    }
+
+    /// Such a voter must remain a learner, as after [`Self::take_vote`], because it learns from the log that it may stop.
+    fn excludes_a_decommissioned_voter(&self, next_voters: &BTreeSet<u64>) -> bool {
+        let image = self.image();
+        let membership = self.inner.raft.metrics().borrow_watched().membership_config.clone();
+        let mut excluded = membership.voter_ids().filter(|id| !next_voters.contains(id)).map(node_id);
+        excluded.any(|node| {
+            let leaving = image.broker(node).and_then(|broker| broker.leaving);
+            leaving == Some(Leaving::Decommission) || image.is_decommissioned(node)
         })
     }
 

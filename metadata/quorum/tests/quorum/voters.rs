@@ -7,6 +7,7 @@ use aquifer_quorum::{
 };
 use aquifer_runtime::TaskGroup;
 use aquifer_types::{LogIndex, NodeId};
+use futures::FutureExt as _;
 use futures::future::join_all;
 use tokio::time::timeout;
 
@@ -90,6 +91,30 @@ async fn the_leader_knows_who_keeps_up_and_no_vote_is_given_to_who_left_for_good
     let Ok(Response::Join(Err(NotJoined::Refused(reason)))) = refused else { panic!("{refused:?}") };
     assert_eq!(reason, Rejection::Decommissioned { node: left });
     stop(&members).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_that_completes_the_removal_of_a_vote_keeps_only_a_decommissioned_node_as_a_learner() {
+    for is_decommissioned in [true, false] {
+        let lab = Lab::new();
+        let (_storages, members) = three_in_memory(&lab).await;
+        let leader = leader_of(&members).await;
+        let leaving = members.iter().map(Quorum::node).find(|node| *node != leader.node()).unwrap();
+        commit(&leader, set("before", "x")).await;
+        if is_decommissioned {
+            commit(&leader, UnregisterBroker { node: leaving }.into()).await;
+        }
+        // The dropped future has proposed only the first of its two steps.
+        assert!(leader.take_vote(leaving, PATIENCE).now_or_never().is_none());
+        until("the joint configuration is in force", || !leader.is_voter()).await;
+        commit(&leader, set("joint", "x")).await;
+
+        let itself = leader.members().into_iter().find(|peer| peer.node == leader.node()).unwrap();
+        leader.add_voter(itself, PATIENCE).await.unwrap();
+        until("the change is complete", || leader.is_voter()).await;
+        assert_eq!(leader.status().learners.contains(&leaving), is_decommissioned);
+        stop(&members).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
