@@ -12,7 +12,7 @@ import traceback
 from pathlib import Path
 
 from . import prerequisites, rotation
-from .parts import EXTENDED, STANDARD, Part
+from .parts import DEPLOY, EXTENDED, STANDARD, Part
 from .schedule import Schedule
 from .step import Run
 from .summary import summarize
@@ -29,6 +29,7 @@ The tier 'standard', which is the default:
 {}
 The tier 'extended':
 {}
+'deploy' selects ansible, packages and containers.
 'install' only installs what the standard tier needs, and 'build' only builds the binaries and the tests.
 Debian packages are installed with apt-get. Everything else goes to $AQUIFER_TEST_CACHE
 (default: ~/.cache/aquifer-tests)."""
@@ -36,7 +37,7 @@ Debian packages are installed with apt-get. Everything else goes to $AQUIFER_TES
 # These words select no part. `binaries` is another name of `build`.
 PREPARATIONS = ["tools", "install", "build", "binaries"]
 WORDS: dict[str, list[Part]] = (
-    {"standard": STANDARD, "extended": EXTENDED}
+    {"standard": STANDARD, "extended": EXTENDED, "deploy": DEPLOY}
     | {part.name: [part] for part in STANDARD + EXTENDED}
     | {word: [] for word in PREPARATIONS}
 )

@@ -25,6 +25,34 @@ class Part:
 
 
 COMPAT = "tests/compat/tests/compat"
+DEPLOYED = "tests/deploy broker/node broker/serving/daemon broker/serving/settings"
+
+DEPLOY = [
+    Part(
+        "ansible",
+        "the Ansible collection, on Debian hosts booted by systemd-nspawn",
+        tests="package(aquifer-deploy) and not test(/^(packages|containers|older_systems)::/)",
+        installs="kcat ansible hosts",
+        covers=f"{DEPLOYED} deploy/bare-metal broker/serving/admin",
+        minutes=14,
+    ),
+    Part(
+        "packages",
+        "the .deb, the .rpm and the archive",
+        tests="package(aquifer-deploy) and test(/^packages::/)",
+        installs="ansible hosts rpmhosts nfpm",
+        covers=f"{DEPLOYED} deploy/bare-metal",
+        minutes=8,
+    ),
+    Part(
+        "containers",
+        "the container image, the chart, and the glibc and system calls of older hosts",
+        tests="package(aquifer-deploy) and test(/^(containers|older_systems)::/)",
+        installs="minio containers",
+        covers=f"{DEPLOYED} deploy/container deploy/helm storage-backends/disk Cargo.lock",
+        minutes=2,
+    ),
+]
 
 # A test that guards against lost, duplicated or exposed records belongs in the standard tier.
 EXTENDED = [
@@ -50,16 +78,9 @@ EXTENDED = [
         installs="released kafka",
         # It guards records. It is outside the standard tier only because it builds a second binary.
         always_due=True,
-        minutes=6,
+        minutes=3,
     ),
-    Part(
-        "deploy",
-        "the Ansible collection, the packages, the container image and the chart",
-        tests="package(aquifer-deploy)",
-        installs="minio kcat ansible hosts rpmhosts containers nfpm",
-        covers="deploy tests/deploy broker/node broker/serving/admin",
-        minutes=20,
-    ),
+    *DEPLOY,
     Part(
         "browser",
         "the web console's diagnosis pages in Chromium",

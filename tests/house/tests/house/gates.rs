@@ -149,7 +149,7 @@ fn the_standard_tier_has_all_fault_tests_and_installs_only_what_it_uses() {
     run.assert_ends_with(0, &[slowest, "compat+faults passed", "1 of 1 planted bugs", "0 skipped"]);
     assert!(run.commands.contains(" or (package(aquifer-faults))\n"), "{}", run.commands);
     assert!(run.commands.contains("--balancing --seeds 31..32"), "{}", run.commands);
-    assert!(!run.commands.contains("ansible") && !run.summary.contains("deploy"), "{}", run.commands);
+    assert!(!run.commands.contains("ansible") && !run.summary.contains("ansible"), "{}", run.commands);
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn a_failed_part_fails_the_run_and_the_other_parts_still_run() {
         ("--until-found", "sim"),
     ] {
         let run = sandbox.run(&["standard", "extended"], &[("FAIL", command)]);
-        run.assert_ends_with(1, &[&format!("{part} FAILED"), "deploy passed"]);
+        run.assert_ends_with(1, &[&format!("{part} FAILED"), "ansible passed"]);
         assert!(run.summary.ends_with(&format!("FAILED: {part}")), "{}", run.summary);
         assert!(run.commands.contains("cargo clippy"), "lint continues after a failed check");
     }
@@ -207,11 +207,11 @@ fn all_missing_prerequisites_are_named_before_anything_is_installed() {
 fn ci_runs_the_extended_parts_that_a_change_touches_and_the_others_in_turn() {
     let sandbox = Sandbox::new("due");
     let without_changes = sandbox.run(&["--due"], &[]).summary + &sandbox.run(&["--due"], &[]).summary;
-    for part in ["seeds", "balancing", "upgrade", "deploy", "plan", "bench", "features"] {
+    for part in ["seeds", "balancing", "upgrade", "ansible", "plan", "bench", "features"] {
         assert!(without_changes.contains(&format!("{part} passed")), "{part}: {without_changes}");
     }
     for _ in 0..2 {
-        sandbox.run(&["--due"], &[("CHANGED", "tests/deploy")]).assert_ends_with(0, &["deploy passed"]);
+        sandbox.run(&["--due"], &[("CHANGED", "tests/deploy")]).assert_ends_with(0, &["ansible passed"]);
     }
 }
 
