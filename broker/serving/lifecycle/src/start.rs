@@ -47,7 +47,7 @@ use crate::load_meter::LoadMeter;
 use crate::mirrors::Mirror;
 use crate::progress::logging_waits;
 use crate::tasks::Tasks;
-use crate::{Result, quorum};
+use crate::{Result, quorum, restored};
 
 /// How long a start waits for all partitions to open before it serves those that are open.
 const OPENING_LIMIT: Duration = Duration::from_secs(30);
@@ -108,6 +108,7 @@ pub struct Broker {
 pub struct OpenBroker<'a> {
     start: Start<'a>,
     broker: Broker,
+    follows_restore: bool,
 }
 
 /// Opens the layers of a broker.
@@ -118,11 +119,12 @@ pub fn open_broker<'a>(deps: &'a BrokerDeps, host: &'a dyn Host) -> BoxFuture<'a
     Box::pin(async move {
         let start = Start { deps, host };
         let joined = start.join().await?;
+        let follows_restore = restored::is_awaited(&joined.metadata.image(), deps.config.node);
         let recovered = start.recover(joined).await?;
         let registered = start.register(recovered).await?;
         let writable = start.open_streams(registered).await?;
         let broker = start.open_partitions(writable).await;
-        Ok(OpenBroker { start, broker })
+        Ok(OpenBroker { start, broker, follows_restore })
     })
 }
 
@@ -140,6 +142,9 @@ impl<'a> OpenBroker<'a> {
             let endpoints = config.endpoints.iter().chain(port.as_ref().map(|port| &port.endpoint));
             let serving = self.start.registration(endpoints.cloned().collect());
             self.start.propose_registration(&self.broker.metadata, serving).await?;
+            if self.follows_restore {
+                restored::until_all_announced(&self.broker.metadata).await;
+            }
             Ok(self.broker)
         })
     }

@@ -35,6 +35,22 @@ fn replicate_without(store: &Path, replica: &Path, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_brokers_wait_for_each_other_for_a_limited_time() {
+    const GAVE_UP: &str = "some brokers of the restored cluster have not started missing=[3]";
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = start_cluster(dir.path(), &OLD_NODES, &journalled(&dir.path().join("store"))).await;
+    cluster.client("topic create events --partitions 3").await;
+    for (started, gives_up) in [(&OLD_NODES[..], false), (&OLD_NODES[..2], true)] {
+        cluster.until_restore_point().await;
+        cluster.destroy(&OLD_NODES);
+        cluster.json(1, "restore --brokers 1,2,3 --yes").await;
+        cluster.start_nodes(started).await;
+        assert_eq!(cluster.node(1).log().contains(GAVE_UP), gives_up, "nodes {started:?} were started");
+        assert!(cluster.client("topic list").await.contains("events"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_is_restored_from_a_lagging_replica() {
     const SECRET: &str = "the passphrase of the journal";
     let dir = tempfile::tempdir().expect("a temporary directory");
