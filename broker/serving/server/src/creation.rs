@@ -173,6 +173,15 @@ pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), ApiE
     created
 }
 
+/// Creates the internal topic of a coordinator, unless it exists.
+pub(crate) async fn ensure_coordinator_topic(call: &Call, name: &str) -> Result<(), ApiError> {
+    if call.context.image().topic_by_name(name).is_some() {
+        return Ok(());
+    }
+    let created = create_on_demand(call, name).await;
+    created.map_err(|failure| ApiError::new(Code::CoordinatorNotAvailable, failure.message))
+}
+
 /// A topic that a handler creates on behalf of its caller.
 #[derive(Clone, Debug)]
 pub struct RequestedTopic {

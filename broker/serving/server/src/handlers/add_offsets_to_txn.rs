@@ -1,11 +1,13 @@
 //! AddOffsetsToTxn: the offsets of a group will be committed as part of a transaction.
 
 use aquifer_access::{Operation, Resource};
+use aquifer_coordinator::OFFSETS_TOPIC;
 use aquifer_transactions::Producer;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::transactional;
 use crate::call::{Answer, Call};
+use crate::creation;
 use crate::errors::NONE;
 
 /// From here on clients know PRODUCER_FENCED.
@@ -30,6 +32,8 @@ async fn add(call: &Call, request: &AddOffsetsToTxnRequest) -> Result<(), i16> {
     if call.image().is_producer_from_before_restore(request.producer_id.0) {
         return Ok(());
     }
+    // A producer looks for the group coordinator only after this request.
+    creation::ensure_coordinator_topic(call, OFFSETS_TOPIC).await.map_err(|failure| failure.code)?;
     let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let joined = transactions.join_group(id, producer, &request.group_id).await;
     joined.map_err(|error| transactional::code(error, call.version >= FENCED_FROM))

@@ -99,12 +99,8 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress
         }
         other => return Err(invalid(format!("Coordinator key type {other} is not supported."))),
     };
-    let context = &call.context;
-    if context.image().topic_by_name(name).is_none() {
-        let created = creation::create_on_demand(call, name).await;
-        created.map_err(|failure| ApiError::new(Code::CoordinatorNotAvailable, failure.message))?;
-    }
-    let image = context.image();
+    creation::ensure_coordinator_topic(call, name).await?;
+    let image = call.context.image();
     let missing = || ApiError::new(Code::CoordinatorNotAvailable, "The coordinator is not available.");
     let topic = image.topic_by_name(name).ok_or_else(missing)?;
     let index = partition_for(&key, topic.partition_count.unsigned_abs());

@@ -197,6 +197,20 @@ async fn a_batch_is_refused_whose_partition_is_not_in_the_transaction() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn offsets_can_be_added_before_any_client_has_used_a_group() {
+    let node = Node::start().await;
+    let mut client = node.client();
+    let producer = init(&mut client).await;
+    let request = AddOffsetsToTxnRequest::default()
+        .with_transactional_id(id())
+        .with_producer_id(ProducerId(producer.0))
+        .with_producer_epoch(producer.1)
+        .with_group_id(GroupId(text("g")));
+    assert_eq!(client.call(0, &request).await.error_code, 0);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn offsets_count_with_their_transaction() {
     for versions in [OLD, NEW] {
         let node = Node::start().await;
