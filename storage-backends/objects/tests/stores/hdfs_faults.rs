@@ -161,7 +161,9 @@ async fn a_namenode_that_restarts_is_waited_for_within_limits() {
     let Some(mut hdfs) = or_skip(Hdfs::start(1).await) else { return };
     let brief = RetryLimits { attempts: 2, ..RetryLimits::default() };
     let impatient = open_hdfs(&hdfs, &with_limits(Duration::from_secs(2), brief)).await;
-    let patient = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), RetryLimits::default())).await;
+    // The default attempts can be used up in 10 s, and a JVM takes longer to start on a busy machine.
+    let timed = RetryLimits { attempts: 100, ..RetryLimits::default() };
+    let patient = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), timed)).await;
     patient.put_new("before", vec![pattern(1, MIB)]).await.expect("all is well");
     hdfs.kill_namenode();
     let error = impatient.head("before").await.expect_err("nobody is there");
