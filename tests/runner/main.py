@@ -30,7 +30,8 @@ The tier 'standard', which is the default:
 The tier 'extended':
 {}
 'deploy' selects ansible, packages and containers.
-'install' only installs what the standard tier needs, and 'build' only builds the binaries and the tests.
+'tools' only installs nextest and the other build tools, 'install' only installs what the standard tier needs,
+and 'build' only builds the binaries and the tests.
 Debian packages are installed with apt-get. Everything else goes to $AQUIFER_TEST_CACHE
 (default: ~/.cache/aquifer-tests)."""
 
@@ -48,6 +49,8 @@ def main() -> int:
     words = arguments.parts or (["standard", "extended"] if arguments.full else ["standard"])
     parts = [part for part in STANDARD + EXTENDED if any(part in WORDS[word] for word in words)]
     installed = parts + (STANDARD if "install" in words else [])
+    # A shell that was started with `su` lacks the directory of root's programs.
+    os.environ["PATH"] += f"{os.pathsep}/usr/sbin"
     if missing := prerequisites.missing(installed + (EXTENDED if arguments.due else [])):
         print("tests/run: these prerequisites are missing:", *missing, sep="\n  ", file=sys.stderr)
         return 1
@@ -92,6 +95,8 @@ def parse_arguments() -> argparse.Namespace:
     words = arguments.parts
     arguments.selection = words.pop() if len(words) == 2 and is_selection(*words) else ""
     for word in words:
+        if word.isdecimal() and "sim" in words:
+            parser.error(f"seeds are a range; for this seed, run: tests/run sim {word}..{int(word) + 1}")
         if word not in WORDS:
             parser.error(f"unknown part '{word}'; tests/run --help lists the parts")
     if arguments.due and (arguments.full or arguments.selection):

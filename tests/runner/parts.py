@@ -34,7 +34,7 @@ DEPLOY = [
         tests="package(aquifer-deploy) and not test(/^(packages|containers|older_systems)::/)",
         installs="kcat ansible hosts",
         covers=f"{DEPLOYED} deploy/bare-metal broker/serving/admin",
-        minutes=14,
+        minutes=18,
     ),
     Part(
         "packages",
@@ -69,7 +69,7 @@ EXTENDED = [
         "the simulation's balancing scenarios",
         function=simulation.balancing,
         covers="tests/sim metadata/controller metadata/heartbeat metadata/rebalancing",
-        minutes=10,
+        minutes=3,
     ),
     Part(
         "upgrade",

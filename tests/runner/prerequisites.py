@@ -12,7 +12,7 @@ IO_URING_SETUP = 425
 ALWAYS = {
     "cargo --version": "Rust, through rustup",
     "command -v cc": "a C compiler (Debian: gcc)",
-    "git rev-parse HEAD": "Git, and a clone of the repository instead of an archive",
+    "git rev-parse HEAD": "Git, and a clone that it accepts: `git rev-parse HEAD` must succeed as this user",
     "command -v pkg-config": "pkg-config (Debian: pkg-config)",
     "command -v chrt": "chrt (Debian: util-linux)",
     "python3 -c 'import ensurepip'": "Python's venv module (Debian: python3-venv)",
@@ -31,10 +31,10 @@ FOR_TESTS = {
 # By the components that need them.
 FOR_COMPONENTS = {
     "kafka hdfs matrix linters": {
-        "command -v javac": "JDK 17 (Debian: openjdk-17-jdk-headless)",
+        "javac --release 17 --version": "JDK 17 (Debian: openjdk-17-jdk-headless)",
         "command -v mvn": "Maven (Debian: maven)",
     },
-    "matrix logins nfpm": {"command -v go": "Go 1.26 or later"},
+    "matrix logins nfpm": {r"go version | grep -E 'go1\.(2[6-9]|[3-9][0-9])'": "Go 1.26 or later"},
     "matrix logins linters browser": {"command -v npm": "Node.js with npm (Debian: npm)"},
     "matrix": {"python3.11 --version || python3.10 --version": "Python 3.10 or 3.11, for old clients"},
     "released": {
