@@ -28,13 +28,12 @@ const FORWARDING_SILENCE: Duration = Duration::from_secs(3);
 /// How long the broker stays at most to forward requests. It covers clients that refresh their metadata on a short timer.
 const FORWARDING_LIMIT: Duration = Duration::from_secs(20);
 
-/// When a broker last forwarded records or redirected an offset commit, for a client that could fail if the broker stopped. Cheap to
-/// clone.
+/// When a broker last forwarded records for a client that could lose them if the broker stopped. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct ForwardingActivity(Arc<watch::Sender<Option<Instant>>>);
 
 impl ForwardingActivity {
-    /// Records that such a request is being handled now.
+    /// Records that such records are being forwarded now.
     pub fn note(&self) {
         self.0.send_replace(Some(Instant::now()));
     }
@@ -50,7 +49,7 @@ impl ForwardingActivity {
             if self.active_until().is_none() {
                 return;
             }
-            info!(limit = ?FORWARDING_LIMIT, "waiting until clients have found the new leaders and coordinators");
+            info!(limit = ?FORWARDING_LIMIT, "forwarding produce requests until their clients have found the new leaders");
             let finished = async {
                 while let Some(until) = self.active_until() {
                     sleep_until(until).await;

@@ -3,7 +3,7 @@
 mod versions;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_groups::{CommitRequest, GroupError, Groups, OffsetToCommit};
+use aquifer_groups::{CommitRequest, Groups, OffsetToCommit};
 use aquifer_server::handler::{Answer, Call, owned};
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -51,16 +51,7 @@ pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
             };
             match groups.commit_offsets(request).await {
                 Ok(results) => codes.fill(results.into_iter().map(|one| one.result)),
-                Err(error) => {
-                    // Older versions of librdkafka miscount their connections until they have found the next coordinator. If this
-                    // broker stopped meanwhile, they could report that all brokers are down, which makes kcat exit.
-                    if matches!(error, GroupError::NotCoordinator)
-                        && let Some(forwarder) = &call.services().forwarder
-                    {
-                        forwarder.note_dependent_client();
-                    }
-                    codes.refuse(errors::group_code(error));
-                }
+                Err(error) => codes.refuse(errors::group_code(error)),
             }
         }
         OffsetCommitResponse::default().with_topics(codes.into_topics(topic))

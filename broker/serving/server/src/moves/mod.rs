@@ -48,7 +48,7 @@ pub trait Forwarder: Send + Sync {
         limit: Duration,
     ) -> BoxFuture<'_, Result<Bytes, ForwardError>>;
 
-    /// Reports that a client still sends this broker records or offsets for another leader, and could fail if this broker stopped now.
+    /// Reports that a client still sends this broker records for another leader, and could lose them if this broker stopped now.
     fn note_dependent_client(&self);
 }
 

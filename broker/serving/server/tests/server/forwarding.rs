@@ -14,14 +14,14 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
-use kafka_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest, ProduceRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use crate::client::{Client, batch, fetch, produce};
 use crate::node::{NOW_MS, Node, Setup, open_store};
-use crate::{groups, old_formats, transactions};
+use crate::{old_formats, transactions};
 
 const LATENCY: Duration = Duration::from_millis(5);
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -32,7 +32,6 @@ const NOT_LEADER: i16 = 6;
 struct Network {
     servers: Mutex<BTreeMap<NodeId, Server>>,
     calls: AtomicUsize,
-    dependent_clients: AtomicUsize,
     extra_latency: Mutex<Duration>,
     /// The result of the next call.
     fault: Mutex<Option<ForwardError>>,
@@ -60,9 +59,7 @@ impl Forwarder for Network {
         })
     }
 
-    fn note_dependent_client(&self) {
-        self.dependent_clients.fetch_add(1, Ordering::Relaxed);
-    }
+    fn note_dependent_client(&self) {}
 }
 
 /// Broker 1 leads the internal topics and both partitions of the topic `t`.
@@ -413,23 +410,6 @@ async fn a_stopping_broker_forwards_what_was_sent_before_the_client_saw_the_end_
     client.send(9, &numbered(0, false, 1)).await;
     drop(client);
     assert_eq!(cluster.values(2).await, [0, 1]);
-    cluster.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_offset_commit_delays_a_shutdown_only_if_its_client_must_find_another_coordinator() {
-    let cluster = Cluster::start().await;
-    let find = FindCoordinatorRequest::default().with_key("g".into());
-    let found = cluster.client(1).call(0, &find).await;
-    assert_eq!(found.error_code, 0);
-    sleep(Duration::from_secs(5)).await;
-    for broker in 1..=3 {
-        let response = cluster.client(broker).call(7, &groups::commit("g", 7, None)).await;
-        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let is_redirected = partitions.any(|partition| partition.error_code == Code::NotCoordinator.code());
-        assert_eq!(is_redirected, broker != found.node_id.0.unsigned_abs());
-        assert_eq!(cluster.network.dependent_clients.swap(0, Ordering::Relaxed), usize::from(is_redirected));
-    }
     cluster.stop().await;
 }
 
