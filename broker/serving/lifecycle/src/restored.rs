@@ -8,25 +8,28 @@ use std::time::Duration;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{Broker, Image};
-use aquifer_types::NodeId;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 /// The longest time for which missing brokers keep the others from their clients.
 const LIMIT: Duration = Duration::from_secs(15);
 
-/// Whether the node's registration is the one that a restore has created, and has not expired.
-pub(crate) fn is_awaited(image: &Image, node: NodeId) -> bool {
-    image.broker(node).is_some_and(|broker| broker.incarnation.is_nil() && broker.is_live())
+/// Whether a restore has registered the broker, and no process has replaced that registration yet.
+pub(crate) fn has_never_started(broker: &Broker) -> bool {
+    broker.incarnation.is_nil()
 }
 
 /// Waits until all brokers are announced, or for [`LIMIT`].
 pub(crate) async fn until_all_announced(metadata: &MetadataClient) {
     info!("waiting for all brokers of the restored cluster before answering clients");
     let mut changes = metadata.changes();
-    if timeout(LIMIT, changes.wait_for(|image| image.brokers().all(Broker::serves))).await.is_err() {
-        let image = metadata.image();
-        let missing: Vec<_> = image.brokers().filter(|it| !it.serves()).map(|it| it.node.0).collect();
+    if timeout(LIMIT, changes.wait_for(|image| awaited(image).next().is_none())).await.is_err() {
+        let missing: Vec<_> = awaited(&metadata.image()).map(|broker| broker.node.0).collect();
         warn!(?missing, "answering clients although some brokers of the restored cluster have not started");
     }
+}
+
+/// A broker that has never started counts even if it is fenced, because the session timeout is shorter than many starts.
+fn awaited(image: &Image) -> impl Iterator<Item = &Broker> {
+    image.brokers().filter(|broker| has_never_started(broker) || (broker.is_live() && !broker.serves()))
 }

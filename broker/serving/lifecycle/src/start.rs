@@ -119,7 +119,8 @@ pub fn open_broker<'a>(deps: &'a BrokerDeps, host: &'a dyn Host) -> BoxFuture<'a
     Box::pin(async move {
         let start = Start { deps, host };
         let joined = start.join().await?;
-        let follows_restore = restored::is_awaited(&joined.metadata.image(), deps.config.node);
+        let follows_restore =
+            joined.metadata.image().broker(deps.config.node).is_some_and(restored::has_never_started);
         let recovered = start.recover(joined).await?;
         let registered = start.register(recovered).await?;
         let writable = start.open_streams(registered).await?;

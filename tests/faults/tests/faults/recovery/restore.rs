@@ -36,18 +36,22 @@ fn replicate_without(store: &Path, replica: &Path, text: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restored_brokers_wait_for_each_other_for_a_limited_time() {
-    const GAVE_UP: &str = "some brokers of the restored cluster have not started missing=[3]";
+    const GAVE_UP: &str = "some brokers of the restored cluster have not started";
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = start_cluster(dir.path(), &OLD_NODES, &journalled(&dir.path().join("store"))).await;
     cluster.client("topic create events --partitions 3").await;
-    for (started, gives_up) in [(&OLD_NODES[..], false), (&OLD_NODES[..2], true)] {
-        cluster.until_restore_point().await;
-        cluster.destroy(&OLD_NODES);
-        cluster.json(1, "restore --brokers 1,2,3 --yes").await;
-        cluster.start_nodes(started).await;
-        assert_eq!(cluster.node(1).log().contains(GAVE_UP), gives_up, "nodes {started:?} were started");
-        assert!(cluster.client("topic list").await.contains("events"));
-    }
+    cluster.until_restore_point().await;
+    cluster.destroy(&OLD_NODES);
+    cluster.json(1, "restore --brokers 1,2,3,4 --yes").await;
+
+    cluster.start_nodes(&[1, 2]).await;
+    assert!(cluster.node(1).log().contains(&format!("{GAVE_UP} missing=[3, 4]")));
+    assert!(cluster.client("topic list").await.contains("events"));
+    // The session of this broker has expired by now.
+    cluster.start_nodes(&[3]).await;
+    assert!(cluster.node(3).log().contains(&format!("{GAVE_UP} missing=[4]")));
+    cluster.restart(3).await;
+    assert_eq!(cluster.node(3).log().matches(GAVE_UP).count(), 1, "only the first start waits");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
