@@ -60,6 +60,7 @@ case $line in
       "$failure" '</testcase></testsuite>' >"target/nextest/$4/junit.xml"
     [ -z "$SKIP" ] || echo "SKIPPED: $SKIP" >>"$AQUIFER_SKIP_LOG" ;;
   "id -u") echo "${USER_ID:-0}" ;;
+  "go version") echo go version go1.26.0 linux/amd64 ;;
   "git rev-"* | "git log"*) echo 1234567 ;;
   "git diff"*" ${CHANGED:-nothing} "*) echo "$CHANGED" ;;
   chrt*) exec "${@:3}" ;;
