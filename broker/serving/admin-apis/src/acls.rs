@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-/// What is asked for must be something that exists.
+/// Checks that the filter uses only known values.
 fn check(filter: &AclFilter) -> Result<(), ApiError> {
     let known = (1..=7).contains(&filter.resource_type)
         && (1..=4).contains(&filter.pattern_type)
@@ -106,7 +106,7 @@ fn requested(creation: &AclCreation) -> Acl {
     }
 }
 
-/// An ACL that makes sense.
+/// Validates an ACL to create.
 fn new_acl(creation: &AclCreation) -> Result<Acl, ApiError> {
     let acl = requested(creation);
     let is_cluster = acl.resource_type == Resource::Cluster.number();
@@ -144,7 +144,7 @@ pub(crate) fn delete(call: Call) -> Answer {
         let checked: Vec<Result<(), ApiError>> = filters.iter().map(check).collect();
         let sound = filters.into_iter().zip(&checked).filter(|(_, checked)| checked.is_ok());
         let remove = sound.map(|(filter, _)| filter).collect();
-        // What they mean is decided where the command is applied: this node may not have heard of the newest ACLs.
+        // The filters are evaluated when the command is applied, because this node's image may lack the newest ACLs.
         let mut removed = match change(&call, AlterAcls { add: Vec::new(), remove }).await {
             Ok(Outcome::AclsRemoved { by_filter }) => Ok(by_filter.into_iter()),
             Ok(_) => Ok(Vec::new().into_iter()),

@@ -21,7 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::describe_configs::{self, BROKER, BROKER_LOGGER, GROUP, TOPIC};
 use crate::{broker_loggers, dynamic, group_configs};
 
-/// One change of one config, by Kafka's operation numbers.
+/// A change of one config. The variants are Kafka's operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     Set(String),
@@ -32,7 +32,7 @@ pub(crate) enum Change {
 
 type Changes = Vec<(String, Change)>;
 
-/// How often a change of a list is made anew because somebody else has changed it meanwhile.
+/// The maximum number of attempts to change a list that other requests change concurrently.
 const MAX_ATTEMPTS: usize = 100;
 
 pub(crate) fn handle(call: Call) -> Answer {
@@ -157,7 +157,7 @@ async fn alter(
     altered
 }
 
-/// Changes as the audit log shows them. Of options that are unknown or secret the value is left out.
+/// Formats changes for the audit log, without the values of unknown or secret options.
 fn shown(call: &Call, resource_type: i8, changes: &Changes) -> String {
     let is_open = |name: &str| {
         let option = describe_configs::find_broker_option(call, name);
@@ -235,10 +235,10 @@ async fn carry_out(
     Err(ApiError::new(Code::RequestTimedOut, message))
 }
 
-/// What lists have to be still when a change that was made from them takes effect.
+/// The values that the lists must still have when a change that was computed from them is applied.
 fn expected(image: &Image, resource: &ConfigResource, lists: &[String]) -> Vec<(String, Option<String>)> {
     if image.level() < Level::TRANSACTIONS {
-        // Older releases do not look at it.
+        // Older releases ignore the expected values.
         return Vec::new();
     }
     let present = image.configs(resource);
@@ -246,13 +246,13 @@ fn expected(image: &Image, resource: &ConfigResource, lists: &[String]) -> Vec<(
     lists.iter().map(|name| (name.clone(), value(name))).collect()
 }
 
-/// Names of the lists that are added to or taken from: what becomes of them rests on what they are.
+/// The names of the lists that are appended to or subtracted from. Their new values depend on their current values.
 fn lists(changes: &Changes) -> Vec<String> {
     let is_list = |change: &Change| matches!(change, Change::Append(_) | Change::Subtract(_));
     changes.iter().filter(|(_, change)| is_list(change)).map(|(name, _)| name.clone()).collect()
 }
 
-/// The plain changes of a topic's own configs; checks what it would have afterwards.
+/// Resolves the changes of a topic's configs to values and deletions. Validates the resulting configs.
 fn topic(
     call: &Call,
     image: &Image,
@@ -265,7 +265,7 @@ fn topic(
     let present = ConfigSources::new(image, config.node, &config.options, Some(&topic.configs));
     let mut plain = removed(&topic.configs, &changes, replace);
     for (name, change) in changes {
-        // As in Kafka also what was never known is not set afterwards.
+        // As in Kafka, deleting a config that is not set succeeds, even if its name is unknown.
         if change == Change::Delete && !topic.configs.contains_key(&name) {
             continue;
         }
@@ -287,7 +287,7 @@ fn topic(
     Ok(plain)
 }
 
-/// The plain changes of a group's configs. Validates all configs that the group would have afterwards.
+/// Resolves the changes of a group's configs to values and deletions. Validates the resulting configs.
 fn group(
     call: &Call,
     image: &Image,
@@ -323,7 +323,7 @@ fn group(
     Ok(plain)
 }
 
-/// The plain changes of what is set for one broker, or for all of them.
+/// Resolves the changes of the configs of one broker, or of all brokers, to values and deletions.
 fn broker(
     call: &Call,
     image: &Image,
@@ -366,20 +366,20 @@ fn broker(
     Ok(plain)
 }
 
-/// The value as it is kept. Kafka takes a wrong one of a broker for a wrong request.
+/// Returns the value in its stored form. As in Kafka, an invalid value of a broker config is an invalid request.
 fn checked(kind: Kind, name: &str, value: String) -> Result<String, ApiError> {
     let wrong = |expected| InvalidConfig::Value { name: name.to_owned(), value: value.clone(), expected };
     kind.check(&value).map(|value| value.to_string()).map_err(|expected| invalid(wrong(expected).to_string()))
 }
 
-/// With AlterConfigs, what is not named is taken away.
+/// The configs that AlterConfigs deletes because the request does not name them.
 fn removed(present: &Configs, changes: &Changes, replace: bool) -> Vec<(String, Option<String>)> {
     let named = |name: &str| changes.iter().any(|(other, _)| other == name);
     let gone = present.keys().filter(|name| replace && !named(name));
     gone.map(|name| (name.clone(), None)).collect()
 }
 
-/// The value that a config gets; `None` takes it away. `present` gives the list that is changed.
+/// The new value of a config; `None` deletes the config. `present` returns the current value of a list.
 fn resolve(
     kind: Kind,
     name: &str,

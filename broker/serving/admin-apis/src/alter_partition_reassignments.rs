@@ -56,7 +56,7 @@ pub(crate) fn handle(call: Call) -> Answer {
     })
 }
 
-/// What a wish means, or why it makes no sense.
+/// Validates a requested reassignment, and converts it to a move.
 fn plan(
     image: &Image,
     name: &str,
@@ -85,7 +85,7 @@ fn plan(
             }
             let stays = partition.leader.filter(|leader| replicas.contains(leader));
             let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::takes_more);
-            // With none of them in service it waits.
+            // If none of the replicas is in service, the reassignment waits.
             let next = stays.or_else(|| replicas.iter().copied().find(able));
             (next, Some(replicas))
         }

@@ -8,7 +8,7 @@ use aquifer_types::NodeId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::BrokerId;
 
-/// The brokers that a user names as a partition's replicas.
+/// Validates the brokers that a client names as a partition's replicas.
 pub(crate) fn replicas(image: &Image, ids: &[BrokerId]) -> Result<Vec<NodeId>, ApiError> {
     let wrong = |message: String| ApiError::new(Code::InvalidReplicaAssignment, message);
     if ids.is_empty() {

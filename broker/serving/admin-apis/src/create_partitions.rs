@@ -1,4 +1,4 @@
-//! CreatePartitions: more partitions for existing topics, one result per topic.
+//! CreatePartitions: adds partitions to existing topics, with one result for each topic.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_controller::place;
@@ -18,7 +18,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 
 use crate::assignments;
 
-/// From here on clients know the error that says that they exceed their quota.
+/// From this version on, clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTA_FROM: i16 = 3;
 
 pub(crate) fn handle(call: Call) -> Answer {
@@ -84,7 +84,7 @@ async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) ->
     let (leaders, replicas) = match &asked.assignments {
         None => {
             let leaders = place(&image, more)?;
-            // As in Kafka they have as many replicas as the first one, which a reassignment may have given others.
+            // As in Kafka, new partitions get as many replicas as the first partition. A reassignment may have changed that number.
             let factor = image.assigned_replicas(topic.id, 0).map(<[_]>::len);
             let factor = factor.filter(|factor| i16::try_from(*factor) != Ok(topic.replication_factor));
             let replicas = factor.map(|factor| {

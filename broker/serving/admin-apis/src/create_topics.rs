@@ -16,15 +16,15 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicN
 
 use crate::{assignments, describe_configs};
 
-/// From here on the answer tells partitions, factor and configs of the new topic.
+/// From this version on, the response has the new topic's partition count, replication factor and configs.
 const DETAILS_FROM: i16 = 5;
-/// From here on the answer tells the new topic's id.
+/// From this version on, the response has the new topic's id.
 const IDS_FROM: i16 = 7;
 
-/// From here on clients know the error that says that they exceed their quota.
+/// From this version on, clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTA_FROM: i16 = 6;
 
-/// Topics of one request that are proposed at a time.
+/// The number of topics of one request that are proposed concurrently.
 const PROPOSED_AT_ONCE: usize = 32;
 
 pub(crate) fn handle(call: Call) -> Answer {
@@ -50,7 +50,7 @@ pub(crate) fn handle(call: Call) -> Answer {
                 Err(failure) => refused(name, failure),
             });
         }
-        // Whoever only validates is told what was planned.
+        // With `validate_only`, the response reports the plan and no topic is created.
         planned.retain(|_| !request.validate_only);
         let call = &*call;
         let created = stream::iter(planned).map(|(at, topic)| async move { (at, topic.create(call).await) });
@@ -84,14 +84,14 @@ fn refused(name: TopicName, failure: ApiError) -> CreatableTopicResult {
         .with_name(name)
 }
 
-/// What the answer says of a topic if it is created.
+/// Plans a topic, and builds the result to return if its creation succeeds.
 fn decide(
     call: &Call,
     plan: &mut Plan,
     asked: CreatableTopic,
     validate_only: bool,
 ) -> Result<(CreatableTopicResult, PlannedTopic), ApiError> {
-    // Nobody may create that one, which the plan says.
+    // No client may create the metadata topic. The plan reports that error.
     if *asked.name != *view::METADATA_TOPIC {
         call.allow_creation(&asked.name)?;
     }
@@ -102,7 +102,7 @@ fn decide(
     }
     let mut result = CreatableTopicResult::default().with_name(asked.name).with_error_message(None);
     if call.version() >= DETAILS_FROM {
-        // The topic is created all the same: that is no refusal.
+        // The topic is created even without this permission, so no denial is audited.
         result = match call.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
             true => result
                 .with_num_partitions(topic.partitions)

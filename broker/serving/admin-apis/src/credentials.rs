@@ -132,7 +132,7 @@ pub(crate) fn alter(call: Call) -> Answer {
     })
 }
 
-/// Which credentials of a user change, without anything of them.
+/// Names the credentials of a user that change, without revealing their content.
 fn shown(changes: &[ScramChange]) -> String {
     let shown = changes.iter().map(|change| {
         let mechanism = ScramMechanism::numbered(change.mechanism).map_or("?", ScramMechanism::name);
@@ -147,7 +147,7 @@ fn deletion_of(deletion: &ScramCredentialDeletion) -> Result<ScramChange, ApiErr
     Ok(ScramChange { user, mechanism: mechanism as i8, keys: None })
 }
 
-/// The client sends what it made of the password; the password itself never comes here.
+/// The client sends the salted password. The broker never receives the password itself.
 fn change_to(upsertion: &ScramCredentialUpsertion) -> Result<ScramChange, ApiError> {
     let user = upsertion.name.to_string();
     let mechanism = mechanism(&user, upsertion.mechanism)?;

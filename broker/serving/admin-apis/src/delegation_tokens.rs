@@ -20,11 +20,11 @@ use kafka_protocol::messages::{
 
 use crate::users::has_credential;
 
-/// The only kind of principal there is.
+/// The only supported principal type.
 const USER: &str = "User";
-/// The version of CreateDelegationToken and of DescribeDelegationToken from which on answers say who asked for a token.
+/// From this version on, responses to CreateDelegationToken and DescribeDelegationToken name the token's requester.
 const TELLS_REQUESTER: i16 = 3;
-/// The time of what did not happen.
+/// The timestamp in the response to a failed request.
 const NEVER: i64 = -1;
 
 pub(crate) fn create(call: Call) -> Answer {
@@ -100,7 +100,7 @@ async fn issue(
     let before = users_with_credentials(&call.image(), &token);
     services.metadata.propose(AlterTokens { changes }).await?;
     let after = users_with_credentials(&call.image(), &token);
-    // A deletion that was committed just before the token has not seen it.
+    // If a user was deleted just before the token was committed, that deletion has not revoked the token.
     if before.into_iter().zip(after).any(|(before, after)| before && !after) {
         services.metadata.propose(AlterTokens { changes: vec![TokenChange::Remove { id }] }).await?;
         return Err(ApiError::new(
@@ -126,7 +126,7 @@ pub(crate) fn expire(call: Call) -> Answer {
     })
 }
 
-/// Moves the end of the token that a client shows; returns the error code and the new end.
+/// Changes the expiry time of the token with this HMAC. Returns the error code and the new expiry time.
 async fn change_end(call: &Call, hmac: &Bytes, lifetime_ms: i64) -> (i16, i64) {
     let found = allow_requests(call).and_then(|()| find(secret(call)?, &call.image(), hmac));
     let resource = found.as_ref().map_or_else(|_| "token".to_owned(), |(id, _)| format!("token:{id}"));
@@ -139,7 +139,7 @@ async fn change_end(call: &Call, hmac: &Bytes, lifetime_ms: i64) -> (i16, i64) {
     (code, until_ms)
 }
 
-/// Has a token end after so long, at once if that is negative; gives the time of its end.
+/// Makes a token expire after a period, or immediately if the period is negative. Returns the expiry time.
 async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i64) -> Result<i64, ApiError> {
     let now_ms = call.services().clock.wall_ms();
     let caller = call.principal().name();
@@ -165,7 +165,7 @@ async fn end_in(call: &Call, id: String, token: &DelegationToken, lifetime_ms: i
     Ok(until_ms)
 }
 
-/// The token that a client shows. It is compared with all of them, which takes milliseconds where there are thousands.
+/// Finds a token by its HMAC. This compares all tokens, which takes milliseconds if there are thousands.
 fn find(
     secret: &TokenSecret,
     image: &Image,
@@ -231,12 +231,12 @@ fn shown(secret: &TokenSecret, id: &str, token: &DelegationToken, version: i16) 
     shown
 }
 
-/// A lifetime as a client asks for it, zero or less for the longest.
+/// Limits a requested lifetime. Zero or less requests the maximum.
 fn limited(asked_ms: i64, most_ms: i64) -> i64 {
     if asked_ms > 0 { asked_ms.min(most_ms) } else { most_ms }
 }
 
-/// Goes on only if the caller proved who it is, by more than a token.
+/// Fails unless the caller has authenticated by other means than a delegation token.
 fn allow_requests(call: &Call) -> Result<(), ApiError> {
     let message = "Delegation token requests are not allowed on unauthenticated connections or on connections authenticated with a delegation token.";
     match call.may_have_tokens() {

@@ -14,11 +14,11 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use tracing::info;
 use uuid::Uuid;
 
-/// From here on topics are listed as structs that may hold an id.
+/// From this version on, topics are listed as structs that may hold an id.
 const STATES_FROM: i16 = 6;
-/// From here on clients know the error that says why no topic can be deleted.
+/// From this version on, clients know TOPIC_DELETION_DISABLED.
 const DISABLED_FROM: i16 = 3;
-/// From here on clients know the error that says that they exceed their quota.
+/// From this version on, clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTA_FROM: i16 = 5;
 
 pub(crate) fn handle(call: Call) -> Answer {
@@ -61,7 +61,7 @@ pub(crate) fn handle(call: Call) -> Answer {
     })
 }
 
-/// The topic, and what was asked with both its name and its id as far as the caller may know them.
+/// Finds the requested topic, and fills in its name and its id as far as the caller may know them.
 fn find(
     call: &Call,
     image: &Image,

@@ -83,7 +83,7 @@ pub(crate) fn handle(call: Call, admin: Option<Arc<dyn AdminApi>>) -> Answer {
     })
 }
 
-/// How the broker is on its way out of service, if it is.
+/// The reason why the broker is leaving service, if it is.
 fn leaving(image: &Image, broker: &Broker) -> Option<&'static str> {
     let [stopping, draining, drained, decommissioning] = LEAVING;
     Some(match broker.leaving? {

@@ -39,7 +39,7 @@ pub(crate) fn handle(call: Call) -> Answer {
     call.now(|call, request: DescribeConfigsRequest| {
         let include =
             Include { synonyms: request.include_synonyms, documentation: request.include_documentation };
-        // "1" and "01" are one broker, whose configs come once.
+        // "1" and "01" name the same broker, whose configs are returned only once.
         let name = |asked: &DescribeConfigsResource| match asked.resource_name.parse::<i32>() {
             Ok(id) if matches!(asked.resource_type, BROKER | BROKER_LOGGER) => {
                 (asked.resource_type, view::text(id.to_string()))
@@ -76,18 +76,18 @@ fn describe(
         },
         BROKER_LOGGER => crate::broker_loggers::describe(call, &resource.resource_name)?,
         GROUP => crate::group_configs::describe(call, &image, &resource.resource_name, include)?,
-        // None can be set.
+        // Client metrics have no configs.
         CLIENT_METRICS => Vec::new(),
         other => return Err(unsupported(other)),
     };
-    // As in Kafka no names are all names.
+    // As in Kafka, an empty list requests all configs.
     if let Some(keys) = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty()) {
         configs.retain(|config| keys.contains(&config.name));
     }
     Ok(configs)
 }
 
-/// Whose rights decide about the configs of a resource.
+/// The ACL resource that controls access to the configs of a resource.
 pub(crate) fn accessed(resource_type: i8, name: &str) -> Resource<'_> {
     match resource_type {
         TOPIC => Resource::Topic(name),
@@ -96,14 +96,14 @@ pub(crate) fn accessed(resource_type: i8, name: &str) -> Resource<'_> {
     }
 }
 
-/// The answer to a resource type that has no configs here.
+/// The error for an unsupported resource type.
 pub(crate) fn unsupported(resource_type: i8) -> ApiError {
     invalid(format!(
         "Unsupported resource type {resource_type}: only topics, groups, brokers and broker loggers have configs."
     ))
 }
 
-/// The broker that a resource name means: this one, or with an empty name the default of all.
+/// Parses the name of a broker resource: the id of this broker, or an empty name for the cluster-wide defaults.
 pub(crate) fn broker(call: &Call, name: &str) -> Result<Option<NodeId>, ApiError> {
     if name.is_empty() {
         return Ok(None);
@@ -118,7 +118,7 @@ pub(crate) fn broker(call: &Call, name: &str) -> Result<Option<NodeId>, ApiError
     }
 }
 
-/// Kafka's number of a source.
+/// Kafka's code for a config source.
 pub(crate) fn source(source: ConfigSource) -> i8 {
     match source {
         ConfigSource::Topic => 1,
@@ -153,7 +153,7 @@ fn topic(
         .collect())
 }
 
-/// The options of this process, overlaid by what was set for this broker or for all.
+/// The options of this process, overridden by the dynamic configs of this broker and of the cluster.
 fn broker_configs(
     call: &Call,
     image: &Image,
@@ -201,7 +201,7 @@ fn broker_option(
     documented(call, line, &option.spec, include)
 }
 
-/// What was set for an option, the strongest first, and its default.
+/// The values that are set for an option in order of precedence, followed by its default.
 fn considered(option: &BrokerOption, sources: &ConfigSources<'_>) -> Vec<SynonymValue> {
     let dynamic = sources.set(&option.name).filter(|(_, source)| *source != ConfigSource::StaticBroker);
     let set = option.set.as_deref().map(|value| (value, ConfigSource::StaticBroker));
@@ -217,7 +217,7 @@ fn default_broker_configs(
     include: Include,
 ) -> Vec<DescribeConfigsResourceResult> {
     let configs = image.configs(&ConfigResource::Broker(None)).into_iter().flatten();
-    // What an earlier release knew and this one does not is not in force.
+    // A stored config that this release does not know has no effect.
     let known = configs.filter_map(|(name, value)| Some((name, value, find_broker_option(call, name)?)));
     let lines = known.map(|(name, value, spec)| {
         let source = ConfigSource::DefaultBroker;
@@ -266,7 +266,7 @@ pub(crate) fn synonym(value: SynonymValue, is_secret: bool) -> DescribeConfigsSy
         .with_source(source(value.source))
 }
 
-/// The definition of a topic config, for those who change one.
+/// Looks up the definition of a topic config.
 pub(crate) fn topic_config(name: &str) -> Result<&'static Definition, ApiError> {
     Definition::named(name)
         .ok_or_else(|| ApiError::new(Code::InvalidConfig, format!("Unknown topic config name: {name}")))

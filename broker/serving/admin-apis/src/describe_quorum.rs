@@ -1,6 +1,6 @@
 //! DescribeQuorum (KIP-595, KIP-836, KIP-853): the metadata quorum, as `kafka-metadata-quorum.sh` shows it.
 //!
-//! Its log is shown as Kafka's topic `__cluster_metadata`, which clients cannot fetch.
+//! The metadata log appears as Kafka's topic `__cluster_metadata`, which clients cannot fetch.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use kafka_protocol::messages::describe_quorum_response::{
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use uuid::Uuid;
 
-/// From here on there are times, ...
+/// From this version on, the response has timestamps.
 const TIMES_FROM: i16 = 1;
-/// ...and directories, addresses and messages.
+/// From this version on, the response has directory ids, addresses and error messages.
 const NODES_FROM: i16 = 2;
 
 pub(crate) fn handle(call: Call) -> Answer {
@@ -49,7 +49,7 @@ pub(crate) fn handle(call: Call) -> Answer {
             let partitions = partitions.collect();
             TopicData::default().with_topic_name(topic.topic_name).with_partitions(partitions)
         });
-        // While a wiped controller is let in again, its node has two members. They are in order.
+        // While a wiped controller rejoins, its node has two members. They are adjacent, because the list is sorted.
         let mut members: Vec<_> = described.members.iter().filter(|_| version >= NODES_FROM).collect();
         members.dedup_by_key(|member| member.node);
         let nodes = members.into_iter().map(node);
@@ -83,7 +83,7 @@ fn with_members(
         if let (Some(silent), true) = (silent, version >= TIMES_FROM) {
             let heard_ms = now_ms.saturating_sub(i64::try_from(silent.as_millis()).unwrap_or(i64::MAX));
             state.last_fetch_timestamp = heard_ms;
-            // Who answers is behind by what is on its way, and who does not falls behind from then on.
+            // A replica that responds lacks only the entries in flight, so it counts as caught up at its last response.
             state.last_caught_up_timestamp = heard_ms;
         }
         state

@@ -12,7 +12,7 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
-/// `max.request.partition.size.limit`: most partitions in one page.
+/// The maximum number of partitions in one page (`max.request.partition.size.limit`).
 const MAX_PARTITIONS: i32 = 2_000;
 
 pub(crate) fn handle(call: Call) -> Answer {

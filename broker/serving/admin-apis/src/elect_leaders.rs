@@ -20,14 +20,14 @@ use crate::assignments;
 const PREFERRED: i8 = 0;
 /// The longest wait, whatever a client asks for.
 const LONGEST: Duration = Duration::from_secs(60);
-/// Time that the answer may take to the client: a tenth of its patience, or this if that is less.
+/// The time reserved for the response to reach the client is a tenth of the request's timeout, up to this limit.
 const LONGEST_WAY: Duration = Duration::from_secs(2);
 
 pub(crate) fn handle(call: Call) -> Answer {
-    // It waits for hand-overs, and keeps nothing of the request meanwhile.
+    // The handler waits for handovers, and holds no part of the request meanwhile.
     call.detached(|call, request: ElectLeadersRequest| {
         let patience = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).min(LONGEST);
-        // Java's client gives up when that time has passed, and then learns of no partition at all.
+        // Responds before the timeout, because a Java client that times out gets no result for any partition.
         let limit = patience - (patience / 10).min(LONGEST_WAY);
         let image = call.image();
         let preferred = request.election_type == PREFERRED;
@@ -44,7 +44,7 @@ pub(crate) fn handle(call: Call) -> Answer {
                     planned.push((view::topic_name(&asked.topic), of_one));
                 }
             }
-            // All that need it; those that do not are not mentioned.
+            // Selects all partitions that need an election. The response omits the others.
             None => {
                 for topic in image.topics() {
                     let of_one = image.partitions_of(topic.id).filter_map(|(index, _)| {
@@ -114,16 +114,16 @@ async fn elect(
     ElectLeadersResponse::default().with_error_code(NONE).with_replica_election_results(results.collect())
 }
 
-/// Waits until everybody leads who shall, for `limit` at most; what the metadata say then.
+/// Waits up to `limit` until every partition has its elected leader. Returns the image at that time.
 async fn elected(call: &Call, moves: &[MovePartition], limit: Duration) -> Arc<Image> {
     let mut changes = call.services().metadata.changes();
     let all = changes.wait_for(|image| moves.iter().all(|election| leads(image, election)));
-    // Whoever is late is named in the response.
+    // The response reports the partitions that did not move in time.
     let _ = timeout(limit, all).await;
     call.image()
 }
 
-/// Whether a partition is led by whom it shall; one that was deleted is of no concern.
+/// Whether a partition has its elected leader, or has been deleted.
 fn leads(image: &Image, election: &MovePartition) -> bool {
     image.partition(election.topic, election.index).is_none_or(|partition| partition.leader == election.to)
 }
@@ -153,7 +153,7 @@ fn plan(image: &Image, name: &str, index: i32, preferred: bool) -> Result<MovePa
     Ok(MovePartition { topic: topic.id, index, to, replicas: None })
 }
 
-/// The first replica; without an assignment that is whoever leads.
+/// The first assigned replica, or the current leader if no replicas are assigned.
 fn preferred_leader(image: &Image, topic: &Topic, index: i32, partition: &Partition) -> Option<NodeId> {
     let assigned = image.assigned_replicas(topic.id, index).and_then(|replicas| replicas.first());
     assigned.copied().or(partition.leader)

@@ -51,7 +51,7 @@ pub(crate) fn refuse(call: Call, failure: ApiError) -> Answer {
     })
 }
 
-/// As in Kafka the replicas are the new ones, followed by those that go.
+/// As in Kafka, the replica list has the new replicas, followed by the replicas that are being removed.
 fn ongoing(
     image: &Image,
     topic: &Topic,
@@ -64,7 +64,7 @@ fn ongoing(
         Some(former) => former.to_vec(),
         None => view::nominal(image, topic, partition),
     };
-    // Whoever took the partition over since goes too.
+    // A broker that has since taken the partition over counts as a former replica too.
     before.extend(partition.leader.filter(|leader| !before.contains(leader)));
     let without = |those: &[NodeId], others: &[NodeId]| -> Vec<NodeId> {
         those.iter().copied().filter(|node| !others.contains(node)).collect()

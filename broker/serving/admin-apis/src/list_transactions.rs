@@ -10,10 +10,10 @@ use kafka_protocol::messages::{
 };
 use regex::{Regex, RegexBuilder};
 
-/// Memory that the pattern of a request may take, compiled.
+/// The memory limit of a request's compiled pattern.
 const PATTERN_BYTES: usize = 1 << 20;
 
-/// Phases that Kafka has and this broker never shows: they last no time here.
+/// Kafka's transaction states that this broker never reports, because it passes through them instantly.
 const TRANSIENT: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) fn handle(call: Call) -> Answer {
@@ -25,7 +25,7 @@ pub(crate) fn handle(call: Call) -> Answer {
         };
         let listed = match call.transactions() {
             Ok(transactions) => transactions.list().await,
-            // There are none yet.
+            // The feature level does not enable transactions yet, so there are none.
             Err(_) => Ok(Vec::new()),
         };
         let listed = match listed {
@@ -49,7 +49,7 @@ pub(crate) fn handle(call: Call) -> Answer {
     })
 }
 
-/// What is asked for. Empty filters let everything through.
+/// The filters of a request. An empty filter matches everything.
 struct Filter<'a> {
     request: &'a ListTransactionsRequest,
     pattern: Option<Regex>,

@@ -16,19 +16,19 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-/// Kafka's names of what a quota may be for.
+/// Kafka's names of the quota entity types.
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// Which entities are asked for, by the kind of a part.
+/// The requested match for each entity type.
 type Filter = BTreeMap<&'static str, EntityMatch>;
 
 /// How a filter matches one component of a quota entity.
 enum EntityMatch {
-    /// This one, or the default.
+    /// Matches one name, or the default.
     One(Named),
-    /// Any; it has to be there.
+    /// Matches any entity that has this component.
     Any,
 }
 
@@ -79,7 +79,7 @@ fn parts(entity: &QuotaEntity) -> impl Iterator<Item = (&'static str, &Named)> {
     parts.into_iter().filter_map(|(kind, part)| Some((kind, part.as_ref()?)))
 }
 
-/// `strict`: an entity with more parts does not fit.
+/// With `strict`, an entity with additional components does not match.
 fn fits(entity: &QuotaEntity, filter: &Filter, strict: bool) -> bool {
     let has = |(kind, wanted): (&&str, &EntityMatch)| {
         parts(entity).any(|(has, name)| match wanted {
@@ -90,7 +90,7 @@ fn fits(entity: &QuotaEntity, filter: &Filter, strict: bool) -> bool {
     filter.iter().all(has) && (!strict || parts(entity).count() == filter.len())
 }
 
-/// As clients see it: the default has no name.
+/// The entity name in a response. The default entity has no name.
 fn shown(name: &Named) -> Option<StrBytes> {
     match name {
         Named::Default => None,
@@ -102,7 +102,7 @@ fn described(entity: &QuotaEntity, values: &Configs) -> EntryData {
     let parts = parts(entity).map(|(kind, name)| {
         EntityData::default().with_entity_type(StrBytes::from_static_str(kind)).with_entity_name(shown(name))
     });
-    // What is stored was checked when it was set.
+    // Stored values were validated when they were set.
     let values = values.iter().filter_map(|(name, value)| {
         Some(ValueData::default().with_key(text(&**name)).with_value(value.parse().ok()?))
     });
@@ -165,7 +165,7 @@ fn answered(entry: asked::EntryData, done: Result<(), ApiError>) -> altered::Ent
     }
 }
 
-/// A change that makes sense.
+/// Validates a requested change.
 fn change(entry: &asked::EntryData) -> Result<QuotaChange, ApiError> {
     let mut entity = QuotaEntity::default();
     for part in &entry.entity {
@@ -207,7 +207,7 @@ fn change(entry: &asked::EntryData) -> Result<QuotaChange, ApiError> {
     Ok(QuotaChange { entity, values: values.into_iter().collect() })
 }
 
-/// The number as it is stored; it reads as exactly the same one. `None` takes the quota away.
+/// The stored text of a quota, which parses to exactly the same number. `None` removes the quota.
 fn value(operation: &OpData, of_address: bool) -> Result<Option<String>, ApiError> {
     if operation.remove {
         return Ok(None);

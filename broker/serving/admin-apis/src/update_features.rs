@@ -11,7 +11,7 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-/// Up to here the response names each feature.
+/// Up to this version, the response has a result for each feature.
 const RESULTS_UNTIL: i16 = 1;
 /// Features that `--release-version` sets to level 1 and that need no level here: the voters are always dynamic, and partitions have no
 /// replicas to elect from.

@@ -12,7 +12,7 @@ use tracing::warn;
 /// owner of each.
 ///
 /// # Errors
-/// Those of the proposal. The credentials are unchanged if the tokens could not be removed.
+/// A proposal failed. The credentials are unchanged if the tokens could not be removed.
 pub fn alter_credentials<'a>(
     metadata: &'a MetadataClient,
     changes: Vec<ScramChange>,
@@ -25,7 +25,7 @@ pub fn alter_credentials<'a>(
         let removals = changes.iter().filter(|change| change.keys.is_none());
         deleted.extend(removals.map(|change| change.user.clone()));
         let outcome = metadata.propose(AlterScram { changes }).await?;
-        // Again with the current image, for tokens that were issued meanwhile or that this node had not heard of.
+        // Repeats with the current image, for tokens that were issued meanwhile or were missing from the earlier image.
         let image = metadata.image();
         let unknown = match &outcome {
             Outcome::ScramAltered { unknown } => unknown.as_slice(),
@@ -49,7 +49,7 @@ fn mechanisms_of(security: &Security, user: &str) -> impl Iterator<Item = i8> {
     all.filter(move |mechanism| security.scram.contains_key(&(user.to_owned(), *mechanism)))
 }
 
-/// Users of whom `changes` remove exactly the credentials that they have, and set none.
+/// The users for whom `changes` remove exactly the existing credentials, and set none.
 fn deleted_users(security: &Security, changes: &[ScramChange]) -> BTreeSet<String> {
     let (removals, updates): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.keys.is_none());
     let removed: BTreeSet<(&str, i8)> =

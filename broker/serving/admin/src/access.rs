@@ -18,12 +18,12 @@ use serde_json::error::Category;
 use super::access_audit::{Change, record};
 use super::router::{Call, Reply};
 
-/// The metadata of this node's broker, once it has them.
+/// The broker's metadata client, once it is open.
 #[derive(Clone, Default)]
 pub struct OpenMetadata(Arc<OnceLock<MetadataClient>>);
 
 impl OpenMetadata {
-    /// From now on users and ACLs can be changed through this node.
+    /// Enables changes of users and ACLs through this node.
     pub fn set(&self, metadata: MetadataClient) {
         // A node joins its cluster once.
         let _ = self.0.set(metadata);
@@ -89,11 +89,11 @@ struct AclSpec {
 /// The changes that were made, or that a preview would make.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changes {
-    /// A sentence for each; none if all is as the file wants it.
+    /// One sentence for each change. Empty if the cluster already matches the file.
     pub changes: Vec<String>,
 }
 
-/// What is to be proposed.
+/// The changes to propose.
 #[derive(Debug, Default)]
 struct Plan {
     scram: Vec<ScramChange>,
@@ -104,7 +104,7 @@ struct Plan {
 }
 
 impl AccessSpec {
-    /// Reads a file. An error shows nothing of it that may be a secret.
+    /// Parses a file. Errors never quote text that may be a secret.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
         serde_json::from_slice(bytes).map_err(|error| {
             let text = error.to_string();
@@ -119,7 +119,7 @@ impl AccessSpec {
         })
     }
 
-    /// What has to change for it. Takes milliseconds for each password.
+    /// Computes the changes that make `present` match the file. Takes milliseconds for each password.
     fn plan(&self, present: &Security, mut salt: impl FnMut() -> [u8; SALT_BYTES]) -> Result<Plan, String> {
         let mut plan = Plan::default();
         // Entries that contradict each other would undo each other's change on every run.
@@ -393,7 +393,7 @@ mod tests {
         AccessSpec::read(text.as_bytes())?.plan(present, || [1; SALT_BYTES])
     }
 
-    /// What the metadata have when that is done.
+    /// Applies a plan to `present`.
     fn carried_out(plan: Plan, present: &mut Security) -> Vec<String> {
         for ScramChange { user, mechanism, keys } in plan.scram {
             match keys {

@@ -115,7 +115,7 @@ async fn purge(broker: &OpenBroker, call: Call) -> Result<DeletedTopicReport, St
     Ok(report(&image, deleted))
 }
 
-/// The name in the path must match, because the audit log records it.
+/// The topic name in the path must match, because the audit log records it.
 fn find<'a>(image: &'a Image, call: &Call, id: &str) -> Result<&'a DeletedTopic, String> {
     let name = call.parameter("topic").unwrap_or_default();
     let deleted = id.parse::<TopicId>().ok().and_then(|id| image.deleted_topic(id));

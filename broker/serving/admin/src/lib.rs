@@ -118,8 +118,8 @@ pub struct NodeOperations {
 }
 
 impl NodeOperations {
-    /// The active controller's answer, with what this node knows of the store and of itself. Without a quorum the answer says so first:
-    /// a leader that has lost its majority would answer from its stale image.
+    /// Returns the active controller's response, with this node's view of the store and of itself. A lost quorum is reported
+    /// first, because a leader that has lost its majority would respond from its stale image.
     #[boxed]
     pub async fn ask(&self, request: Request) -> Result<Answer, String> {
         let Request { node, action } = request;

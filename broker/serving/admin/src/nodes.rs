@@ -13,22 +13,21 @@ use tracing::info;
 
 use super::request::{Action, Answer, NodeReport, Request, State, Verdict};
 
-/// By then a voter that has died is known not to keep up, and a broker to be dead if its host says so.
+/// The time needed to detect that a dead voter lags, or that a broker has died if its host reports the failure.
 const FAILURE_DETECTION: Duration = Duration::from_secs(2);
-/// Reasons in one answer; beyond, their number is told.
+/// The maximum number of reasons in a response. Further reasons are only counted.
 const MOST_REASONS: usize = 1_000;
 
-/// Answers while its member leads the quorum.
+/// Executes requests while this node leads the quorum.
 pub(crate) struct NodeAdmin {
     pub(crate) quorum: Quorum,
-    /// How many brokers the WAL's mode needs to acknowledge anything.
+    /// The number of brokers that the WAL mode needs to acknowledge a write.
     pub(crate) min_copies: usize,
     /// Absent on a node without an internal port.
     pub(crate) handover: Option<HandoverCheck>,
 }
 
 impl NodeAdmin {
-    /// The answer, or why there is none.
     pub(crate) async fn answer(&self, request: Request) -> Result<Answer, String> {
         let Request { node, action } = request;
         if action != Action::Resume {
@@ -74,7 +73,7 @@ impl NodeAdmin {
         }
         let Some(broker) = image.broker(node) else {
             return match for_good {
-                // It has no partitions: from now on it gets no vote again, and then loses the one that it has.
+                // A dedicated controller has no partitions. Once unregistered, it cannot become a voter again, and then loses its vote.
                 true => self.propose(UnregisterBroker { node }).await,
                 false => Err(format!("node {node} is not a broker, so it has no partitions to drain")),
             };
@@ -90,7 +89,7 @@ impl NodeAdmin {
         self.propose(DrainBroker { node, for_good }).await
     }
 
-    /// Who asks again to have a forgotten node back had no answer: the first time took the last trace of it.
+    /// Succeeds for an unknown node, so that retries are safe: resuming a decommissioned node removes its last trace from the metadata.
     async fn resume(&self, node: NodeId) -> Result<(), String> {
         let image = self.quorum.image();
         match image.broker(node).is_some() || image.is_decommissioned(node) {
@@ -109,7 +108,7 @@ impl NodeAdmin {
         }
     }
 
-    /// Who died a moment ago is not missed yet: what is safe must still be so when that is over.
+    /// A recent failure may not be detected yet, so a safe verdict is checked again after the detection time.
     async fn lasting_verdict(&self, node: NodeId) -> Verdict {
         let verdict = self.verdict(node);
         if !verdict.safe || voters(&self.quorum).all.len() == 1 {
@@ -144,7 +143,7 @@ impl NodeAdmin {
     }
 }
 
-/// What `image` alone says about a node.
+/// A report about a node that is based only on `image`.
 pub(super) fn recorded(image: &Image, node: NodeId, voter: bool) -> NodeReport {
     let leads = |(topic, index)| image.partition(topic, index).is_some_and(|it| it.leader == Some(node));
     NodeReport {

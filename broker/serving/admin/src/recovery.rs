@@ -16,9 +16,9 @@ pub type TakeoverWatch = watch::Receiver<Option<Takeovers<PeerCopies>>>;
 pub struct Recovery {
     /// The dead broker.
     pub node: NodeId,
-    /// What the takeover waits for.
+    /// Why the takeover is blocked, if it is.
     pub blocked: Option<String>,
-    /// Whether it waits for the metadata quorum, without which no broker is fenced or taken over.
+    /// Whether the takeover waits for the metadata quorum, without which no broker is fenced or taken over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stale: bool,
 }
@@ -28,11 +28,11 @@ pub struct Recovery {
 pub struct LossReport {
     /// The dead broker.
     pub node: NodeId,
-    /// A sentence for each WAL segment that was ended where its longest copy ends.
+    /// One sentence for each WAL segment that was truncated to its longest copy.
     pub given_up: Vec<String>,
     /// The offset at which each of its partitions continues.
     pub partitions: Vec<ResumeOffset>,
-    /// What only lost spools had.
+    /// The offsets that were stored only in lost spools.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<Gap>,
 }
@@ -61,7 +61,7 @@ pub struct ResumeOffset {
     pub offset: u64,
 }
 
-/// For a question about this broker.
+/// This node's takeovers, for a request about `node`.
 fn takeovers(takeover_watch: &TakeoverWatch, node: NodeId) -> Result<Takeovers<PeerCopies>, String> {
     let takeovers = takeover_watch.borrow().clone().ok_or(
         "this node does not perform takeovers, because it is not a broker in a cluster or has not started yet; run the command on a running broker",
@@ -74,7 +74,7 @@ fn takeovers(takeover_watch: &TakeoverWatch, node: NodeId) -> Result<Takeovers<P
     Err(format!("there is no broker {node} in this cluster (brokers: {})", brokers.join(", ")))
 }
 
-/// What a takeover waits for, as far as this broker tried.
+/// Reports why a takeover is blocked, based on this broker's attempts.
 pub(crate) async fn describe(
     operations: &NodeOperations,
     takeover_watch: &TakeoverWatch,
@@ -104,7 +104,7 @@ pub(crate) async fn describe(
     Ok(Recovery { node, blocked, stale: false })
 }
 
-/// Takes the broker over with what answers, and gives up what only its spool and those of other dead brokers had.
+/// Takes the broker over from the reachable WAL copies, and abandons the objects that only the spools of dead brokers hold.
 pub(crate) async fn accept_loss(
     operations: &NodeOperations,
     takeover_watch: &TakeoverWatch,

@@ -1,10 +1,10 @@
 //! Redacts secrets in the files of a support bundle.
 
-/// What stands in a secret's place.
+/// The text that replaces a secret.
 pub(super) const HIDDEN: &str = "(hidden)";
-/// Shorter texts are no secrets, and would be found everywhere.
+/// Shorter texts are not treated as secrets, because they would match everywhere.
 const SHORTEST: usize = 4;
-/// A line of a key in PEM has 64 letters.
+/// Slightly less than the 64 characters in a line of a PEM key.
 const KEY_LINE: usize = 60;
 
 /// The secrets that this node knows.
@@ -12,25 +12,25 @@ const KEY_LINE: usize = 60;
 pub struct Secrets(Vec<String>);
 
 impl Secrets {
-    /// Of values that are secret as a whole: they themselves, their lines, and the passwords that are assigned in them, as in a JAAS string.
+    /// Collects secret values, their individual lines, and the passwords that they contain, such as those in a JAAS string.
     pub fn of<'a>(values: impl Iterator<Item = &'a str>) -> Self {
         let mut all = Vec::new();
         for value in values {
             all.push(value.trim().to_owned());
-            // Those of a JAAS string are words like `required`.
+            // The lines of a JAAS string can be ordinary words such as `required`.
             if !value.contains("LoginModule") {
                 all.extend(value.lines().map(|line| line.trim().to_owned()));
             }
             all.extend(passwords(value));
         }
         all.retain(|text| text.len() >= SHORTEST);
-        // A secret that is a part of another must not leave the rest of that.
+        // Longest first: redacting a secret that is part of a longer secret would leave the rest visible.
         all.sort_unstable_by(|a, b| b.len().cmp(&a.len()).then(a.cmp(b)));
         all.dedup();
         Self(all)
     }
 
-    /// The text without any of them, without users and passwords in addresses, and without what looks like a key.
+    /// Redacts the known secrets, the credentials in URLs, and text that resembles a key.
     pub fn hide(&self, text: &str) -> String {
         let mut text = without_logins(text);
         for secret in &self.0 {
@@ -42,7 +42,7 @@ impl Secrets {
     }
 }
 
-/// What is assigned to `password`, `clientSecret`, `user_ann` and the like.
+/// The values that are assigned to names such as `password`, `clientSecret` and `user_ann`.
 fn passwords(mut text: &str) -> Vec<String> {
     let mut found = Vec::new();
     while let Some((before, value)) = text.split_once('=') {
@@ -59,7 +59,7 @@ fn passwords(mut text: &str) -> Vec<String> {
             found.push(value[..end].to_owned());
             found.push(value[..end].replace('\\', ""));
             if quote.is_none() {
-                // One of `cluster.first.users` may have blanks.
+                // A password in `cluster.first.users` may contain spaces.
                 found.push(value.split([',', ']']).next().unwrap_or_default().to_owned());
             }
         }
@@ -68,7 +68,7 @@ fn passwords(mut text: &str) -> Vec<String> {
     found
 }
 
-/// How much stands before the closing quote.
+/// The length of the text before the closing quote.
 fn quoted_length(text: &str, quote: char) -> usize {
     let mut escaped = false;
     let closes = |letter: char| {
@@ -79,7 +79,7 @@ fn quoted_length(text: &str, quote: char) -> usize {
     text.find(closes).unwrap_or(text.len())
 }
 
-/// Takes out long words of base64: logs may have a key that was pasted into the wrong place.
+/// Redacts long base64 words, because logs may contain a key that was pasted into the wrong place.
 fn without_keys(text: &str) -> String {
     let is_other = |letter: char| !(letter.is_ascii_alphanumeric() || matches!(letter, '+' | '/' | '='));
     let mut clean = String::with_capacity(text.len());

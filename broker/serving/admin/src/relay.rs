@@ -17,9 +17,9 @@ use super::request::{Action, Answer, Request};
 
 const ADMIN: Rpc<Json<Request>, Json<RelayResponse>> = Rpc::on(&channels::ADMIN);
 
-/// How long the active controller is looked for, its answer included.
+/// The time limit for finding the active controller and receiving its response.
 pub(super) const ASK_LIMIT: Duration = Duration::from_secs(10);
-/// Pause before another controller is asked.
+/// The pause before the next controller is tried.
 pub(super) const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 #[derive(Serialize, Deserialize)]
@@ -29,7 +29,7 @@ enum RelayResponse {
     NotActive(Option<NodeId>),
 }
 
-/// Answers the other nodes on this controller.
+/// Serves the requests that other nodes forward to this controller.
 pub(super) fn serve(port: &Port, admin: &Arc<NodeAdmin>) {
     ADMIN.serve(&port.listener, admin.clone(), |admin, _, request| async move {
         Ok(match admin.quorum.status().role {
@@ -39,11 +39,11 @@ pub(super) fn serve(port: &Port, admin: &Arc<NodeAdmin>) {
     });
 }
 
-/// Asks the active controller, wherever it is.
+/// Sends requests to the active controller, on this node or another.
 pub(crate) struct Relay {
     source: Source,
     port: Option<Port>,
-    /// On a controller.
+    /// Present on a controller.
     admin: Option<Arc<NodeAdmin>>,
 }
 
@@ -52,7 +52,7 @@ impl Relay {
         Self { source, port, admin }
     }
 
-    /// The active controller's answer, or why there is none. Asking twice does no harm.
+    /// Returns the active controller's response. Every request is idempotent.
     pub(crate) async fn ask(&self, request: Request) -> Result<Answer, String> {
         let Some(port) = &self.port else {
             return match &self.admin {
@@ -104,7 +104,7 @@ impl Relay {
         }
     }
 
-    /// The leader as this node knows it, or one controller after the other.
+    /// The quorum leader if this node knows it, and otherwise each controller in turn.
     fn likely(&self, turn: usize) -> Option<NodeId> {
         match &self.source {
             Source::Member(quorum) => quorum.leader().map(|leader| leader.node),

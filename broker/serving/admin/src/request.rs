@@ -46,7 +46,7 @@ pub struct Verdict {
     pub node: NodeId,
     /// Whether it can stop now without harm.
     pub safe: bool,
-    /// What speaks against it, a sentence each.
+    /// The reasons why stopping is unsafe, one sentence each.
     pub reasons: Vec<String>,
 }
 
@@ -57,43 +57,43 @@ pub struct NodeReport {
     pub node: NodeId,
     /// Its state in the cluster.
     pub state: State,
-    /// Whether its process is taken for alive; of a controller that is no broker: whether it keeps up.
+    /// Whether the broker is considered alive. For a dedicated controller, whether it keeps up with the quorum.
     pub live: bool,
     /// Whether it votes in the metadata quorum.
     pub voter: bool,
-    /// Partitions that it leads.
+    /// The number of partitions that the node leads.
     pub leads: usize,
-    /// Those of them that are on their way to others.
+    /// The number of its partitions that are moving to other brokers.
     pub moving: usize,
-    /// What a decommission waits for, a sentence each.
+    /// The conditions that a decommission still waits for, one sentence each.
     pub left: Vec<String>,
     /// Why the broker is marked as degraded, if it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub degraded: Option<Symptom>,
-    /// What waits for the object store in the whole cluster, if anything does and a broker was asked.
+    /// The cluster's spooled objects. Present only if there are any and a broker received the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog: Option<Backlog>,
-    /// Its spool, if the node itself was asked.
+    /// The node's spool. Present only if the node itself received the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spool: Option<SpoolReport>,
-    /// Why it is not ready, if the node itself was asked.
+    /// Why the node is not ready. Present only if the node itself received the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_ready: Option<String>,
-    /// Why the metadata quorum is taken for lost. The other fields are stale then, `live` among them.
+    /// Why the metadata quorum is considered lost. If set, the other fields are stale, including `live`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_lost: Option<String>,
 }
 
-/// Objects that lie in spools, and not in the store yet.
+/// Spooled objects that are not in the store yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
     /// The number of objects.
     pub objects: u64,
     /// Their total size.
     pub bytes: u64,
-    /// Those that no live broker holds.
+    /// The number of objects that no live broker holds.
     pub unreadable_objects: u64,
-    /// An estimate, while they become fewer.
+    /// The estimated time until all objects are in the store. Present while the backlog shrinks.
     pub stored_in_s: Option<u64>,
 }
 
@@ -104,33 +104,33 @@ pub struct SpoolReport {
     pub used_bytes: u64,
     /// The space that is left in the spool.
     pub room_bytes: u64,
-    /// Whether it is `wal.spool.max.ranges` that leaves no more.
+    /// Whether `wal.spool.max.ranges` is the limit that determines the free space.
     pub bound_by_ranges: bool,
-    /// For how long the broker has parked its objects.
+    /// How long the broker has been spooling its objects.
     pub store_away_s: Option<u64>,
-    /// An estimate, while it grows.
+    /// The estimated time until the spool is full. Present while the spool grows.
     pub full_in_s: Option<u64>,
 }
 
-/// Where a node is on its way out of service.
+/// The service state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum State {
     /// The node leads partitions and receives new ones.
     InService,
-    /// Its process is stopping.
+    /// The node is shutting down.
     Stopping,
-    /// Asked to lead nothing, and leads something still.
+    /// The node is being drained, and still leads partitions.
     Draining,
     /// The node leads no partitions and receives none until it is resumed.
     Drained,
-    /// Something of it is left.
+    /// The node is being removed from the cluster.
     Decommissioning,
     /// The node has been removed from the cluster permanently.
     Decommissioned,
-    /// A voter that is no broker.
+    /// The node is a voter, but not a broker.
     Controller,
-    /// Neither: it may join.
+    /// The node is neither a broker nor a voter, and may join the cluster.
     Absent,
 }
 

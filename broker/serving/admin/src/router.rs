@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 pub(crate) struct Call {
     parameters: Vec<(String, String)>,
     body: Bytes,
-    /// Who sent it, for the audit log.
+    /// The sender, for the audit log.
     pub(crate) actor: Actor,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Router {
 }
 
 impl Call {
-    /// The path's part `{name}`.
+    /// The path parameter `{name}`.
     pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
         self.parameters.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
@@ -49,7 +49,7 @@ impl Call {
         serde_json::from_slice(&self.body).map_err(|error| format!("cannot parse the request: {error}"))
     }
 
-    /// The path's part `{node}`.
+    /// The path parameter `{node}`.
     pub(crate) fn node(&self) -> Result<NodeId, Reply> {
         let text = self.parameter("node").unwrap_or_default();
         let node = text.parse().ok().map(NodeId).filter(|node| *node <= NodeId::MAX);
@@ -75,7 +75,7 @@ impl<T: Serialize> From<Result<T, String>> for Reply {
 }
 
 impl Router {
-    /// Adds a route. A part `{name}` of its path takes any text without a slash.
+    /// Adds a route. A path parameter such as `{name}` matches any text without a slash.
     pub(crate) fn route<H, F>(mut self, method: Method, path: &'static str, handler: H) -> Self
     where
         H: Fn(Call) -> F + Send + Sync + 'static,
@@ -87,7 +87,7 @@ impl Router {
         self
     }
 
-    /// The answer to a request.
+    /// Passes a request to the handler of its route.
     pub(crate) async fn answer(&self, method: &Method, path: &str, body: Bytes, actor: Actor) -> Reply {
         let padded = padded(path);
         let Ok(Match { value: (allowed, handler), params }) = self.routes.at(&padded) else {

@@ -65,7 +65,7 @@ impl AdminService {
     }
 }
 
-/// What the audit log is told of an operator's command, whose path is like `/v1/nodes/7/drain`.
+/// The audit event of an operator's request, with a path such as `/v1/nodes/7/drain`.
 fn changed(actor: Actor, path: &str, request: &[u8], reply: &Reply) -> Event {
     let (resource, action) = path.trim_start_matches("/v1/").rsplit_once('/').unwrap_or(("cluster", path));
     let error = reply.body["error"].as_str().filter(|_| !reply.status.is_success());

@@ -29,16 +29,16 @@ use crate::http::serve_connection;
 
 /// The socket's name in `metadata.dir`.
 pub const SOCKET: &str = "admin.sock";
-/// The path of a socket's address has room for 108 bytes, the terminating zero included.
+/// A socket address holds a path of 108 bytes, including the terminating zero.
 const LONGEST_PATH: usize = 107;
 /// Largest body of a request.
 pub const MAX_BODY_BYTES: usize = 4 << 20;
-/// Operators are few.
+/// A low limit suffices, because only operators connect.
 const MOST_CONNECTIONS: usize = 16;
-/// Pause after a connection could not be accepted, as when file descriptors ran out.
+/// The pause after a failed accept, for example when the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The socket cannot be made or reached.
+/// The socket cannot be created or reached.
 #[derive(Debug, thiserror::Error)]
 #[error("{action} the admin socket {path}: {source}", path = path.display())]
 pub struct SocketError {
@@ -56,7 +56,7 @@ impl SocketError {
 /// Serves `service` on a socket at `path` until its task group stops.
 ///
 /// # Errors
-/// It cannot be made there.
+/// The socket cannot be created.
 pub(super) fn serve(path: &Path, service: Arc<AdminService>) -> Result<(), SocketError> {
     let failed = |source| SocketError { action: "cannot create", path: path.to_owned(), source };
     let listener = bind(path).map_err(failed)?;
@@ -66,16 +66,16 @@ pub(super) fn serve(path: &Path, service: Arc<AdminService>) -> Result<(), Socke
             () = accept(&listener, &service) => {}
             () = service.tasks.stopping().cancelled() => {}
         }
-        // The next process makes its own.
+        // The next process creates its own socket.
         let _ = fs::remove_file(path);
         Ok::<_, Infallible>(())
     });
     Ok(())
 }
 
-/// A listener that nobody else can reach at any moment: what stood there before is replaced when it is ready.
+/// Binds under a temporary name, and replaces any earlier socket only after access is restricted.
 fn bind(path: &Path) -> io::Result<UnixListener> {
-    // A node that is no controller has nothing else there.
+    // The directory may not exist, because only controllers store other files in it.
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     let staged = path.with_extension("sock.new");
     match fs::remove_file(&staged) {
@@ -119,7 +119,7 @@ async fn accept(listener: &UnixListener, admin: &Arc<AdminService>) {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        // The mode of the file says the same, but not before it is set.
+        // The file mode enforces the same rule, but a client could connect before the mode is set.
         if !is_ours(&stream) {
             warn!(
                 "refused a connection to the admin socket from a user who is neither the node's user nor root"
@@ -141,7 +141,7 @@ async fn accept(listener: &UnixListener, admin: &Arc<AdminService>) {
     }
 }
 
-/// The user that runs this process, or root.
+/// Whether the peer is root or the user that runs this process.
 fn is_ours(stream: &UnixStream) -> bool {
     let own = rustix::process::geteuid().as_raw();
     stream.peer_cred().is_ok_and(|peer| peer.uid() == own || peer.uid() == 0)

@@ -15,7 +15,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// The object that marks a store as a cluster's. It is written before any other.
 pub const MARKER: &str = "cluster";
 
-/// The storage of this node, as far as it is open; a controller that is no broker has none.
+/// The storage layers that this node has opened so far. A dedicated controller has none.
 #[derive(Clone, Default)]
 pub struct OpenStore {
     stores: Arc<OnceLock<(StoreSet, OpenMetadata)>>,
@@ -34,7 +34,7 @@ impl OpenStore {
         Some(stores.current(&*metadata.image()?))
     }
 
-    /// The same for the streams, which come later.
+    /// Sets the streams, which open after the stores.
     pub fn set_streams(&self, streams: Streams) {
         let _ = self.streams.set(streams);
     }
@@ -65,7 +65,7 @@ impl OpenStore {
         stores.other(&image)
     }
 
-    /// Adds to an answer what only a broker knows.
+    /// Adds the state of the store and the spool, which only a broker knows, to a response.
     pub(super) async fn consider(&self, answer: Answer) -> Answer {
         match answer {
             Answer::Verdict(verdict) => Answer::Verdict(self.verdict(verdict).await),
@@ -73,7 +73,7 @@ impl OpenStore {
         }
     }
 
-    /// A node that stops writes what its WAL holds to the store or to the spool. If neither takes it, its partitions stay closed.
+    /// A stopping node writes its WAL's records to the store or to the spool. If neither accepts them, its partitions stay unavailable.
     async fn verdict(&self, verdict: Verdict) -> Verdict {
         if let Some(streams) = self.streams()
             && streams.can_stop_without_store().await
@@ -116,7 +116,7 @@ async fn trouble(store: &Store) -> Option<String> {
         Ok(Err(error)) if matches!(error.kind, ErrorKind::Timeout | ErrorKind::Unavailable) => {
             Some(unavailable(error.to_string()))
         }
-        // It answers. What is wrong with keys or certificates may be just what the restart is for.
+        // The store responds. An error about credentials or certificates does not prevent a restart, which may be meant to fix it.
         Ok(_) => {
             let full = store.refusal().filter(|refusal| refusal.kind == ErrorKind::Full);
             full.map(|refusal| format!("the object store is full, {NO_SPOOL}: {refusal}"))
@@ -133,7 +133,7 @@ fn unavailable(reason: String) -> String {
 /// Checks within `limit` that a store answers and has its marker.
 async fn check_marker(store: &Store, limit: Duration) -> Result<(), String> {
     let url = store.url();
-    // A single failure says little.
+    // A single failure does not prove an outage.
     let marker = async {
         match store.head_once(MARKER).await {
             Err(error) if error.kind.is_transient() => store.head_once(MARKER).await,

@@ -1,4 +1,4 @@
-//! The console's part of the HTTP port, within limits of its own: probes and scrapers always find a place.
+//! Serves the console on the HTTP port. Separate limits keep the console from blocking health probes and metrics scrapers.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use hyper::{Request, Response, StatusCode};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-/// Requests of browsers at once; a page asks for three or four. Further ones wait in order.
+/// The maximum number of concurrent browser requests; a page needs three or four. Further requests wait in order.
 const MOST_REQUESTS: usize = 32;
-/// How long a request waits for a place.
+/// How long a request waits for a permit to run.
 const PLACE_LIMIT: Duration = Duration::from_secs(5);
 /// The largest form.
 const MOST_FORM_BYTES: usize = 64 << 10;
-/// How long an answer may take, the time in which the form arrives included.
+/// The time limit of a request, including the time to receive its form.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 
 pub(crate) struct ConsolePort {
@@ -44,7 +44,7 @@ impl ConsolePort {
         if let Some(Delay(delay)) = response.extensions_mut().remove() {
             sleep(delay).await;
         }
-        // Browsers would hold their connections, of which the port has few.
+        // Browsers would otherwise keep the port's few connections open.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         response
     }
@@ -56,7 +56,7 @@ impl ConsolePort {
         slot: &PendingSlot,
     ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
-        // A form that arrives slowly holds no place, and its connection can be evicted.
+        // A form that arrives slowly holds no permit, and its connection can be evicted.
         let Ok(body) = Limited::new(body, MOST_FORM_BYTES).collect().await else {
             return short(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large or incomplete\n");
         };

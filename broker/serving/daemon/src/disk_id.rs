@@ -1,4 +1,4 @@
-//! The ids of disks, so that a replaced or wiped one is not taken for the one before.
+//! Disk ids, which distinguish a replaced or wiped disk from its predecessor.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -14,7 +14,7 @@ pub(crate) struct DiskIdError {
     reason: String,
 }
 
-/// The id of the disk that holds `dir`: drawn once and kept there.
+/// The id of the disk that holds `dir`. It is generated once, and stored in `dir`.
 pub(crate) fn of(dir: &Path, random: &Random) -> Result<DiskId, DiskIdError> {
     let path = dir.join("disk.id");
     let failed = |reason: String| DiskIdError { path: path.clone(), reason };

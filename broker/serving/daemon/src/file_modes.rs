@@ -1,4 +1,4 @@
-//! Keeps the node's files, which hold records and credentials, from the machine's other users.
+//! Protects the node's files, which hold records and credentials, from the machine's other users.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -40,7 +40,7 @@ pub fn warnings(settings: &Settings) -> Vec<String> {
     exposed.collect()
 }
 
-/// The top level stands for the rest: a store may have millions of files.
+/// Checks only the top level, because a store may have millions of files.
 fn is_exposed(directory: &Path) -> bool {
     const ENTRIES: usize = 64;
     let others_may = |path: &Path, bit: Mode| {

@@ -21,9 +21,9 @@ use tokio::time::{Instant, sleep};
 use crate::metrics::{self, Page};
 use crate::readiness::Readiness;
 
-/// A member of the quorum that did not hear its leader for so long may show what is not so any more.
+/// A quorum member that has had no contact with its leader for this long may have stale metadata.
 const LEADER_SILENCE: Duration = Duration::from_secs(5);
-/// How often a running node looks whether it is ready.
+/// How often a running node checks its readiness.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The layers that determine readiness.
@@ -57,12 +57,12 @@ impl NodeHealth {
         self.layers.get()
     }
 
-    /// What this node has counted until now, if it is a broker and serves.
+    /// The node's current counters, if it is a running broker.
     pub(crate) fn counters(&self) -> Option<Counters> {
         Some(self.layers.get()?.page.broker.as_ref()?.counters())
     }
 
-    /// Records that the groups which this node coordinates have not read.
+    /// The lag of each group that this node coordinates.
     pub(crate) fn lags(&self) -> Vec<(String, i64)> {
         self.layers.get().map_or_else(Vec::new, |health| health.page.group_lags())
     }
@@ -112,7 +112,7 @@ impl Health for NodeHealth {
     }
 }
 
-/// A broker's.
+/// The broker's layers that determine readiness.
 pub(crate) struct BrokerHealth {
     pub(crate) partitions: Partitions,
     pub(crate) groups: Groups,
@@ -133,7 +133,7 @@ impl StartedLayers {
         });
         readiness(stopping, all_open, loading, broker.map(|broker| broker.streams.stats().wal_copies))?;
         self.quorum.as_ref().map_or(Ok(()), hears_the_quorum)?;
-        // After the quorum: without it nothing is offloaded either.
+        // Checked after the quorum, because a lost quorum also stops offloads.
         broker.map_or(Ok(()), |broker| broker.streams.write_readiness())
     }
 }
@@ -174,7 +174,7 @@ pub(crate) fn watch_readiness(health: Arc<dyn Health>, serving: &TaskGroup) {
     });
 }
 
-/// `wal_copies`: of the present segment, on a broker.
+/// On a broker, `wal_copies` describes the copies of the current WAL segment.
 fn readiness(
     stopping: bool,
     all_open: bool,

@@ -27,12 +27,12 @@ use tokio::time::{Duration, sleep, timeout};
 
 use crate::console_port::ConsolePort;
 
-/// Who may ask, and how.
+/// The encryption and authentication of the HTTP port.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Protection {
-    /// The certificate that the port shows; `None`: it is not encrypted.
+    /// The port's certificate; `None` disables encryption.
     pub(crate) tls: Option<Arc<Tls>>,
-    /// What who wants to read metrics must know; `None`: nothing.
+    /// The password for reading metrics; `None` if no password is required.
     pub(crate) password: Option<Secret>,
 }
 
@@ -47,13 +47,14 @@ enum HttpAuth {
     Wrong,
 }
 
-/// How long the answer to a wrong password takes: who guesses has to wait.
+/// The delay of the response to a wrong password, which slows down guessing.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 /// How long a TLS handshake may take.
 const LONGEST_HANDSHAKE: Duration = Duration::from_secs(10);
-/// Connections beside those that the console is answering. One more closes an idle one, so that a probe never waits.
+/// The connection limit, not counting connections that the console is answering. At the limit, a new connection evicts an idle
+/// one, so that a probe never waits.
 const MOST_CONNECTIONS: usize = 128;
-/// Pause after a failed accept, as when file descriptors ran out.
+/// The pause after a failed accept, for example when the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves on `listener` until the group stops.
@@ -106,7 +107,7 @@ pub(crate) fn serve(
     Ok(address)
 }
 
-/// What all connections of the port share.
+/// The state that all connections of the port share.
 struct HttpPort {
     health: Arc<dyn Health>,
     console: Option<ConsolePort>,
@@ -165,7 +166,7 @@ impl HttpPort {
     }
 }
 
-/// Compares what a request brings with the password: that of basic authentication, or a bearer token.
+/// Checks the request's password, which is sent with basic authentication or as a bearer token.
 fn authenticate(request: &Request<Incoming>, password: Option<&Secret>) -> HttpAuth {
     let Some(password) = password else { return HttpAuth::Trusted };
     match request.headers().get(AUTHORIZATION) {

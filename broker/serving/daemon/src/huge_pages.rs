@@ -1,4 +1,4 @@
-//! Huge pages: a gain under load, and half of the memory of a node at rest.
+//! Enables transparent huge pages only under load. They speed up a busy node, but double the memory use of an idle one.
 
 use std::time::Duration;
 
@@ -9,32 +9,34 @@ use tokio::time::sleep;
 
 use crate::process_use::resident_bytes;
 
-/// More than a node at rest holds with ten thousand partitions.
+/// More memory than an idle node with ten thousand partitions uses.
 const BUSY_BYTES: u64 = 96 << 20;
-/// What is in small pages by then stays there, buffers that are used again and again among it.
+/// Short, because memory that is allocated before the switch stays in small pages, including frequently reused buffers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The kernel gives this process small pages only: until it is busy, or for good.
+/// Restricts this process to small pages, either until it is busy or permanently.
 #[derive(Debug)]
 pub struct SmallPages {
-    /// Who has disabled huge ones for good, as `MIMALLOC_ALLOW_THP=0` does, gets none; nor does who has little memory.
+    /// Whether huge pages may be enabled later. False if memory is scarce, or if they were already disabled, as with
+    /// `MIMALLOC_ALLOW_THP=0`.
     for_now: bool,
 }
 
 impl SmallPages {
-    /// From now on: what is in huge pages already stays there.
+    /// Disables huge pages for new memory. Existing huge pages remain.
     pub fn begin() -> Self {
         let allowed = transparent_huge_pages_are_disabled().is_ok_and(|disabled| !disabled);
         Self { for_now: allowed && disable_transparent_huge_pages(true).is_ok() }
     }
 
-    /// For good if memory is `scarce`: the kernel would fill pages again that the allocator gave back in part.
+    /// Keeps small pages permanently if memory is `scarce`, because the kernel would refill huge pages that the allocator has
+    /// partly released.
     pub fn stay_if(self, scarce: bool) -> Self {
         Self { for_now: self.for_now && !scarce }
     }
 
-    /// Until the process holds [`BUSY_BYTES`], and again while anything waits for the store in a spool. Buffers of all sizes come and go
-    /// then, and in huge pages they would take twice their memory.
+    /// Keeps small pages until the process uses [`BUSY_BYTES`], and returns to them while objects are spooled. Spooling allocates
+    /// and frees buffers of all sizes, which would take twice the memory in huge pages.
     pub(crate) fn until_busy(self, streams: Option<Streams>, tasks: &TaskGroup) {
         if !self.for_now {
             return;

@@ -19,7 +19,7 @@ pub(crate) fn watch(tls: Arc<NodeTls>, tasks: &TaskGroup) {
     });
 }
 
-/// What is wrong with the certificate's validity period, now or soon.
+/// A current or imminent problem with the certificate's validity period.
 pub(crate) fn concern(tls: &NodeTls) -> Option<ValidityProblem> {
     ValidityProblem::of(&place(tls), tls.validity(), Clock::system().wall_ms() / 1000)
 }

@@ -11,16 +11,16 @@ use crate::internal_certificate;
 use crate::listeners::certificates;
 use crate::logins::Logins;
 
-/// What was found.
+/// The results of the checks.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// A start would be refused, or clients would refuse the node.
+    /// Problems that would prevent a start, or make clients reject the node.
     pub problems: Vec<String>,
-    /// To be seen to, sooner or later.
+    /// Findings that need attention, but not immediately.
     pub notices: Vec<String>,
 }
 
-/// Files that would not do.
+/// The error for files that the node cannot use.
 #[derive(Debug, thiserror::Error)]
 #[error("the node cannot use these configured files:\n  - {}", .0.join("\n  - "))]
 pub struct Unusable(pub Vec<String>);
@@ -65,7 +65,7 @@ impl Findings {
         list.push(format!("listener '{listener}': {concern}"));
     }
 
-    /// Configurations of nodes are checked elsewhere too, before their certificates have come there.
+    /// A node's configuration may be checked on another host, or before its certificates are installed.
     fn check_internal(&mut self, internal: &InternalPort, node: NodeId) {
         let Security::Tls(files) = &internal.security else { return };
         let error = match NodeTls::load(files, node) {
@@ -101,7 +101,7 @@ mod tests {
 
     use super::*;
 
-    /// The findings for an internal certificate that ends so many days from now.
+    /// The findings for an internal certificate that expires in `days` days.
     fn ending_in(days: i64) -> Findings {
         let mut params = CertificateParams::default();
         params.subject_alt_names.push(SanType::URI(node_uri(NodeId(1)).try_into().expect("ASCII")));

@@ -1,4 +1,5 @@
-//! The node's ports: taken first, so that a port in use is told before anything was changed. Clients are refused until the broker listens.
+//! Binds the node's ports at the beginning of a start, so that a port in use is reported before anything has changed. Connections
+//! are refused until the broker listens.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use tokio::net::TcpListener;
 use crate::http::Protection;
 use crate::logins::Logins;
 
-/// A port that the node cannot have.
+/// A port cannot be bound.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot listen on {address} ({option}): {source}; another process may be using the port, or the address may not belong to this machine"
@@ -23,7 +24,7 @@ struct ListenError {
     source: std::io::Error,
 }
 
-/// A listener that cannot speak TLS.
+/// The TLS configuration of a listener is unusable.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot set up TLS for the listener '{listener}': {error}")]
 pub(crate) struct CertificateError {
@@ -34,13 +35,13 @@ pub(crate) struct CertificateError {
 /// Reads the keys and certificates of one listener.
 ///
 /// # Errors
-/// Which file is wrong, why, and what to do.
+/// A key or certificate is unusable. The error names the file, the cause and the remedy.
 pub(crate) fn certificates(listener: &str, options: &TlsOptions) -> Result<Tls, CertificateError> {
     Tls::load(options.clone(), Clock::system())
         .map_err(|error| CertificateError { listener: listener.to_owned(), error })
 }
 
-/// The ports of `listeners`, which nobody can connect to yet.
+/// The bound ports of `listeners`, which do not accept connections yet.
 pub(crate) struct Bound(Vec<BoundListener>);
 
 struct BoundListener {
@@ -52,10 +53,10 @@ struct BoundListener {
 }
 
 impl Bound {
-    /// Takes the ports.
+    /// Binds the ports.
     ///
     /// # Errors
-    /// One is in use, or the address is not this machine's.
+    /// A port is in use, or an address does not belong to this machine.
     pub(crate) async fn to(listeners: &[Listener]) -> aquifer_lifecycle::Result<Self> {
         let mut bound = Vec::new();
         for listener in listeners {
@@ -80,18 +81,18 @@ impl Bound {
         Ok(Self(bound))
     }
 
-    /// Where clients will reach them.
+    /// The advertised addresses of the listeners.
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
         self.0.iter().map(|bound| bound.endpoint.clone()).collect()
     }
 
-    /// Their certificates, by name.
+    /// The certificates by listener name.
     pub(crate) fn certificates(&self) -> Vec<(String, Arc<Tls>)> {
         let of = |bound: &BoundListener| Some((bound.endpoint.listener.clone(), bound.tls.clone()?));
         self.0.iter().filter_map(of).collect()
     }
 
-    /// Lets clients connect. `tasks` keep fresh what they log in with.
+    /// Starts to accept connections. The keys of the SASL mechanisms are refreshed in `tasks`.
     ///
     /// # Errors
     /// Another process took the same port at the same moment, and was the first to listen.
@@ -110,7 +111,7 @@ impl Bound {
     }
 }
 
-/// Listens on `http.listen`: that is answered while the node starts, too.
+/// Listens on `http.listen`, which also responds while the node starts.
 pub(crate) async fn bind_http(
     settings: &HttpSettings,
 ) -> aquifer_lifecycle::Result<Option<(TcpListener, Protection)>> {

@@ -1,4 +1,4 @@
-//! Where log lines go: standard error, as text, filtered by `RUST_LOG`. Every line passes through [`mod@format`].
+//! Writes log lines to standard error, filtered by `RUST_LOG`. Every line passes through [`mod@format`].
 
 mod format;
 mod recent;
@@ -15,17 +15,17 @@ use self::format::{EscapedFields, FoldedLines};
 pub(crate) use self::recent::RecentLines;
 use crate::log_levels::LogLevels;
 
-/// Raft and sled tell of every step, and raft warns of each heartbeat that has no answer: of a dead controller the quorum tells once.
-/// A change of its members that another one was ahead of is its caller's to repeat, and to tell.
+/// Silences verbose libraries. openraft and sled log every step, and openraft warns of each unanswered heartbeat, whereas the
+/// quorum reports a dead controller once. A membership change that loses a race is retried and logged by its caller.
 const QUIETER: &str = "openraft=error,openraft::raft::api::management=off,sled=warn";
 
-/// Starts logging at `level` unless `RUST_LOG` says otherwise. What libraries tell the `log` crate is taken too: only there does hdfs-native name the DataNode that fails
-/// a read. Under systemd the journal adds the time.
+/// Starts logging at `level`, unless `RUST_LOG` overrides it. Output of the `log` crate is included, because only there does
+/// hdfs-native name the DataNode of a failed read. Under systemd, the journal adds the timestamps.
 pub fn start(level: &str) -> LogLevels {
     let (filter, levels) = LogLevels::of(filter(level));
     let layer = fmt::layer()
         .with_writer(std::io::stderr)
-        // A line that cannot be written, as on a full disk, is lost. Telling of that would panic in whoever logs.
+        // Drops a line that cannot be written, for example on a full disk. Reporting the failure would panic in the task that logs.
         .log_internal_errors(false)
         .fmt_fields(EscapedFields)
         .event_format(
@@ -35,7 +35,7 @@ pub fn start(level: &str) -> LogLevels {
     levels
 }
 
-/// The same, and from `info` on everything goes to a file too. The returned levels are the file's.
+/// Like [`start`], but also logs to a file at level `info`. The returned levels apply to the file.
 pub fn start_with_file(level: &str, file: File) -> LogLevels {
     let (adjustable, levels) = LogLevels::of(filter("info"));
     let terminal = fmt::layer()

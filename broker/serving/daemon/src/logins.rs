@@ -1,4 +1,4 @@
-//! The mechanisms by which a listener's clients log in, with what they need beside memory.
+//! Sets up the SASL mechanisms of a listener, and the external resources that they need, such as keytabs and signing keys.
 
 use std::sync::Arc;
 
@@ -30,25 +30,25 @@ fn kerberos(listener: &str, settings: &SaslSettings) -> Result<Option<Arc<Gssapi
     opened.map(Some).map_err(|error| MechanismError::new(listener, GSSAPI, error))
 }
 
-/// What a listener's clients log in with, and what keeps it fresh.
+/// The SASL mechanisms of a listener, and the state that refreshes their keys.
 pub(crate) struct Logins {
     sasl: Sasl,
     oauth: Option<Arc<OAuthBearer>>,
 }
 
 impl Logins {
-    /// Looks at the keys that are on this machine. Blocks.
+    /// Checks the keys that are stored on this machine. Blocks.
     ///
     /// # Errors
-    /// What the operator must mend.
+    /// A configuration problem that the operator must fix.
     pub(crate) fn check(listener: &str, settings: &SaslSettings) -> Result<(), MechanismError> {
         kerberos(listener, settings).map(drop)
     }
 
-    /// Opens files and addresses of others.
+    /// Loads the mechanisms' keys from files and remote services.
     ///
     /// # Errors
-    /// What the operator must mend. What may come back by itself is only logged.
+    /// A configuration problem that the operator must fix. Transient failures are only logged.
     pub(crate) async fn open(listener: &str, settings: &SaslSettings) -> aquifer_lifecycle::Result<Self> {
         let mut sasl = Sasl {
             mechanisms: settings.mechanisms.clone(),
@@ -71,7 +71,7 @@ impl Logins {
         Ok(Self { sasl, oauth })
     }
 
-    /// Begins to serve them: `tasks` keep them fresh.
+    /// Returns the mechanisms, and starts refreshing their keys in `tasks`.
     pub(crate) fn serve(self, tasks: &TaskGroup) -> Arc<Sasl> {
         if let Some(oauth) = self.oauth {
             let stopping = tasks.stopping().child_token();

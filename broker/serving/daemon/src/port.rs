@@ -1,4 +1,4 @@
-//! The node among others: its internal port, and its way to the metadata quorum.
+//! Opens the node's internal port and its connection to the metadata quorum.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::internal_certificate;
 
-/// Opens the internal port, if the node has one. `incarnation` tells this process from the node's others.
+/// Opens the internal port, if the node has one. `incarnation` distinguishes this process from the node's other processes.
 ///
 /// Also returns the port's certificates, which are kept current, if it uses TLS.
 pub(crate) async fn open(
@@ -42,7 +42,7 @@ pub(crate) async fn open(
     Ok((Some(Port { peers, listener, endpoint }), tls))
 }
 
-/// Starts the node's part of the quorum, or its way to it.
+/// Starts the node's quorum member, or connects to the quorum as a client.
 pub(crate) async fn start_quorum(
     settings: &Settings,
     random: &Random,

@@ -65,7 +65,7 @@ pub async fn started(
     }
 }
 
-/// SIGTERM, SIGINT and SIGQUIT as requests to stop. Before it listens, each ends the process at once.
+/// Receives SIGTERM, SIGINT and SIGQUIT as requests to stop. Until the handlers are installed, these signals kill the process.
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
@@ -73,7 +73,7 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// To be called before anybody is told that the node is ready.
+    /// Installs the handlers. Call it before the node reports that it is ready.
     pub fn listen() -> std::io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -82,7 +82,7 @@ impl StopSignals {
         })
     }
 
-    /// Waits for one of them; its name, and what it asks for.
+    /// Waits for a stop signal. Returns its name and the kind of shutdown that it requests.
     pub async fn received(&mut self) -> (&'static str, Stop) {
         tokio::select! {
             _ = self.terminate.recv() => ("SIGTERM", Stop::Graceful),
@@ -91,7 +91,7 @@ impl StopSignals {
         }
     }
 
-    /// Waits for one that does not leave a stop its time: SIGQUIT, or Ctrl-C once more. SIGTERM may come from several sides.
+    /// Waits for a signal that interrupts a shutdown: SIGQUIT, or another Ctrl-C. SIGTERM does not, because several programs may send it.
     async fn insists(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "SIGINT",

@@ -1,12 +1,12 @@
-//! What this process uses, as the kernel counts it.
+//! The resource usage of this process, as the kernel reports it.
 
 use std::fs;
 use std::path::Path;
 
-/// Ticks of /proc in a second (USER_HZ): fixed by the kernel's interface, whatever its own timer does.
+/// Clock ticks per second in /proc (USER_HZ). The kernel's interface fixes this value, regardless of the timer frequency.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Use since the start, or now; `None` where /proc does not tell.
+/// Cumulative and current resource usage. A field is `None` if /proc does not provide it.
 #[derive(Debug, Default)]
 pub(crate) struct ProcessUse {
     pub(crate) cpu_seconds: Option<f64>,
@@ -34,8 +34,8 @@ pub fn max_fds(process: &str) -> Option<u64> {
     soft_fds(&fs::read_to_string(format!("/proc/{process}/limits")).ok()?)
 }
 
-/// The most memory that this process can have: the least limit of its cgroup and of those around it, else the machine's;
-/// `None` where the kernel does not tell.
+/// The memory limit of this process: the lowest limit of its cgroup and that cgroup's ancestors, or else the machine's memory.
+/// `None` if the kernel reports neither.
 pub fn memory_limit() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| kib(&text, "MemTotal:"));
     let machine = machine.or_else(|| memory_of_numa_nodes(Path::new("/sys/devices/system/node")));
@@ -52,7 +52,7 @@ fn memory_of_numa_nodes(nodes: &Path) -> Option<u64> {
     Some(sizes.sum()).filter(|bytes| *bytes > 0)
 }
 
-/// The least limit of the groups that `/proc/self/cgroup` names, of either version of cgroups.
+/// The lowest memory limit of the cgroups (v1 or v2) that `/proc/self/cgroup` lists.
 fn group_limit(groups: &str) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
@@ -63,25 +63,25 @@ fn group_limit(groups: &str) -> Option<u64> {
         };
         let group = Path::new(root).join(path.trim_start_matches('/'));
         let around = group.ancestors().take_while(|group| group.starts_with(root));
-        // "max", and the root that has no such file, limit nothing.
+        // The value "max" means no limit. The root cgroup has no such file.
         around.filter_map(|group| fs::read_to_string(group.join(file)).ok()?.trim().parse().ok()).min()
     });
     limits.min()
 }
 
-/// Clock ticks in user and system mode. The program's name before them may hold spaces and brackets.
+/// Clock ticks in user and system mode. The program name, which precedes these fields, may contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut ticks = || fields.next()?.parse::<u64>().ok();
     Some(ticks()? + ticks()?)
 }
 
-/// The memory that this process holds now.
+/// The resident memory of this process.
 pub(crate) fn resident_bytes() -> Option<u64> {
     kib(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
-/// The bytes of a line in kB, which are KiB.
+/// The value of the line `name`, in bytes. The kernel's "kB" means KiB.
 fn kib(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;

@@ -25,9 +25,9 @@ struct Unready {
 /// A change or reminder to log.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ReadinessEvent {
-    /// For so long, and why.
+    /// How long the node has not been ready, and why.
     NotReady(Duration, String),
-    /// Again, after so long.
+    /// The node is ready again after this time.
     Ready(Duration),
 }
 
@@ -48,7 +48,6 @@ impl Readiness {
 }
 
 impl ReadinessEvent {
-    /// Writes it.
     pub(crate) fn log(&self) {
         match self {
             Self::NotReady(time, reason) => warn!(for_s = time.as_secs(), reason, "not ready"),

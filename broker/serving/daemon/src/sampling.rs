@@ -1,4 +1,4 @@
-//! What the console shows over time, out of the numbers of the metrics page.
+//! Samples the counters of the metrics page for the console's charts.
 
 use aquifer_console::Counters;
 use aquifer_objects::Operation;
@@ -7,7 +7,7 @@ use aquifer_runtime::Histogram;
 use crate::metrics::{BrokerLayers, Page};
 
 impl BrokerLayers {
-    /// What this broker has counted until now.
+    /// The current counters of this broker.
     pub(crate) fn counters(&self) -> Counters {
         let samples = self.server.metrics().samples();
         let sample =
@@ -36,7 +36,7 @@ impl BrokerLayers {
 }
 
 impl Page {
-    /// How far each group is behind that this node coordinates, over all partitions whose end is known.
+    /// The lag of each group that this node coordinates, summed over the partitions whose end offset is known.
     pub(crate) fn group_lags(&self) -> Vec<(String, i64)> {
         let Some(lags) = &self.lags else { return Vec::new() };
         let lags = lags.borrow();
@@ -48,7 +48,7 @@ impl Page {
     }
 }
 
-/// Both have the same bounds.
+/// The histograms must have the same bucket bounds.
 fn sum(one: &Histogram, other: &Histogram) -> Histogram {
     let buckets = one.buckets.iter().zip(&other.buckets);
     Histogram {

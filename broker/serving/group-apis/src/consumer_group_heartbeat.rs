@@ -73,7 +73,7 @@ fn convert(call: &Call, request: ConsumerGroupHeartbeatRequest) -> ConsumerHeart
         instance_id: owned(request.instance_id),
         rack_id: owned(request.rack_id),
         client_id: call.client_id().unwrap_or_default().to_owned(),
-        // Java shows an address like this.
+        // Formats the address as Java does.
         client_host: format!("/{}", call.client_ip()),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms != UNCHANGED_TIMEOUT),
         topics: request

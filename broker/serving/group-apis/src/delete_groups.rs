@@ -1,4 +1,4 @@
-//! DeleteGroups: empty groups and their offsets.
+//! DeleteGroups: deletes empty groups and their offsets.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::Groups;

@@ -8,9 +8,9 @@ use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, Gr
 
 use crate::errors;
 
-/// From here on members tell their instance id.
+/// From this version on, the response has each member's instance id.
 const INSTANCE_ID_FROM: i16 = 4;
-/// From here on a group that is not there is an error (KIP-1043); before, it is dead.
+/// From this version on, an unknown group is an error (KIP-1043). Earlier versions report it as dead.
 const NOT_FOUND_FROM: i16 = 6;
 
 pub(super) fn handle(call: Call, groups: Groups) -> Answer {

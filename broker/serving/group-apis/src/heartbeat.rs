@@ -1,4 +1,4 @@
-//! Heartbeat: a member shows that it lives, and learns of a rebalance.
+//! Heartbeat: a member renews its session, and learns of a rebalance.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::{Groups, HeartbeatRequest as Beat};

@@ -1,4 +1,4 @@
-//! JoinGroup: a member asks for its place in the group's next generation, and waits until it is formed.
+//! JoinGroup: a member joins the group's next generation, and waits until that generation is formed.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::{Groups, JoinRequest, JoinResponse, Protocol};
@@ -10,13 +10,13 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::errors;
 
-/// From here on there is a timeout for rebalances; before it, the session's counts.
+/// From this version on, requests have a rebalance timeout. Earlier versions use the session timeout.
 const REBALANCE_TIMEOUT_FROM: i16 = 1;
-/// From here on a client comes back with the member id it is given (KIP-394).
+/// From this version on, a new member repeats its request with the assigned member id (KIP-394).
 const KNOWN_MEMBER_ID_FROM: i16 = 4;
-/// From here on the protocol name may be null, and the protocol type is told.
+/// From this version on, the response has the protocol type, and the protocol name may be null.
 const NULL_PROTOCOL_FROM: i16 = 7;
-/// From here on a leader may be told to skip the assignment (KIP-814).
+/// From this version on, a leader may be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 pub(super) fn handle(call: Call, groups: Groups) -> Answer {
@@ -40,7 +40,7 @@ fn join_request(call: &Call, request: JoinGroupRequest) -> JoinRequest {
     };
     let protocols = request.protocols.into_iter().map(|protocol| Protocol {
         name: protocol.name.to_string(),
-        // A member outlives its request: what it keeps must not pin the frame.
+        // Copied, because the member outlives the request and must not keep the frame allocated.
         metadata: Bytes::copy_from_slice(&protocol.metadata),
     });
     JoinRequest {
@@ -48,7 +48,7 @@ fn join_request(call: &Call, request: JoinGroupRequest) -> JoinRequest {
         member_id: request.member_id.to_string(),
         instance_id: owned(request.group_instance_id),
         client_id: call.client_id().unwrap_or_default().to_owned(),
-        // As Java shows an address.
+        // Formats the address as Java does.
         client_host: format!("/{}", call.client_ip()),
         protocol_type: request.protocol_type.to_string(),
         protocols: protocols.collect(),

@@ -1,4 +1,4 @@
-//! LeaveGroup: members that go by themselves, or that an administrator removes.
+//! LeaveGroup: members leave a group, or an administrator removes them.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::{Groups, LeaveRequest, LeaveResponse, LeavingMember};
@@ -8,7 +8,7 @@ use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use crate::errors;
 
-/// From here on several members leave at once, each with its own result (KIP-345).
+/// From this version on, a request can name several members, each with its own result (KIP-345).
 const BATCHES_FROM: i16 = 3;
 
 pub(super) fn handle(call: Call, groups: Groups) -> Answer {

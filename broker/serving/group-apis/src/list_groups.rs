@@ -31,7 +31,7 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
     })
 }
 
-/// Empty filters let everything through; names are compared without regard to case.
+/// An empty filter matches all groups. Names are compared case-insensitively.
 fn is_wanted(request: &ListGroupsRequest, group: &Group) -> bool {
     let has = |filter: &[StrBytes], name: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name))

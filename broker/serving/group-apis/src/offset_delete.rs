@@ -1,4 +1,4 @@
-//! OffsetDelete: forgets offsets of topics that the group is not subscribed to.
+//! OffsetDelete: deletes a group's offsets for topics that the group is not subscribed to.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::{DeleteOffsetsRequest, Groups};
@@ -25,7 +25,7 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
         });
         let (mut codes, existing) = PartitionCodes::new(&call, asked);
         let partitions = existing.into_iter().map(|(partition, _, ())| partition).collect();
-        // Asked even if nothing is left to delete: an unknown group is an error of its own.
+        // The coordinator is called even if no partition remains, because an unknown group is a separate error.
         let request = DeleteOffsetsRequest { group_id: request.group_id.to_string(), partitions };
         match groups.delete_offsets(request).await {
             Ok(results) => {

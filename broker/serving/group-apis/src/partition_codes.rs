@@ -1,5 +1,5 @@
-//! What OffsetCommit and OffsetDelete share: one code for each partition of the request. Partitions that do not exist
-//! have theirs at once, the others get it from the coordinator.
+//! The per-partition error codes of OffsetCommit and OffsetDelete. Unknown partitions get their code immediately, and the others
+//! get the coordinator's result.
 
 use aquifer_access::Operation;
 use aquifer_groups::{GroupError, TopicPartition};
@@ -37,8 +37,8 @@ impl RequestedTopic {
 pub(super) struct PartitionCodes(Vec<(RequestedTopic, Vec<PartitionCode>)>);
 
 impl PartitionCodes {
-    /// The codes of what a request names, and those of its partitions that exist, with their topics' ids and what was said of each.
-    /// Its caller must be allowed to read the topics.
+    /// Returns the initial codes of a request, and its existing partitions with their topic ids and request data. The client needs
+    /// Read permission on the topics.
     pub(super) fn new<T, P>(
         call: &Call,
         topics: impl IntoIterator<Item = (RequestedTopic, P)>,
@@ -74,7 +74,7 @@ impl PartitionCodes {
         }
     }
 
-    /// Refuses all partitions that exist.
+    /// Sets the error code of all existing partitions.
     pub(super) fn refuse(&mut self, code: i16) {
         self.open().for_each(|open| *open = code);
     }
@@ -87,7 +87,7 @@ impl PartitionCodes {
             .for_each(|(_, code)| *code = Code::UnknownTopicId.code());
     }
 
-    /// Refuses every partition.
+    /// Sets the error code of every partition.
     pub(super) fn refuse_all(&mut self, code: i16) {
         self.0.iter_mut().flat_map(|(_, partitions)| partitions).for_each(|(_, any)| *any = code);
     }

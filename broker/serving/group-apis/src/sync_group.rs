@@ -1,4 +1,4 @@
-//! SyncGroup: the leader brings the assignment, the members wait for theirs.
+//! SyncGroup: the group leader submits the assignment, and each member waits for its part.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::{GroupError, Groups, SyncRequest};
@@ -9,7 +9,7 @@ use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::errors;
 
-/// From here on a member says which protocol it means.
+/// From this version on, a member names the protocol that it expects.
 const PROTOCOL_FROM: i16 = 5;
 
 pub(super) fn handle(call: Call, groups: Groups) -> Answer {
@@ -17,7 +17,7 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
         let allowed = call.allow(Operation::Read, Resource::Group(&request.group_id));
         let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
         let assignments = request.assignments.into_iter().map(|assignment| {
-            // An assignment outlives its request: what is kept must not pin the frame.
+            // Copied, because the assignment outlives the request and must not keep the frame allocated.
             (assignment.member_id.to_string(), Bytes::copy_from_slice(&assignment.assignment))
         });
         let request = SyncRequest {

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: offsets that count once the transaction is committed.
+//! TxnOffsetCommit: offsets that take effect when their transaction commits.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_coordinator::{OffsetsLog, TransactionalProducer};
@@ -18,13 +18,13 @@ use crate::partition_codes::{PartitionCode, PartitionCodes, RequestedTopic};
 
 /// Clients before this version may crash when they are told that the coordinator is loading (KAFKA-7296).
 const LOADING_FROM: i16 = 2;
-/// From here on clients know TRANSACTION_ABORTABLE.
+/// From this version on, clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 4;
-/// From here on the group's partition joins the transaction by itself (KIP-890).
+/// From this version on, the group's partition is added to the transaction implicitly (KIP-890).
 const JOINS_FROM: i16 = 5;
-/// From here on clients know GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
+/// From this version on, clients know GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
 const GROUP_ERRORS_FROM: i16 = 6;
-/// From here on requests name topics by id (KIP-1319).
+/// From this version on, requests name topics by id (KIP-1319).
 const TOPIC_IDS_FROM: i16 = 6;
 
 pub(super) fn handle(call: Call, groups: Groups) -> Answer {

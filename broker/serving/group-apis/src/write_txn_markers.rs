@@ -16,11 +16,11 @@ use kafka_protocol::messages::write_txn_markers_response::{
 use kafka_protocol::messages::{ProducerId, TopicName, WriteTxnMarkersResponse};
 use tokio::time::timeout;
 
-/// The last version whose response the wire crate knows. The next one has the same.
+/// The newest version of the response in `kafka-protocol`. The next version has the same layout.
 const LAST_IN_CRATE: i16 = 1;
-/// From here on a marker tells the level of `transaction.version` (KIP-1228).
+/// From this version on, a marker carries the level of `transaction.version` (KIP-1228).
 const LEVELS_FROM: i16 = 2;
-/// Markers that are written at once: they share the log's syncs.
+/// The number of markers that are written concurrently, and thus share WAL syncs.
 const MARKERS_AT_ONCE: usize = 256;
 /// How long a marker may take to be durable.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -91,7 +91,7 @@ async fn write_one(
     transaction_version: i16,
 ) -> Result<(), ApiError> {
     let written = async {
-        // The groups' coordinator alone writes there.
+        // Only the group coordinator writes to this topic.
         if topic == OFFSETS_TOPIC {
             let ended = groups.end_transaction(index, marker, transaction_version).await;
             return ended.map_err(marker_failure);

@@ -11,7 +11,7 @@ use aquifer_image::{Broker, Image};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-/// The longest time for which missing brokers keep the others from their clients.
+/// The longest time that a broker waits for the other brokers before it answers clients.
 const LIMIT: Duration = Duration::from_secs(15);
 
 /// Whether a restore has registered the broker, and no process has replaced that registration yet.

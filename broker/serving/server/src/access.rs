@@ -43,19 +43,19 @@ impl Call {
         *self.peer.principal() == Principal::anonymous()
     }
 
-    /// Whether the caller may do this.
+    /// Whether the caller has permission for `operation` on the resource.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.at_every_address(|requester| {
             self.context.services.authorizer.allows(requester, operation, resource)
         })
     }
 
-    /// Whether the caller may do everything, so that its answers are those of all others who may.
+    /// Whether the caller has all permissions. All such callers get the same responses.
     pub(crate) fn is_unlimited(&self) -> bool {
         self.at_every_address(|requester| self.context.services.authorizer.is_unlimited(requester))
     }
 
-    /// Goes on only if the caller may do this.
+    /// Fails unless the caller has permission for `operation` on the resource.
     pub fn allow(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
         if self.may(operation, resource) {
             return Ok(());
@@ -82,7 +82,7 @@ impl Call {
         })
     }
 
-    /// The topic of that name, for `operation`.
+    /// Looks up a topic by name, and authorizes `operation` on it.
     pub fn topic<'a>(
         &self,
         image: &'a Image,
@@ -93,7 +93,7 @@ impl Call {
         image.topic_by_name(name).ok_or_else(unknown_partition)
     }
 
-    /// The topic with that id, for `operation`.
+    /// Looks up a topic by id, and authorizes `operation` on it.
     pub fn topic_by_id<'a>(
         &self,
         image: &'a Image,
@@ -105,7 +105,7 @@ impl Call {
         Ok(topic)
     }
 
-    /// The same for who looks the topic up elsewhere, and does so for each record that is sent: costs nothing without an authorizer.
+    /// Authorizes `operation` on a topic id, for hot paths that look up the topic themselves. Costs nothing without an authorizer.
     pub(crate) fn allow_topic_id(&self, id: TopicId, operation: Operation) -> Result<(), ApiError> {
         if self.is_unlimited() {
             return Ok(());
@@ -113,7 +113,7 @@ impl Call {
         self.topic_by_id(&self.context.image(), id, operation).map(drop)
     }
 
-    /// A partition that this node leads, for `operation`.
+    /// Looks up a partition that this node leads, and authorizes `operation` on its topic.
     pub(crate) fn partition(
         &self,
         topic: &str,
@@ -124,12 +124,12 @@ impl Call {
         Ok(self.context.services.partitions.get_by_name(topic, index)?)
     }
 
-    /// All topics that the caller may know of.
+    /// All topics that the caller may describe.
     pub fn topics<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a Topic> {
         image.topics().filter(|topic| self.may(Operation::Describe, Resource::Topic(&topic.name)))
     }
 
-    /// Goes on only if the caller may create a topic of that name, or any topic.
+    /// Fails unless the caller may create this topic, or topics in general.
     pub fn allow_creation(&self, name: &str) -> Result<(), ApiError> {
         if self.may(Operation::Create, Resource::Cluster) {
             return Ok(());
@@ -137,7 +137,8 @@ impl Call {
         self.allow(Operation::Create, Resource::Topic(name))
     }
 
-    /// Goes on only if the caller may write somewhere: producers ask for an id before they name a topic.
+    /// Fails unless the caller may write to some topic, or has IdempotentWrite permission. Producers request their id before they
+    /// name a topic.
     pub(crate) fn allow_producer_id(&self) -> Result<(), ApiError> {
         let authorizer = &self.context.services.authorizer;
         if self.at_every_address(|requester| {
@@ -148,12 +149,12 @@ impl Call {
         self.allow(Operation::IdempotentWrite, Resource::Cluster)
     }
 
-    /// What the caller may do with a resource, as the bits that clients are told if they asked.
+    /// The caller's authorized operations on a resource as a bit field, if the client requested them.
     pub fn operations(&self, asked: bool, resource: Resource<'_>) -> i32 {
         if !asked {
             return NO_OPERATIONS;
         }
-        // Who may not describe the cluster is told of no operation, as in Kafka.
+        // As in Kafka, the result is empty without Describe permission on the cluster.
         if resource == Resource::Cluster && !self.may(Operation::Describe, resource) {
             return 0;
         }

@@ -1,4 +1,4 @@
-//! What the audit log is told of requests: what was denied, and what became of changes.
+//! Records denied requests and the outcomes of changes in the audit log.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use kafka_protocol::messages::ApiKey;
 use crate::call::Call;
 use crate::errors::NONE;
 
-/// Errors after which a change may have taken effect all the same.
+/// Errors after which a change may nevertheless have taken effect.
 const UNCERTAIN: [Code; 6] = [
     Code::RequestTimedOut,
     Code::UnknownServerError,
@@ -46,9 +46,9 @@ const CHANGING: [ApiKey; 22] = [
     ApiKey::UnregisterBroker,
 ];
 
-/// Whether a request with this API key has to be carried to its end when its connection closes, so that its change is audited.
+/// Whether a request with this API key must complete even if its connection closes, so that its change is audited.
 pub(crate) fn may_change(key: i16) -> bool {
-    /// It creates internal topics. `kafka-protocol` has no name for its key.
+    /// This API creates internal topics. `kafka-protocol` has no name for its key.
     const STREAMS_GROUP_HEARTBEAT: i16 = 88;
     key == STREAMS_GROUP_HEARTBEAT || CHANGING.iter().any(|api| *api as i16 == key)
 }
@@ -63,7 +63,7 @@ pub(crate) fn refused_login(audit: &Audit, ip: IpAddr, listener: &str, user: &st
 }
 
 impl Call {
-    /// Tells what became of a change that the caller asked for: the code that it is answered, the resource, and what it was to become.
+    /// Records the outcome of a requested change: the response's error code, the resource, and the details of the change.
     pub fn audit(&self, code: i16, change: impl FnOnce() -> (String, String)) {
         let event = || {
             let (resource, details) = change();
@@ -81,7 +81,7 @@ impl Call {
         }
     }
 
-    /// Tells that the caller may not do this.
+    /// Records a denied operation.
     pub fn audit_denial(&self, operation: Operation, resource: Resource<'_>) {
         self.context.services.audit.record(|| {
             let resource = match resource {

@@ -1,4 +1,4 @@
-//! Memory that requests may hold at once, claimed before it is used.
+//! Memory budgets for requests and responses. Memory is claimed before it is used.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -11,10 +11,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Frames up to this size go through the connection's read buffer.
 pub(crate) const SMALL_FRAME_BYTES: usize = 64 << 10;
 
-/// A claim that may be cut down to what is free is not cut below this.
+/// The lower limit when a claim is reduced to the free memory.
 const LEAST_SHARE: usize = 1 << 20;
 
-/// Frames that are still to come claim this much at a time, so that others get theirs in between.
+/// Incomplete frames claim memory in steps of this size, so that other claims are served in between.
 const STEP: usize = 1 << 20;
 
 /// Unfinished frames from one address that may hold or wait for [`LoginMemory`] at the same time.
@@ -25,14 +25,15 @@ const UNFINISHED_PER_ADDRESS: usize = 8;
 pub(crate) struct Budget {
     free: Arc<Semaphore>,
     total: usize,
-    /// Claims that wait.
+    /// The number of waiting claims.
     waiting: Arc<AtomicUsize>,
 }
 
-/// Memory of requests. Produce requests wait for room in the WAL and have a budget of their own, so that fetches, commits
-/// and heartbeats never queue behind them. What is decoded comes from a third: whoever holds a frame waits there only for
-/// those who hold all that they need, never for another frame. What long polls keep while they wait comes from a fourth, where
-/// nobody waits, and what large replies take from a fifth.
+/// The memory of requests, in five budgets.
+///
+/// Produce frames have their own budget, because they wait for WAL capacity, and fetches, commits and heartbeats must not queue
+/// behind them. Decoded requests use a third budget, so a request that holds a frame waits only for requests that have all their
+/// memory, never for another frame. Long polls use a fourth budget, whose claims never wait, and large replies use a fifth.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestMemory {
     produces: FrameMemory,
@@ -43,7 +44,7 @@ pub(crate) struct RequestMemory {
 }
 
 impl RequestMemory {
-    /// `total` bytes for all.
+    /// Divides `total` bytes among the budgets.
     pub(crate) fn new(total: usize) -> Self {
         let eighth = total / 8;
         Self {
@@ -55,23 +56,23 @@ impl RequestMemory {
         }
     }
 
-    /// Where the frame of a request claims, by its API's key.
+    /// The budget for the frames of an API.
     pub(crate) fn of_frame(&self, api_key: i16) -> &FrameMemory {
         if api_key == PRODUCE { &self.produces } else { &self.others }
     }
 
-    /// Where a request whose frame is here claims what it becomes when it is decoded, once.
+    /// The budget for decoded requests. A request claims from it once, after its frame has arrived.
     pub(crate) fn decoded(&self) -> &Budget {
         &self.decoded
     }
 
-    /// Where a request that gave all that back claims what it keeps for a long wait.
+    /// The budget for the state that a request keeps during a long wait, after it has released its other claims.
     pub(crate) fn waiting(&self) -> &Budget {
         &self.waiting
     }
 
-    /// Waits until there is memory for a reply of `bytes` that carries no records. A very large one claims an eighth of what there is for
-    /// all, so that it neither waits for all others nor they for it.
+    /// Waits for memory for a reply of `bytes` that carries no records. The claim is capped at an eighth of the budget, so that a
+    /// very large reply neither waits for all other replies nor blocks them.
     pub(crate) async fn claim_reply(&self, bytes: usize) -> Claim {
         self.replies.claim(bytes.min(self.replies.total / 8)).await
     }
@@ -91,7 +92,7 @@ pub(crate) struct LoginMemory {
     small: FrameMemory,
     large: FrameMemory,
     decoded: Budget,
-    /// Places for unfinished frames, of the addresses that have some.
+    /// The permits for unfinished frames, for each address that has such frames.
     places: Arc<Mutex<HashMap<IpAddr, Weak<Semaphore>>>>,
 }
 
@@ -124,26 +125,25 @@ impl LoginMemory {
         new
     }
 
-    /// Where a frame of `size` bytes claims.
+    /// The budget for a frame of `size` bytes.
     pub(crate) fn of_frame(&self, size: usize) -> &FrameMemory {
         if size <= SMALL_FRAME_BYTES { &self.small } else { &self.large }
     }
 
-    /// Where a request claims its decoded size.
+    /// The budget for decoded requests.
     pub(crate) fn decoded(&self) -> &Budget {
         &self.decoded
     }
 }
 
-/// Produce's API key.
 const PRODUCE: i16 = 0;
 
-/// Memory of frames. Those that are still to come wait for each other before they queue with the rest, and leave a quarter to it: whoever
-/// announces megabytes and sends none, a thousand times over, holds up nobody whose requests are there.
+/// The memory of frames. Incomplete frames first queue among themselves, and may use only three quarters of the budget. Clients
+/// that announce large frames and never send them therefore cannot block complete requests.
 #[derive(Clone, Debug)]
 pub(crate) struct FrameMemory {
     all: Budget,
-    /// What frames hold of `all` that were still to come.
+    /// Limits the part of `all` that is held by frames which were incomplete when they claimed it.
     coming: Budget,
 }
 
@@ -152,8 +152,8 @@ impl FrameMemory {
         Self { all: Budget::new(total), coming: Budget::new(total / 4 * 3) }
     }
 
-    /// Waits until there is memory for a frame of `size` bytes, whether the `whole` of it is there already or not. The largest ones claim
-    /// all that frames to come may hold.
+    /// Waits for memory for a frame of `size` bytes. `whole` is true if the frame has arrived completely. Otherwise the claim is
+    /// capped at the budget for incomplete frames.
     pub(crate) async fn claim(&self, size: usize, whole: bool) -> FrameClaim {
         if whole {
             return [self.all.claim(size).await, Claim::default()];
@@ -167,21 +167,21 @@ impl FrameMemory {
     }
 }
 
-/// What a frame holds of its budget, and of what is there for those to come.
+/// A frame's claims on the budget for all frames and on the budget for incomplete frames.
 pub(crate) type FrameClaim = [Claim; 2];
 
-/// Memory of fetched records that are not sent yet. What the store is asked for has a budget of its own: consumers at
-/// the tail never wait for a store that is slow or away.
+/// The memory of fetched records that are not sent yet. Reads from the store have their own budget, so that consumers at the tail
+/// never wait for a slow or unavailable store.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchMemory {
-    /// Of what caches hold.
+    /// The budget for cached records.
     pub(crate) cached: Budget,
-    /// Of what the store is asked for.
+    /// The budget for records from the store.
     pub(crate) cold: Budget,
 }
 
 impl FetchMemory {
-    /// `total` bytes for all.
+    /// Divides `total` bytes among the budgets.
     pub(crate) fn new(total: usize) -> Self {
         Self { cached: Budget::new(total / 2), cold: Budget::new(total - total / 2) }
     }
@@ -192,22 +192,22 @@ impl FetchMemory {
     }
 }
 
-/// Claimed bytes; given back on drop.
+/// Claimed bytes, which are released on drop.
 #[derive(Debug, Default)]
 pub(crate) enum Claim {
     #[default]
     Nothing,
     Own(Held),
-    /// Has a part in what is [`Common`].
+    /// A reference to a [`Common`] claim.
     Part(Arc<Held>),
 }
 
-/// Claimed bytes of several; given back when the last one who has a part in them is gone.
+/// A shared claim, which is released when its last reference is dropped.
 #[derive(Debug)]
 pub(crate) struct Common(Option<Arc<Held>>);
 
 impl Common {
-    /// One more who has a part.
+    /// Creates another reference to the claim.
     pub(crate) fn part(&self) -> Claim {
         self.0.clone().map_or(Claim::Nothing, Claim::Part)
     }
@@ -219,7 +219,7 @@ pub(crate) struct Held {
     waiting: Arc<AtomicUsize>,
 }
 
-/// A claim that waits; it is counted until it has its bytes, or gives up.
+/// Counts a claim as waiting until it is granted or cancelled.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl<'a> Waiting<'a> {
@@ -236,14 +236,13 @@ impl Drop for Waiting<'_> {
 }
 
 impl Budget {
-    /// A budget of `total` bytes.
     pub(crate) fn new(total: usize) -> Self {
         let total = total.min(u32::MAX as usize);
         Self { free: Arc::new(Semaphore::new(total)), total, waiting: Arc::default() }
     }
 
-    /// Waits until `bytes` are free. More than the whole budget is claimed as the whole budget, so
-    /// that the largest request runs alone instead of never.
+    /// Waits until `bytes` are free. The claim is capped at the whole budget, so that a larger request runs alone instead of
+    /// waiting forever.
     pub(crate) async fn claim(&self, bytes: usize) -> Claim {
         let bytes = bytes.min(self.total);
         if let Some(claim) = self.try_claim(bytes) {
@@ -262,7 +261,7 @@ impl Budget {
         Some(Claim::Own(Held { permit, waiting: self.waiting.clone() }))
     }
 
-    /// Claims as much of `bytes` as is free now, and waits only while not even [`LEAST_SHARE`] is.
+    /// Claims as much of `bytes` as is free. Waits only while less than [`LEAST_SHARE`] is free.
     pub(crate) async fn claim_some(&self, bytes: usize) -> Claim {
         let free = self.free.available_permits();
         self.claim(bytes.min(free.max(LEAST_SHARE))).await
@@ -288,12 +287,12 @@ impl Claim {
         self.held().map_or(0, |held| held.permit.num_permits())
     }
 
-    /// Whether others wait for what it holds.
+    /// Whether other claims are waiting for the memory that this claim holds.
     pub(crate) fn is_wanted(&self) -> bool {
         self.bytes() > 0 && self.held().is_some_and(|held| held.waiting.load(Ordering::Relaxed) > 0)
     }
 
-    /// Takes over what `other` claimed of the same budget.
+    /// Absorbs another claim on the same budget.
     fn merge(&mut self, other: Self) {
         match (&mut *self, other) {
             (Self::Own(held), Self::Own(other)) => held.permit.merge(other.permit),
@@ -302,14 +301,14 @@ impl Claim {
         }
     }
 
-    /// Gives back all but `bytes`, unless others have a part in it.
+    /// Releases all but `bytes`, unless the claim is shared.
     pub(crate) fn shrink(&mut self, bytes: usize) {
         if let Self::Own(Held { permit, .. }) = self {
             drop(permit.split(permit.num_permits().saturating_sub(bytes)));
         }
     }
 
-    /// Makes it one for several.
+    /// Converts the claim to a shared claim.
     pub(crate) fn common(self) -> Common {
         Common(match self {
             Self::Nothing => None,
@@ -362,7 +361,7 @@ mod tests {
         let mut second = Box::pin(produces.claim(2 << 20, false));
         assert!(futures::poll!(&mut second).is_pending());
         let _fetch = memory.of_frame(1).claim(100, true).await;
-        // As many as there are frames: none holds a part of what another one waits for.
+        // Frames hold no part of the budget for decoding, however many there are.
         let decoded = memory.decoded().claim(100 << 20).await;
         assert!(memory.waiting().try_claim(1 << 20).is_some_and(|_| memory.waiting().try_claim(1).is_none()));
         let mut next = Box::pin(memory.decoded().claim(100 << 20));

@@ -145,20 +145,20 @@ options! {
     }
 }
 
-/// Limits that one listener has beside those of all.
+/// The limits of one listener, which apply in addition to the broker's limits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ListenerLimits {
-    /// Connections accepted at once.
+    /// The maximum number of open connections.
     pub(crate) all: Option<usize>,
     /// New connections per second.
     pub(crate) creation_rate: Option<u32>,
 }
 
 impl ListenerLimits {
-    /// What is set for this listener itself.
+    /// Reads the options that have this listener's prefix.
     pub(crate) fn read(texts: &dyn Texts, listener: &str) -> Self {
         let own = |name: &str| texts.text(&format!("listener.name.{}.{name}", listener.to_lowercase()));
-        // What is stored was checked when it was set.
+        // Stored values were validated when they were set.
         Self {
             all: own("max.connections").and_then(|text| text.trim().parse().ok()),
             creation_rate: own("max.connection.creation.rate").and_then(|text| text.trim().parse().ok()),
@@ -166,12 +166,12 @@ impl ListenerLimits {
     }
 }
 
-/// A number for each of some addresses.
+/// Limits for individual IP addresses.
 #[derive(Clone, Debug, Default)]
 pub struct PerAddress(BTreeMap<IpAddr, usize>);
 
 impl PerAddress {
-    /// The number of this address.
+    /// The limit for this address, if it has one.
     pub(crate) fn get(&self, ip: IpAddr) -> Option<usize> {
         self.0.get(&ip).copied()
     }
@@ -179,7 +179,7 @@ impl PerAddress {
 
 impl FromValue for PerAddress {
     fn from_value(value: Option<Value>) -> Result<Self, String> {
-        // Names of hosts are not looked up.
+        // Host names are not resolved.
         let parse = |entry: &String| {
             let (address, number) = entry.rsplit_once(':')?;
             let address = address.trim().trim_start_matches('[').trim_end_matches(']');
@@ -234,7 +234,7 @@ options! {
 }
 
 impl Limits {
-    /// How long a client may take nothing of a reply. There is always a limit, because the reply holds memory.
+    /// How long a client may stop reading a reply. There is always a limit, because the reply holds memory.
     pub(crate) fn reply_stall(&self) -> Duration {
         if self.idle == aquifer_options::NEVER { Self::default().idle } else { self.idle }
     }
@@ -243,17 +243,17 @@ impl Limits {
 /// One option of this node as DescribeConfigs shows it.
 #[derive(Clone, Debug)]
 pub struct BrokerOption {
-    /// As it was given: one option may be there for each listener.
+    /// The name as configured. An option can appear once for each listener prefix.
     pub name: String,
     /// Its definition.
     pub spec: Spec,
-    /// What the operator set; empty for a secret.
+    /// The configured value; empty for a secret.
     pub set: Option<String>,
-    /// What is in force if nobody sets it.
+    /// The value that applies if the option is not set.
     pub default: Option<String>,
 }
 
-/// What this crate and topics let change while a broker runs.
+/// The server options and topic defaults that can change while a broker runs.
 fn changeable() -> impl Iterator<Item = Spec> {
     let stores = TlsOptions::OPTIONS.iter().filter(|spec| spec.update != Update::ReadOnly);
     ConnectionLimits::OPTIONS.iter().chain(stores).copied().chain(broker_defaults())
@@ -267,7 +267,7 @@ impl BrokerOption {
 }
 
 impl ServerConfig {
-    /// The defaults, on this node.
+    /// The default configuration for `node`.
     pub fn new(node: NodeId) -> Self {
         Self { node, ..Self::default() }
     }

@@ -1,4 +1,4 @@
-//! What admin requests change outside the broker's layers. The node implements these traits.
+//! Interfaces through which admin requests change log levels and remove nodes. The daemon implements them.
 
 use std::collections::BTreeMap;
 

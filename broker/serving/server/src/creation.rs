@@ -41,7 +41,7 @@ fn check_total(total: usize) -> Result<(), ApiError> {
     Err(ApiError::new(Code::PolicyViolation, message))
 }
 
-/// A topic as its creator wants it, with the defaults filled in.
+/// A topic to create, with the defaults filled in.
 #[derive(Clone, Debug)]
 pub struct NewTopic {
     /// The name.
@@ -57,7 +57,7 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// A topic of which only the name is given.
+    /// A topic with default settings.
     pub fn with_defaults(name: &str, config: &ServerConfig) -> Self {
         let (partitions, factor) = match name {
             OFFSETS_TOPIC => (config.offsets_topic_partitions, config.offsets_topic_replication_factor),
@@ -69,7 +69,7 @@ impl NewTopic {
             }
             _ => (config.default_partitions, config.default_replication_factor),
         };
-        // As Kafka sets them up: the newest record of each key is what counts.
+        // Kafka's configs. Offsets and transactions are compacted, because only the newest record of each key matters.
         let configs = match name {
             OFFSETS_TOPIC | TRANSACTIONS_TOPIC => vec![("cleanup.policy".to_owned(), "compact".to_owned())],
             SHARE_STATE_TOPIC => state_topic_configs(),
@@ -79,10 +79,10 @@ impl NewTopic {
     }
 }
 
-/// The topics of one request, decided about together: each is checked against those before it, and placed beside them.
+/// Plans the topics of one request together. The validation and placement of each topic take the preceding topics into account.
 pub struct Plan {
     context: Arc<Context>,
-    /// The metadata as they will be with the topics so far.
+    /// The metadata, including the topics planned so far.
     image: Image,
     partitions: usize,
 }
@@ -99,7 +99,7 @@ impl Plan {
         Self { context: call.context.clone(), image: (*call.image()).clone(), partitions: 0 }
     }
 
-    /// Adds a topic, or says why it cannot be created. Everything is checked that can be before the quorum is asked.
+    /// Adds a topic, or returns why it cannot be created. Makes all checks that are possible without the quorum.
     pub fn add(&mut self, topic: NewTopic) -> Result<PlannedTopic, ApiError> {
         let NewTopic { name, partitions, replication_factor, replicas, configs } = topic;
         check_topic_name(&name)
@@ -137,12 +137,12 @@ impl Plan {
 }
 
 impl PlannedTopic {
-    /// Creates it; it is in this node's image when this returns.
+    /// Creates the topic, and returns when it is in this node's image.
     pub fn create(self, call: &Call) -> BoxFuture<'_, Result<TopicId, ApiError>> {
         Box::pin(async move {
             let Self { command, replicas } = self;
             let (id, leaders) = (command.id, command.leaders.clone());
-            // The same name and id again is a retry.
+            // A second command with the same name and id is recognized as a retry.
             repeated(call, command).await?;
             if let Some(replicas) = replicas {
                 assign(call, id, 0, leaders, replicas).await?;
@@ -238,7 +238,7 @@ impl Call {
     }
 }
 
-/// Who leads new partitions, of which `from` is the first, whose replicas a user assigned: the first that can.
+/// Chooses the first eligible assigned replica as the leader of each new partition. `from` is the index of the first new partition.
 pub fn leaders(image: &Image, from: i32, replicas: &[Vec<NodeId>]) -> Result<Vec<NodeId>, ApiError> {
     let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::takes_more);
     let leaders = (from..).zip(replicas).map(|(index, replicas)| {
@@ -252,7 +252,7 @@ pub fn leaders(image: &Image, from: i32, replicas: &[Vec<NodeId>]) -> Result<Vec
     leaders.collect()
 }
 
-/// Proposes what may be proposed again: once more if its outcome is unknown.
+/// Proposes an idempotent command, and retries once if the outcome is unknown.
 async fn repeated(call: &Call, command: impl Into<Command>) -> Result<(), ApiError> {
     let (metadata, command) = (&call.services().metadata, command.into());
     let proposed = match metadata.propose(command.clone()).await {
@@ -262,7 +262,7 @@ async fn repeated(call: &Call, command: impl Into<Command>) -> Result<(), ApiErr
     Ok(proposed.map(drop)?)
 }
 
-/// Has clients see the replicas that a user chose for new partitions, each with the leader that it was created with.
+/// Records the replicas that a user assigned to new partitions. Each partition keeps its initial leader.
 pub fn assign(
     call: &Call,
     topic: TopicId,

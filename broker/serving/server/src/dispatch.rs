@@ -101,7 +101,7 @@ impl ClientId {
 }
 
 impl Admitted<'_> {
-    /// Memory that decoding takes beside the frame.
+    /// The memory that decoding needs in addition to the frame.
     pub(crate) fn decoded_bytes(&self) -> usize {
         match self {
             Self::Call { passed, .. } => passed.decoded_bytes(),
@@ -109,7 +109,7 @@ impl Admitted<'_> {
         }
     }
 
-    /// Starts the answer.
+    /// Runs the handler.
     pub(crate) fn handle(self) -> Answer {
         match self {
             Self::Call { call, route, .. } => route.run(call),

@@ -139,7 +139,7 @@ impl From<&BatchError> for ApiError {
     fn from(error: &BatchError) -> Self {
         let code = match error {
             BatchError::BadLength { .. } | BatchError::BadChecksum { .. } => Code::CorruptMessage,
-            // What was a format once is told from what never was one.
+            // Distinguishes an invalid magic byte from the old message formats 0 and 1.
             BatchError::UnsupportedMagic { magic } if !(0..2).contains(magic) => Code::CorruptMessage,
             BatchError::Empty
             | BatchError::Truncated { .. }
@@ -174,7 +174,7 @@ impl From<&AppendError> for ApiError {
             AppendError::CoordinatorFenced { .. } => Code::TransactionCoordinatorFenced,
             AppendError::NotEnoughReplicas { .. } => Code::NotEnoughReplicas,
             AppendError::NotLeader | AppendError::BehindRefused { .. } => Code::NotLeaderOrFollower,
-            // Every client retries it, none takes it for the end.
+            // Every client retries this error, and none treats it as fatal.
             AppendError::Full(_) | AppendError::TooManyTransactions(_) => Code::RequestTimedOut,
             AppendError::Storage(_) => Code::KafkaStorageError,
         };

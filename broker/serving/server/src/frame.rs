@@ -14,7 +14,7 @@ use crate::config::Limits;
 use crate::pace::{MIN_RATE, MIN_RATE_SMALL, MinTransferRate, TransferMonitor, Verdict};
 use crate::slabs::Slabs;
 
-/// A frame claims memory once this much of it is there, or all of it: a size that is only announced claims nothing.
+/// A frame claims memory once it is complete or this much of it has arrived. Announcing a size alone claims nothing.
 const BEGUN_BYTES: usize = 8 << 10;
 
 /// A connection that is quiet holds a read buffer of this size.
@@ -36,7 +36,7 @@ pub(crate) struct Frame {
     pub(crate) bytes: BytesMut,
     /// The allocation holds this frame alone, so parts of it may be kept without pinning others.
     pub(crate) alone: bool,
-    /// Its memory.
+    /// The claim on the frame's memory.
     pub(crate) claim: FrameClaim,
 }
 
@@ -52,9 +52,9 @@ pub(crate) enum FrameError {
     /// The announced size is negative or beyond `socket.request.max.bytes`.
     #[error("invalid request size of {size} bytes: socket.request.max.bytes is {limit}")]
     Size {
-        /// As announced.
+        /// The announced size.
         size: i32,
-        /// The option.
+        /// `socket.request.max.bytes`
         limit: usize,
     },
     /// The announced size is negative or beyond what a login may take.
@@ -65,10 +65,10 @@ pub(crate) enum FrameError {
     /// Nothing arrived for the idle time.
     #[error("the connection was idle for {0:?} (connections.max.idle.ms)")]
     Idle(Duration),
-    /// A frame began and did not go on.
+    /// The client stopped sending in the middle of a frame.
     #[error("the client sent part of a request and then nothing for {0:?}")]
     Stalled(Duration),
-    /// It came so slowly that others waited for its memory.
+    /// A frame arrived too slowly while other connections waited for its memory.
     #[error(
         "the client sent less than {} bytes of a request in {:?} while other connections waited for request memory",
         .0.bytes,
@@ -185,7 +185,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// The API of the frame at the buffer's start, as it claims to be; a frame too short to say is no Produce.
+    /// The unvalidated API key of the first frame in the buffer. A frame that is too short for a key does not count as Produce.
     fn api_key(&self, size: usize) -> i16 {
         match *self.buffer {
             [high, low, ..] if size >= 2 => i16::from_be_bytes([high, low]),
@@ -193,7 +193,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Reads until the buffer holds `wanted` bytes, which is at most a small frame that holds `claim`.
+    /// Reads until the buffer holds `wanted` bytes, which is at most the size of a small frame. `claim` is that frame's claim.
     async fn fill(&mut self, wanted: usize, claim: &FrameClaim) -> Result<(), FrameError> {
         if self.buffer.len() >= wanted {
             return Ok(());
@@ -211,7 +211,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Keeps no more memory than what arrived needs: nothing comes now.
+    /// Shrinks the buffer of a quiet connection to the bytes that it holds.
     fn shrink(&mut self) {
         self.room = LEAST_BUFFER_BYTES;
         if self.buffer.capacity() > LEAST_BUFFER_BYTES.max(2 * self.buffer.len()) {
@@ -231,10 +231,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(read)
     }
 
-    /// Reads a large frame straight into memory of its own, which `claim` holds.
+    /// Reads a large frame directly into its own allocation, which `claim` covers.
     async fn large(&mut self, size: usize, claim: &FrameClaim) -> Result<BytesMut, FrameError> {
         let arrived = self.buffer.len().min(size);
-        // The claim pays for the whole slab.
+        // The claim covers the whole slab.
         let slab = self.slabs.take(size);
         let mut bytes = slab.unwrap_or_else(|| BytesMut::with_capacity(size.min(arrived * GROWTH)));
         bytes.extend_from_slice(&self.buffer[..arrived]);
@@ -253,7 +253,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
         }
         self.slabs.hand_out(&mut bytes, size);
-        // What the next one's first read brings is copied.
+        // Keeps the next read small, because its bytes must be copied if the next frame is large too.
         self.room = 2 * BEGUN_BYTES;
         Ok(bytes)
     }
@@ -279,7 +279,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// What one `read` brings of a frame that began; 0 if nothing comes for a while.
+/// Awaits one `read` within a frame. Returns the number of bytes, or 0 if none arrive within the check interval.
 async fn some(
     pace: &TransferMonitor,
     read: impl Future<Output = io::Result<usize>>,
@@ -293,7 +293,7 @@ async fn some(
     }
 }
 
-/// Whether the frame may go on to come, after `more` bytes of it.
+/// Records `more` received bytes, and fails if the frame has stalled or arrives too slowly.
 fn judge(pace: &mut TransferMonitor, more: usize, claim: &FrameClaim) -> Result<(), FrameError> {
     match pace.judge(Instant::now(), more, claim.iter().any(Claim::is_wanted)) {
         Verdict::Continue => Ok(()),

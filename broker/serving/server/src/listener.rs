@@ -1,4 +1,4 @@
-//! Listeners and the limits on what they accept.
+//! Listeners and their connection limits.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -14,16 +14,16 @@ use crate::config::{ConnectionLimits, ListenerLimits};
 use crate::login::Sasl;
 use crate::peer::{Activity, Peer};
 
-/// A bound socket and the listener name that its clients are told addresses for.
+/// A bound socket and its listener name, which selects the addresses that are advertised to its clients.
 #[derive(Debug)]
 pub struct Listener {
     /// Name as in `listeners`, e.g. `PLAINTEXT`.
     pub name: String,
     /// Bound and listening.
     pub socket: TcpListener,
-    /// The certificate that it shows, and those of clients that it trusts; `None`: connections are not encrypted.
+    /// The listener's certificate and trusted CAs; `None` disables encryption.
     pub tls: Option<Arc<Tls>>,
-    /// How its clients log in; `None`: they need not.
+    /// The SASL configuration; `None` if the listener requires no login.
     pub sasl: Option<Arc<Sasl>>,
 }
 
@@ -88,7 +88,7 @@ struct OpenCounts {
     pending: HashMap<Arc<str>, PendingConnections>,
 }
 
-/// One counted connection; uncounted on drop.
+/// Counts a connection as open until it is dropped.
 #[derive(Debug)]
 pub(crate) struct OpenGuard {
     open: Arc<Open>,
@@ -99,7 +99,7 @@ pub(crate) struct OpenGuard {
 }
 
 impl Open {
-    /// Counts a connection, or says which option forbids it. At `max.connections` it replaces one that has not authenticated.
+    /// Counts a connection, or returns the option whose limit rejects it. At `max.connections`, it evicts an unauthenticated connection.
     pub(crate) fn admit(
         self: &Arc<Self>,
         incoming: &NewConnection,
@@ -141,7 +141,7 @@ impl Drop for OpenGuard {
     fn drop(&mut self) {
         let mut counts = self.open.inner.lock();
         counts.total -= 1;
-        // Listeners are few and stay.
+        // The entry is kept, because listeners are few and permanent.
         if let Some(of_listener) = counts.per_listener.get_mut(&self.listener) {
             *of_listener -= 1;
         }

@@ -22,7 +22,7 @@ pub(crate) struct LogLimiter(Mutex<HashMap<LogKey, LastLogged>>);
 #[derive(Debug)]
 struct LastLogged {
     at: Instant,
-    /// Since then.
+    /// The number of rejections since the last line.
     unlogged: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Counters of the server, read by whoever renders them.
+//! The server's counters, which the metrics page reads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::spec::ApiSpec;
 
-/// What the server counts about itself.
+/// The server's counters and histograms.
 #[derive(Debug, Default)]
 pub struct Metrics {
     pub(crate) connections: Counter,
@@ -41,13 +41,12 @@ pub struct Sample {
     pub name: &'static str,
     /// One sentence.
     pub help: &'static str,
-    /// A counter only grows; otherwise a gauge.
+    /// True for a counter, and false for a gauge.
     pub counter: bool,
     /// Its value now.
     pub value: u64,
 }
 
-/// A number that grows.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
 
@@ -66,14 +65,14 @@ impl Metrics {
         Self { answers: apis.iter().map(|api| (*api, Times::default())).collect(), ..Self::default() }
     }
 
-    /// The reply to a request is ready.
+    /// Records the latency of a request whose reply is ready.
     pub(crate) fn answered(&self, key: i16, read_at: Instant) {
         if let Some((_, times)) = self.answers.iter().find(|(api, _)| api.key == key) {
             times.add(read_at.elapsed());
         }
     }
 
-    /// How long requests took from when they were read until their reply was ready, for each API that was asked for.
+    /// The latency from reading a request until its reply is ready, for each API that has been used.
     pub fn answer_times(&self) -> impl Iterator<Item = (&'static str, Histogram)> {
         let times = self.answers.iter().map(|(api, times)| (api.shape.api, times.histogram()));
         times.filter(|(_, times)| times.count() > 0)

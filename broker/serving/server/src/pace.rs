@@ -58,12 +58,12 @@ impl TransferMonitor {
         self.stall
     }
 
-    /// How long to wait for bytes before it is judged.
+    /// How long to wait for bytes before the transfer is checked.
     pub(crate) fn check_interval(&self) -> Duration {
         self.min_rate.every.min(self.stall)
     }
 
-    /// Judges the peer after `bytes` more (none, if the wait was in vain). `wanted`: others wait for what it holds.
+    /// Checks the transfer after `bytes` more, which is 0 after a timeout. `wanted` is true if other connections wait for its memory.
     pub(crate) fn judge(&mut self, now: Instant, bytes: usize, wanted: bool) -> Verdict {
         if bytes > 0 {
             self.last_byte = now;

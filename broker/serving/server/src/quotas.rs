@@ -1,7 +1,7 @@
-//! Quotas of clients: what each may still use, and how long it has to pause.
+//! Enforces client quotas: tracks each client's usage, and computes its throttle time.
 //!
-//! A broker measures what it serves itself, as in Kafka: a client that spreads over three brokers has the quota of each. While nobody has
-//! a quota, a request costs the look at one flag.
+//! As in Kafka, each broker measures only its own traffic, so a client gets the full quota on every broker. While no quota is set,
+//! a request costs only the check of one flag.
 
 mod throttling;
 
@@ -24,12 +24,12 @@ use tokio::time::Instant;
 pub use self::throttling::ThrottledClient;
 use self::throttling::Throttling;
 
-/// The longest pause for work that was done, as in Kafka: the client is to be heard again soon. Also how long a connection that is one too many
-/// waits for its end.
+/// The longest pause for the request time quota, which is capped as in Kafka. It also caps the delay before a connection that
+/// exceeds its address's quota is closed.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
-/// Users, client ids and addresses whose use is remembered, of each kind of quota. Those beyond are not limited until others were idle for a
-/// window.
+/// The most users, client ids or addresses that are tracked for each kind of quota. Further ones are not limited until tracked
+/// ones have been idle for a window.
 const MAX_REMEMBERED: usize = 100_000;
 
 const SAMPLES: Kind = Kind::Int { min: 1, max: 1000 };
@@ -51,28 +51,28 @@ options! {
     }
 }
 
-/// Who is measured.
+/// The identity to which usage is charged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client<'a> {
     pub(crate) user: &'a str,
-    /// Empty if it has none.
+    /// Empty if the client has no id.
     pub(crate) client_id: &'a str,
 }
 
-/// What all clients may still use.
+/// The remaining allowances of all clients.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     windows: QuotaWindows,
     began: Instant,
     rules: RwLock<Arc<QuotaRules>>,
-    /// By [`Quota`]: whether anybody has it.
+    /// Whether any client has the quota, indexed by [`Quota`].
     limited: [AtomicBool; Quota::ALL.len()],
     clients: Recent<QuotaKey>,
     connections: Recent<ConnectionScope>,
     throttling: Mutex<Throttling>,
 }
 
-/// Who uses one quota together.
+/// The clients that share one quota.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct QuotaKey {
     quota: Quota,
@@ -101,7 +101,7 @@ impl Quotas {
         }
     }
 
-    /// Takes up the quotas of the cluster whenever they change.
+    /// Reloads the cluster's quotas whenever they change.
     pub(crate) async fn follow(
         self: Arc<Self>,
         mut images: watch::Receiver<Arc<Image>>,
@@ -131,12 +131,12 @@ impl Quotas {
         }
     }
 
-    /// Whether anybody has this quota.
+    /// Whether this quota is set for any client.
     pub(crate) fn limits(&self, quota: Quota) -> bool {
         self.limited[quota as usize].load(Ordering::Relaxed)
     }
 
-    /// Notes what a client used, and says how long it has to pause for it.
+    /// Records a client's usage, and returns its throttle time.
     pub(crate) fn charge(&self, quota: Quota, client: Client<'_>, used: f64) -> Duration {
         let pause = self.with(quota, client, |bucket, allowance, now_ms| {
             bucket.take(allowance, now_ms, used);
@@ -148,10 +148,10 @@ impl Quotas {
         pause
     }
 
-    /// The same for what can still be refused.
+    /// Records the usage of an operation that can still be rejected.
     ///
     /// # Errors
-    /// The client has used more than its quota already, and has to pause first; nothing is noted.
+    /// The client has already exceeded its quota, and must pause first. No usage is recorded.
     pub(crate) fn spend(&self, quota: Quota, client: Client<'_>, wanted: f64) -> Result<Duration, Duration> {
         let spent = self.with(quota, client, |bucket, allowance, now_ms| {
             match pause(bucket.wait_ms(allowance, now_ms)) {
@@ -184,13 +184,13 @@ impl Quotas {
         self.throttling.lock().of(client_ids, self.now_ms())
     }
 
-    /// The most that a client can save up.
+    /// The maximum burst that a client can accumulate.
     pub(crate) fn most(&self, quota: Quota, client: Client<'_>) -> f64 {
         self.find(quota, client).map_or(f64::INFINITY, |(_, allowance)| allowance.full())
     }
 
-    /// Notes a new connection at a listener that takes `own` per second, and all of them together `all`. How long it waits until it takes
-    /// another one.
+    /// Records a new connection, and returns the pause before the listener accepts the next one. `own` is the listener's limit per
+    /// second, and `all` is the broker's.
     pub(crate) fn accept(&self, listener: &Arc<str>, own: Option<u32>, all: u32) -> Duration {
         let of_listener = own.map(|own| (ConnectionScope::At(listener.clone()), own));
         let of_all = (all < i32::MAX.unsigned_abs()).then_some((ConnectionScope::All, all));
@@ -205,7 +205,7 @@ impl Quotas {
         pause(waits.max().unwrap_or(0))
     }
 
-    /// Notes a new connection of an address. If it has opened too many, how long this one is kept waiting before it is closed.
+    /// Records a new connection from an address. If the address exceeds its quota, returns the delay before the connection is closed.
     pub(crate) fn connect(&self, ip: IpAddr) -> Duration {
         let Some(limit) = self.rules().connections(ip) else { return Duration::ZERO };
         let (allowance, now_ms) = (self.allowance(limit), self.now_ms());
@@ -263,19 +263,19 @@ fn pause(wait_ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0))
 }
 
-/// The buckets of those who were active of late, [`MAX_REMEMBERED`] at most. All others are full.
+/// The buckets of up to [`MAX_REMEMBERED`] recently active clients. An absent bucket counts as full.
 #[derive(Debug)]
 struct Recent<K>(Mutex<Remembered<K>>);
 
 #[derive(Debug)]
 struct Remembered<K> {
-    /// Each with the time at which it is full again.
+    /// Each bucket, with the time at which it is full again.
     buckets: HashMap<K, (Bucket, i64)>,
-    /// When those that are full were last forgotten.
+    /// When full buckets were last removed.
     swept_ms: i64,
 }
 
-/// How often full buckets are looked for: the search takes long where there are many.
+/// The interval between sweeps for full buckets. A sweep is slow if there are many buckets.
 const SWEEP_MS: i64 = 1000;
 
 impl<K> Default for Recent<K> {
@@ -285,7 +285,7 @@ impl<K> Default for Recent<K> {
 }
 
 impl<K: Eq + Hash> Recent<K> {
-    /// Works on a bucket; `None` if there is no room for it.
+    /// Runs a function on a bucket. Returns `None` if the table has no space for a new bucket.
     fn with<T>(
         &self,
         key: K,

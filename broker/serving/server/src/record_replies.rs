@@ -1,4 +1,4 @@
-//! What a handler in another crate needs to send records: the fetch quota, memory claims, long waits and zero-copy responses.
+//! Support for handlers in other crates that send records: the fetch quota, memory claims, long waits and zero-copy responses.
 
 use std::any::Any;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A reply on its way out: a frame in parts, some of them shared with caches.
+//! Encoded responses. A response consists of parts, some of which are shared with caches.
 
 use std::time::Duration;
 
@@ -15,8 +15,7 @@ pub struct Reply {
     pub(crate) bytes: usize,
     /// Memory that its parts hold.
     pub(crate) claims: [Claim; 2],
-    /// Nothing more is read from the connection for that long (KIP-219): the reply tells the client to pause, and one that does not
-    /// listen is held all the same.
+    /// How long the connection is muted (KIP-219). This also throttles clients that ignore the reply's throttle time.
     pub(crate) pause: Duration,
 }
 
@@ -27,7 +26,7 @@ impl Reply {
     }
 }
 
-/// Collects a reply; what is written by reference is never copied.
+/// Builds a reply without copying its shared parts.
 #[derive(Debug)]
 pub(crate) struct ReplyBuilder {
     parts: Vec<Bytes>,
@@ -40,10 +39,10 @@ pub(crate) struct ReplyBuilder {
     pause: Duration,
 }
 
-/// No response is larger: clients would not take it either (librdkafka's `receive.message.max.bytes` is 100 MB).
+/// The maximum size of a response. Clients would reject a larger one (librdkafka's `receive.message.max.bytes` is 100 MB).
 const MAX_BYTES: usize = 128 << 20;
 
-/// Parts below this size are copied together: a `writev` takes few parts, and each costs the kernel time.
+/// Smaller parts are copied into one buffer, because `writev` accepts a limited number of parts and each costs kernel time.
 const SHARED_FROM: usize = 2 << 10;
 
 /// Which response header a reply carries.
@@ -55,7 +54,7 @@ pub(crate) struct ReplyHeader {
 }
 
 impl ReplyBuilder {
-    /// A reply with its header; `capacity` estimates what is written into it by value.
+    /// Begins a reply with its header. `capacity` estimates its size without the shared parts.
     pub(crate) fn new(header: ReplyHeader, capacity: usize) -> Self {
         let mut tail = BytesMut::with_capacity(capacity + 16);
         // The size is patched in `finish`.
@@ -68,17 +67,17 @@ impl ReplyBuilder {
         Self { parts: Vec::new(), shared: 0, tail, head, pause: Duration::ZERO }
     }
 
-    /// The client is asked to pause for so long, and held all the same.
+    /// Sets the throttle time, for which the connection is also muted.
     pub(crate) fn pause(self, pause: Duration) -> Self {
         Self { pause, ..self }
     }
 
-    /// Writes the time that the client is asked to pause for.
+    /// Writes the throttle time.
     pub(crate) fn put_throttle_time(&mut self) {
         self.tail.put_i32(throttle_ms(self.pause));
     }
 
-    /// Writes the same into a body that was written whole.
+    /// Sets the throttle time in a body that is already encoded.
     fn patch_throttle_time(&mut self, place: ThrottleTime, tagged: bool) {
         let at = match place {
             ThrottleTime::At(at) => self.head + at,
@@ -88,7 +87,7 @@ impl ReplyBuilder {
         self.tail[at..at + 4].copy_from_slice(&throttle_ms(self.pause).to_be_bytes());
     }
 
-    /// Where values are written.
+    /// The buffer to which fields are appended.
     pub(crate) fn tail(&mut self) -> &mut BytesMut {
         &mut self.tail
     }
@@ -126,7 +125,7 @@ impl ReplyBuilder {
     }
 }
 
-/// Bytes behind their size, without a response around them.
+/// A size-prefixed frame without a response header.
 pub(crate) fn bare(bytes: Bytes) -> Reply {
     let mut size = BytesMut::with_capacity(4);
     size.put_u32(u32::try_from(bytes.len()).expect("it is as short as what it answers"));
@@ -139,7 +138,7 @@ pub(crate) fn bare(bytes: Bytes) -> Reply {
     }
 }
 
-/// A pause as responses tell it.
+/// Converts a pause to `throttle_time_ms`.
 pub(crate) fn throttle_ms(pause: Duration) -> i32 {
     i32::try_from(pause.as_millis()).unwrap_or(i32::MAX)
 }
@@ -165,7 +164,7 @@ fn reason(error: impl ToString) -> String {
     error.to_string()
 }
 
-/// Encodes a response message of the wire crate, and tells its client to pause.
+/// Encodes a `kafka-protocol` response with its throttle time.
 ///
 /// # Errors
 /// The message sets a field that its version does not have, or is too large: a bug of the handler.

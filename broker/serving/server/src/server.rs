@@ -32,7 +32,7 @@ use crate::moves::{ForwardError, codec};
 use crate::quotas::ThrottledClient;
 use crate::services::Services;
 
-/// Pause after a failed accept (out of file descriptors, say): the cause needs time to go away.
+/// The pause after a failed accept. Causes such as a lack of file descriptors need time to clear.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The two halves of a byte stream other than plain TCP.
@@ -105,8 +105,8 @@ impl Server {
 
     /// Serves one byte stream in a task of its own.
     ///
-    /// `opening` gives the stream's two halves when requests can be read: at once for plain TCP, after a handshake for others. It is
-    /// limited in time, and the connection counts meanwhile.
+    /// `opening` yields the stream's two halves: immediately for plain TCP, and after the handshake for TLS. It has a time limit,
+    /// and the connection already counts towards the connection limits.
     fn receive<R, W>(
         &self,
         incoming: NewConnection,
@@ -129,7 +129,7 @@ impl Server {
         };
         metrics.connections.add(1);
         let (context, apis) = (inner.context.clone(), inner.apis.clone());
-        // A token of its own: polling it for each request must not meet other connections at one lock.
+        // Each connection polls its own child token, so that connections do not contend for one lock.
         let stopping = self.tasks().stopping().child_token();
         let pause = context.quotas.connect(ip);
         let slot = counted.slot.take();
@@ -155,7 +155,7 @@ impl Server {
         });
     }
 
-    /// Keeps a connection waiting that is one too many for the quota of its address, and closes it: who tries again at once gains nothing.
+    /// Closes a connection that exceeds its address's quota. The close is delayed, so that reconnecting immediately gains nothing.
     fn turn_away(&self, ip: IpAddr, pause: Duration, connection: impl Send + 'static) {
         let context = self.0.context.clone();
         let stopping = self.tasks().stopping().child_token();
@@ -192,7 +192,7 @@ impl Server {
         })
     }
 
-    /// What the server counted.
+    /// The server's metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.0.context.metrics
     }
@@ -212,7 +212,7 @@ impl Server {
         self.0.context.legacy.requests()
     }
 
-    /// The audit log that it tells.
+    /// The server's audit log.
     pub fn audit(&self) -> &Audit {
         &self.0.context.services.audit
     }
@@ -238,7 +238,7 @@ impl Server {
 }
 
 fn report(context: &Context, NewConnection { ip, listener, .. }: &NewConnection, error: &ConnectionError) {
-    // Other kinds mean that the peer went away, as the probes of load balancers do.
+    // Other error kinds mean that the peer disconnected, as load balancer probes do.
     if let ConnectionError::Opening(reason) = error
         && matches!(reason.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)
     {
@@ -298,18 +298,18 @@ async fn accept(server: Server, listener: Listener) -> Result<(), std::convert::
 }
 
 fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStream, peer: SocketAddr) {
-    // Replies are gathered by us; Nagle would only delay them.
+    // The writer already batches replies, so Nagle's algorithm would only delay them.
     if let Err(error) = socket.set_nodelay(true) {
         info!(%peer, %error, "dropped a new connection: cannot set TCP_NODELAY");
         return;
     }
-    // An IPv4 client of a socket for both is known by its IPv4 address.
+    // On a dual-stack socket, an IPv4 client is identified by its IPv4 address.
     let ip = peer.ip().to_canonical();
     let mut incoming = NewConnection::new(name.clone(), ip, listener.sasl.clone());
     incoming.encrypted = listener.tls.is_some();
     let expected = incoming.expected.clone();
     let Some(tls) = listener.tls.clone() else {
-        // Halves that own the socket need no lock, and take many parts of a reply at once.
+        // Owned halves need no lock, and support vectored writes.
         let (reader, writer) = socket.into_split();
         return server.receive(incoming, ready(Ok((LowWater::new(reader, expected), writer))));
     };

@@ -1,4 +1,4 @@
-//! Incremental fetch sessions (KIP-227): the broker remembers what a consumer fetches and what it told it.
+//! Incremental fetch sessions (KIP-227): the broker remembers a consumer's partitions and the offsets that it last reported for them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -61,7 +61,7 @@ pub(crate) struct SessionRequest {
 pub(crate) struct FetchPlan {
     /// 0 without a session.
     pub(crate) session: i32,
-    /// Leave out partitions of which there is nothing new.
+    /// Whether the response omits unchanged partitions.
     pub(crate) incremental: bool,
     /// In the order in which they are served.
     pub(crate) wanted: Vec<RequestedPartition>,
@@ -82,7 +82,7 @@ struct Session {
     topic_ids: bool,
     /// Estimated memory of its partitions.
     bytes: usize,
-    /// By turn: whoever got records goes to the end, so that none starves.
+    /// The partitions in serving order. A partition that returned records moves to the end, so that none starves.
     turns: BTreeMap<u64, (RequestedPartition, Option<ReportedOffsets>)>,
     by_key: HashMap<(TopicKey, i32), u64>,
     next_turn: u64,
@@ -107,7 +107,7 @@ impl FetchSessions {
         Self { max_session_bytes: budget_bytes / SESSION_SHARE, random, cache }
     }
 
-    /// Takes up a request: what to fetch, and under which session.
+    /// Applies a request to its session, and returns the partitions to fetch.
     pub(crate) fn begin(&self, owner: &Principal, request: SessionRequest) -> Result<FetchPlan, Code> {
         match request.epoch {
             FINAL_EPOCH => {
@@ -123,8 +123,8 @@ impl FetchSessions {
         }
     }
 
-    /// Notes what an answer tells; `told` also says which partitions had records. Says which of them are
-    /// worth telling in an incremental answer.
+    /// Records a response's offsets and which partitions had records. Returns, for each partition, whether an incremental response
+    /// must include it.
     pub(crate) fn record_response(&self, session: i32, told: &[PartitionUpdate<'_>]) -> Vec<bool> {
         let Some(session) = self.lock().get(session).cloned() else { return vec![true; told.len()] };
         let mut session = session.lock();
@@ -146,7 +146,7 @@ impl FetchSessions {
         self.cache.lock()
     }
 
-    /// Forgets a session, if it is this one's.
+    /// Closes a session if it belongs to `owner`.
     pub(crate) fn close(&self, owner: &Principal, id: i32) {
         let mut cache = self.lock();
         if cache.owned(owner, id).is_some() {
@@ -171,7 +171,7 @@ impl FetchSessions {
         let mut filled = session.lock();
         let mut cache = self.lock();
         let id = loop {
-            // Positive, and hard to guess: another client must not meet it by chance.
+            // The id is positive and random, so that another client does not use it by accident.
             let id = (self.random.next_u64() & 0x7fff_ffff) as i32;
             if id != 0 && cache.get(id).is_none() {
                 break id;
@@ -224,10 +224,10 @@ impl FetchSessions {
 pub(crate) struct PartitionUpdate<'a> {
     pub(crate) topic: &'a TopicKey,
     pub(crate) index: i32,
-    /// `None` for an error, which is always told and makes the next success new.
+    /// `None` for an error. An error is always reported, and so is the next success.
     pub(crate) told: Option<ReportedOffsets>,
     pub(crate) has_records: bool,
-    /// Something else that must be told, a diverging epoch say.
+    /// Whether the partition must be reported for another reason, such as a diverging epoch.
     pub(crate) urgent: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Memory of large requests, used again.
+//! A pool of reusable buffers (slabs) for large requests.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -9,25 +9,25 @@ use aquifer_runtime::CancellationToken;
 use bytes::BytesMut;
 use parking_lot::Mutex;
 
-/// Slabs come in multiples of this, so that little of one is empty.
+/// Slab sizes are multiples of this, so that little space is wasted.
 const STEP: usize = 64 << 10;
 /// The largest slab: a batch of 1 MiB with its request around it.
 const LARGEST: usize = (1 << 20) + STEP;
-/// How often slabs that lie idle are given back to the allocator.
+/// How often idle slabs are returned to the allocator.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
-/// How many of a size are looked at for a free one. They come back nearly in the order they were taken.
+/// How many slabs of a size are checked to find a free one. Slabs become free in nearly the order in which they were taken.
 const LOOKED_AT: usize = 4;
 
 /// Slabs that were handed out, oldest first, by size. Cheap to clone.
 ///
-/// The records of a request live in its slab for as long as the log cache needs them. This side keeps a handle
-/// of each, without bytes of its own; once all others are gone, the slab is used again. New memory would cost a
-/// page fault and a zeroed page for every 4 KiB received, as much CPU time as receiving it.
+/// A request's records stay in its slab for as long as the log cache needs them. The pool keeps an empty handle to each slab, and
+/// reuses the slab once all other handles are dropped. New memory would cost a page fault and a zeroed page for every 4 KiB, which
+/// takes as much CPU time as receiving the data.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Slabs(Arc<[Mutex<VecDeque<BytesMut>>; LARGEST / STEP]>);
 
 impl Slabs {
-    /// An empty buffer with room for `size` bytes, if that is a size that is kept.
+    /// An empty buffer with capacity for `size` bytes; `None` if that size is not pooled.
     pub(crate) fn take(&self, size: usize) -> Option<BytesMut> {
         let shelf = self.shelf(size)?;
         let room = size.next_multiple_of(STEP);
@@ -38,7 +38,7 @@ impl Slabs {
         Some(slab.unwrap_or_else(|| BytesMut::with_capacity(room)))
     }
 
-    /// Remembers the slab of `frame`, a buffer taken for `size` bytes and now full of them.
+    /// Registers the slab of `frame` for reuse. `frame` was taken for `size` bytes, and is now full.
     pub(crate) fn hand_out(&self, frame: &mut BytesMut, size: usize) {
         if let Some(shelf) = self.shelf(size) {
             let handle = frame.split_off(frame.len());
@@ -50,8 +50,7 @@ impl Slabs {
         self.0.get(size.div_ceil(STEP).checked_sub(1)?)
     }
 
-    /// Gives back every other slab that nobody holds. What a burst left goes within seconds; under load, which takes slabs
-    /// and returns them by the dozen, it costs little.
+    /// Frees every second unused slab. The slabs of a burst are thus freed within seconds, at little cost under steady load.
     fn trim(&self) {
         for (shelf, room) in self.0.iter().zip((STEP..).step_by(STEP)) {
             let mut keep = true;

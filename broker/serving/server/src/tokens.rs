@@ -1,4 +1,5 @@
-//! Delegation tokens (KIP-48) as this broker knows them: the metadata have who and how long, the shared secret makes their own.
+//! Delegation tokens (KIP-48). The metadata stores each token's owner and lifetime, and its HMAC is derived from the brokers'
+//! shared secret.
 
 use std::time::Duration;
 
@@ -15,14 +16,14 @@ use crate::services::Services;
 /// Most tokens that one command removes.
 const REMOVED_AT_ONCE: usize = 1_000;
 
-/// What this broker needs for delegation tokens.
+/// The broker's configuration of delegation tokens.
 #[derive(Debug)]
 pub struct Tokens {
-    /// `None`: there are no tokens.
+    /// `None` if tokens are disabled.
     secret: Option<TokenSecret>,
-    /// How long a token lives at most.
+    /// The maximum lifetime of a token.
     pub max_lifetime_ms: i64,
-    /// How long it lives without being prolonged.
+    /// The lifetime of a token that is not renewed.
     pub lifetime_ms: i64,
     check_interval: Duration,
 }
@@ -38,12 +39,12 @@ impl Tokens {
         }
     }
 
-    /// What makes the tokens' own secrets; `None` if the operator wants no tokens.
+    /// The secret from which token HMACs are derived; `None` if tokens are disabled.
     pub fn secret(&self) -> Option<&TokenSecret> {
         self.secret.as_ref()
     }
 
-    /// What a client must know that logs in with a token.
+    /// The owner, expiry time and SCRAM credential of an unexpired token.
     pub(crate) fn login(
         &self,
         image: &Image,
@@ -61,8 +62,7 @@ impl Tokens {
         })
     }
 
-    /// Removes tokens that have ended from the metadata, again and again. Every broker does so; a token that another one removed is
-    /// not there any more.
+    /// Periodically removes expired tokens from the metadata. Every broker does so, and it is harmless if another broker is first.
     pub(crate) async fn keep_swept(&self, services: &Services, stopping: &CancellationToken) {
         let sweeping = async {
             loop {
@@ -90,7 +90,7 @@ impl Tokens {
     }
 }
 
-/// Whether nobody can log in with it any more.
+/// Whether the token has expired.
 pub fn has_ended(token: &DelegationToken, now_ms: i64) -> bool {
     token.until_ms.min(token.latest_ms) < now_ms
 }

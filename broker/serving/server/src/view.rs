@@ -9,28 +9,28 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::errors::{ApiError, unknown_partition};
 
-/// Stands for operations that a client did not ask for.
+/// The value of the authorized operations if the client did not request them.
 pub(crate) const NO_OPERATIONS: i32 = i32::MIN;
 
-/// The topic that Kafka's quorum keeps the metadata in. Tools ask for it by this name, and nobody can create it.
+/// The name of Kafka's metadata topic. Tools query it by this name, and no client can create it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// A node id as the wire has it.
+/// Converts a node id to its wire type.
 pub fn broker_id(node: NodeId) -> BrokerId {
     BrokerId(i32::try_from(node.0).unwrap_or(i32::MAX))
 }
 
-/// A topic name as the wire has it.
+/// Converts a topic name to its wire type.
 pub fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-/// A string as the wire has it.
+/// Converts a string to its wire type.
 pub fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
 }
 
-/// A string of the wire, where there is one.
+/// Copies an optional wire string.
 pub fn owned(text: Option<StrBytes>) -> Option<String> {
     text.map(|text| text.to_string())
 }
@@ -56,17 +56,19 @@ pub fn live_leader<'a>(image: &'a Image, partition: &Partition) -> Option<&'a Br
     image.broker(partition.leader?).filter(|broker| broker.serves())
 }
 
-/// Whom clients of a listener are told to be the controller: any broker takes what a controller would.
+/// The broker that is advertised as the controller on a listener. Any broker accepts the requests that are meant for a controller.
 pub fn controller(image: &Image, listener: &str) -> BrokerId {
     reachable(image, listener).next().map_or(BrokerId(-1), |(broker, _)| broker_id(broker.node))
 }
 
-/// The replicas that clients see: those that a user assigned, else the leader and as many others as the nominal
-/// factor asks for and the cluster has, dead ones too: whoever looks for under-replicated partitions finds them.
+/// The replicas that clients see.
+///
+/// Unless a user assigned them, they are the leader and further brokers up to the nominal replication factor. Dead brokers are
+/// included, so that tools detect under-replicated partitions.
 pub fn replicas(image: &Image, topic: &Topic, partition: &Partition) -> Vec<BrokerId> {
     let index = image.stream(partition.data).map(|stream| stream.partition);
     if let Some(assigned) = index.and_then(|index| image.assigned_replicas(topic.id, index)) {
-        // Whoever leads beside the assignment, after a failure say, stands in for its last.
+        // A leader outside the assignment, for example after a failover, replaces the last assigned replica.
         let stands_in = partition.leader.filter(|leader| !assigned.contains(leader));
         let kept = assigned.len() - usize::from(stands_in.is_some());
         return stands_in.iter().chain(&assigned[..kept]).map(|node| broker_id(*node)).collect();
@@ -74,19 +76,19 @@ pub fn replicas(image: &Image, topic: &Topic, partition: &Partition) -> Vec<Brok
     nominal(image, topic, partition).into_iter().map(broker_id).collect()
 }
 
-/// How many replicas clients see of a partition.
+/// The replica counts of a partition, as clients see them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replicas {
-    /// All of them.
+    /// The total number of replicas.
     pub all: usize,
-    /// Those whose broker serves.
+    /// The number of replicas on live brokers.
     pub in_sync: usize,
-    /// Whether the first of them leads, as it does unless something happened.
+    /// Whether the first replica, the preferred leader, leads the partition.
     pub led_by_first: bool,
 }
 
 impl Replicas {
-    /// None if there is no such partition.
+    /// All counts are zero if the partition does not exist.
     pub fn of(image: &Image, topic: TopicId, index: i32) -> Self {
         let (Some(topic), Some(partition)) = (image.topic(topic), image.partition(topic, index)) else {
             return Self::default();
@@ -101,19 +103,19 @@ impl Replicas {
     }
 }
 
-/// Whether clients see this node among a partition's replicas, as they do its leader.
+/// Whether clients see `node` as a replica of the partition. The leader is always one.
 pub fn is_replica(image: &Image, topic: &Topic, partition: &Partition, node: NodeId) -> bool {
     replicas(image, topic, partition).contains(&broker_id(node))
 }
 
-/// The replicas of a partition as long as nobody assigned any.
+/// The replicas of a partition without an explicit assignment.
 pub fn nominal(image: &Image, topic: &Topic, partition: &Partition) -> Vec<NodeId> {
     let wanted = usize::try_from(topic.replication_factor).unwrap_or(1).max(1);
     partition.leader.map_or_else(Vec::new, |leader| nearest(image, leader, wanted))
 }
 
-/// A leader and its followers, `count` in all if there are as many: in different racks as far as possible, and otherwise the brokers
-/// with the next ids.
+/// A leader and its followers, up to `count` brokers in total. Followers are in different racks if possible, and are otherwise the
+/// brokers with the next ids.
 pub fn nearest(image: &Image, leader: NodeId, count: usize) -> Vec<NodeId> {
     if count > 1
         && image.brokers().any(|broker| broker.rack.is_some())
@@ -145,8 +147,7 @@ fn across_racks(image: &Image, leader: NodeId, count: usize) -> Option<Vec<NodeI
     Some((0..rounds).flat_map(round).take(count).collect())
 }
 
-/// Those of a partition's replicas whose broker lives, and the others. Copies are the storage's business, so the first are all in
-/// sync.
+/// Splits replicas into live and offline ones. All live replicas count as in sync, because the storage layer keeps the copies.
 pub fn in_sync_and_offline(image: &Image, replicas: &[BrokerId]) -> (Vec<BrokerId>, Vec<BrokerId>) {
     let lives = |id: &&BrokerId| {
         NodeId::from_kafka(id.0).and_then(|node| image.broker(node)).is_some_and(Broker::serves)
@@ -154,7 +155,7 @@ pub fn in_sync_and_offline(image: &Image, replicas: &[BrokerId]) -> (Vec<BrokerI
     replicas.iter().partition(lives)
 }
 
-/// A partition's leader epoch as the wire has it.
+/// A partition's leader epoch in its wire type.
 pub fn leader_epoch(partition: &Partition) -> i32 {
     partition.leader_epoch.0
 }

@@ -1,4 +1,4 @@
-//! Writing the few wire types of the responses that we encode ourselves.
+//! Encoders of wire types, for the responses that are written without `kafka-protocol`.
 
 use bytes::{BufMut, BytesMut};
 
@@ -37,7 +37,7 @@ pub(crate) fn put_null_list(out: &mut BytesMut, flexible: bool) {
     if flexible { out.put_u8(0) } else { out.put_i32(-1) }
 }
 
-/// A string; what is longer than its length field can say is cut.
+/// Writes a string, truncated to the maximum of its length field.
 pub(crate) fn put_text(out: &mut BytesMut, flexible: bool, text: &str) {
     if flexible {
         put_uvarint(out, text.len() + 1);

@@ -11,7 +11,7 @@ use super::foreign;
 
 /// Options that do nothing for the same reason.
 pub(super) struct Family {
-    /// Beginnings of their names. Whatever else begins so is accepted too: Kafka's releases differ.
+    /// Name prefixes. Every option with such a prefix is accepted, because the options differ between Kafka releases.
     names: &'static [&'static str],
     /// Why they do nothing.
     reason: &'static str,
@@ -318,7 +318,7 @@ const SINGLE: &[Spec] = &[
     kafka("metadata.log.dir", Kind::Text).effect(Effect::Instead("metadata.dir")),
 ];
 
-/// Java classes that decide who gets in. Only those that Kafka itself ships are accepted: their behaviour is built in.
+/// Options that select Java classes for access control. Only Kafka's own classes are accepted, because their behaviour is built in.
 #[rustfmt::skip]
 const PLUG_INS: &[Spec] = &[
     kafka("client.quota.callback.class", Kind::Class).refused_unless(
@@ -345,14 +345,14 @@ const PLUG_INS: &[Spec] = &[
     ),
 ];
 
-/// All that Kafka has.
+/// All Kafka options that have no effect in Aquifer.
 pub(super) fn options() -> impl Iterator<Item = Spec> + Clone {
     let families =
         FAMILIES.iter().flat_map(|family| family.options.iter().map(|spec| spec.idle(family.reason)));
     families.chain([SINGLE, PLUG_INS, JAVA_TLS_OPTIONS].into_iter().flatten().copied())
 }
 
-/// Why `name`, which is none of [`options`], may stand in a file all the same.
+/// The reason for accepting `name`, although it is not among the [`options`].
 pub(super) fn reason(name: &str) -> Option<&'static str> {
     let family =
         FAMILIES.iter().find(|family| family.names.iter().any(|known| foreign::matches(known, name)));

@@ -27,7 +27,7 @@ use super::settings::{
     StorageOptions,
 };
 
-/// A section of the reference page. The options of brokers that give topics their defaults have one more.
+/// A section of the reference page. The broker options that set topic defaults form an additional section.
 pub(super) struct Section {
     pub(super) title: &'static str,
     /// Where its options are defined.
@@ -106,7 +106,6 @@ pub(super) const SECTIONS: &[Section] = &[
 ];
 
 impl Section {
-    /// Its options.
     pub(super) fn options(&self) -> impl Iterator<Item = Spec> + Clone + use<> {
         self.parts.iter().copied().flatten().copied()
     }

@@ -9,7 +9,7 @@ use super::known;
 use super::problems::Problems;
 use super::raw::RawConfig;
 
-/// The option.
+/// The name of the option that limits a node's memory.
 pub const LIMIT: &str = "memory.limit.bytes";
 
 options! {
@@ -24,13 +24,13 @@ options! {
     }
 }
 
-/// With so much every budget has its default: measured under full load, with a store that does not keep up.
+/// With this much memory, every budget keeps its default. It covers full load with a store that does not keep up.
 const FULL_BYTES: i64 = 1 << 30;
-/// What a node takes beside its budgets: code, quorum, threads, and requests that are being read.
+/// The memory that a node needs beyond its budgets: code, quorum, threads, and requests that are being read.
 const FIXED_BYTES: i64 = 192 << 20;
 const MIB: i64 = 1 << 20;
 
-/// Budgets that shrink. Requests are not among them: a request of the largest size must fit.
+/// The budgets that shrink with the limit. Request memory does not, because a request of the maximum size must fit.
 const BUDGETS: [&str; 9] = [
     "wal.unoffloaded.max.bytes",
     "store.offload.bytes",
@@ -48,8 +48,8 @@ const MERGED_UPLOADS: &str = "store.merge.min.uploads";
 /// Merges of fewer uploads would rewrite each record too often.
 const FEWEST_MERGED_UPLOADS: i64 = 8;
 
-/// Fits the budgets to `memory.limit.bytes`, or else to `found`, what the system allows this process; whether that is less than the
-/// defaults want. A value that is none is told by who checks the options.
+/// Scales the budgets to `memory.limit.bytes`, or else to the system's limit `found`. Returns whether the limit is less than the
+/// defaults need. An invalid value is reported later, when the options are validated.
 pub fn fit(raw: &mut RawConfig, found: Option<u64>) -> bool {
     let set =
         MemoryOptions::read(&raw.validated(&mut Problems::default())).ok().and_then(|options| options.limit);
@@ -81,8 +81,7 @@ pub fn fit(raw: &mut RawConfig, found: Option<u64>) -> bool {
     true
 }
 
-/// What each of `nodes` nodes on this machine may use of what the system allows all of them together: the least that the option
-/// takes, if that is less.
+/// Divides the system's memory limit `found` among `nodes` nodes on this machine. Each gets at least the option's minimum.
 pub fn share(found: u64, nodes: u32) -> u64 {
     let share = i64::try_from(found / u64::from(nodes.max(1))).unwrap_or(i64::MAX);
     at_least_its_bound(LIMIT, share).unsigned_abs()

@@ -7,7 +7,7 @@ use super::foreign;
 use super::known;
 use super::raw::Origin;
 
-/// What is wrong with one option, or with where options stand, and what to do.
+/// A problem with an option or with its source, and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the message of each variant documents it")]
 pub enum OptionError {
@@ -36,11 +36,11 @@ pub enum OptionError {
     Missing { name: &'static str, remedy: &'static str },
 }
 
-/// Names of options without a dot are shorter; lines of a key in PEM are longer.
+/// Option names without a dot are shorter than this, and the lines of a PEM key are longer.
 const LONGEST_WORD: usize = 20;
 
 impl OptionError {
-    /// Of a name that is no option's. A key that was pasted without `\` at the line ends makes one of each line.
+    /// The error for an unknown name. If a key is pasted without `\` at the line ends, each of its lines becomes such a name.
     pub(super) fn unknown(name: &str, origin: Origin) -> Self {
         let is_base64 = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '+' | '/');
         if name.len() > LONGEST_WORD && name.chars().all(is_base64) {
@@ -77,14 +77,14 @@ fn nearest(name: &str) -> String {
 pub struct Problems(Vec<OptionError>);
 
 impl Problems {
-    /// Adds one, unless it is known.
+    /// Adds a problem, unless it is a duplicate.
     pub(super) fn add(&mut self, problem: OptionError) {
         if !self.0.contains(&problem) {
             self.0.push(problem);
         }
     }
 
-    /// The value, or one problem more.
+    /// Returns the value, or records the error.
     pub(super) fn keep<T>(&mut self, checked: Result<T, OptionError>) -> Option<T> {
         checked.map_err(|problem| self.add(problem)).ok()
     }
@@ -102,7 +102,7 @@ impl From<OptionError> for Problems {
 }
 
 impl fmt::Display for Problems {
-    /// A single one as it is; several with one line each.
+    /// Prints a single problem directly, and several problems on one line each.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [problem] = &self.0[..] {
             return problem.fmt(f);

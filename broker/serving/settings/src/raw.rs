@@ -43,22 +43,22 @@ pub struct RawConfig {
     values: BTreeMap<String, (String, Origin)>,
     /// The values with their placeholders resolved, once [`Self::validated`] has checked them.
     resolved: BTreeMap<String, String>,
-    /// What the environment provider sees.
+    /// The variables that the environment provider can read.
     variables: BTreeMap<String, String>,
     /// Options whose text in the file is UTF-8 and was read as ISO 8859-1.
     misread: BTreeSet<String>,
     /// Defaults that depend on the machine.
     fitted: BTreeMap<&'static str, String>,
     notices: Vec<String>,
-    /// Names that are none, and the like.
+    /// Problems found while reading, such as unknown names.
     problems: Problems,
 }
 
 impl RawConfig {
-    /// Adds a Java properties file. Of a name given twice the later counts, as in Java.
+    /// Adds a Java properties file. As in Java, the last value of a repeated name applies.
     ///
     /// # Errors
-    /// It cannot be read as one.
+    /// The file cannot be read or parsed.
     pub fn file(&mut self, path: &Path) -> Result<(), OptionError> {
         let shown = path.display().to_string();
         let bytes = fs::read(path)
@@ -87,7 +87,7 @@ impl RawConfig {
         }
     }
 
-    /// Adds what `--set` gave.
+    /// Adds a `--set` assignment.
     pub fn set(&mut self, assignment: &str) {
         match assignment.split_once('=') {
             Some((name, value)) => self.put(name.trim(), value.to_owned(), Origin::CommandLine),
@@ -100,7 +100,7 @@ impl RawConfig {
         self.values.entry(name.to_owned()).or_insert((value, Origin::CommandLine));
     }
 
-    /// Gives an option another default than the table's.
+    /// Overrides the default of an option.
     pub(super) fn fit(&mut self, name: &'static str, value: String) {
         self.fitted.insert(name, value);
     }
@@ -116,7 +116,7 @@ impl RawConfig {
         self.resolved.remove(name);
     }
 
-    /// The text of an option as it was written and where it stands, if it was given.
+    /// The original text and the origin of an option, if it is set.
     pub fn get(&self, name: &str) -> Option<(&str, &Origin)> {
         self.values.get(name).map(|(value, origin)| (value.as_str(), origin))
     }
@@ -206,21 +206,21 @@ impl RawConfig {
         })
     }
 
-    /// The value in force as text, bytes without a unit; `None` if there is none or it is a secret.
+    /// The effective value as text, with sizes in plain bytes; `None` if the value is absent or secret.
     pub(super) fn shown_value(&self, name: &str) -> Option<String> {
         let spec = known(name);
         let text = self.text(name).or(spec.default).filter(|_| !spec.is_secret())?;
         spec.kind.parse(text).ok().map(|value| spec.redacted(&value.to_string()))
     }
 
-    /// What is in force if the option is not given, as [`Self::shown_value`] has it.
+    /// The default value, formatted as by [`Self::shown_value`].
     pub(super) fn shown_default(&self, spec: &Spec) -> Option<String> {
         let fitted = self.fitted.get(spec.name).map(String::as_str);
         let value = spec.kind.parse(fitted.or(spec.default)?).ok()?;
         (!spec.is_secret()).then(|| value.to_string())
     }
 
-    /// The error of a value that does not do.
+    /// The error for an invalid value.
     pub(super) fn invalid(&self, name: &str, expected: String) -> OptionError {
         let spec = known(name);
         let (value, origin) = match self.get(name) {
@@ -230,12 +230,12 @@ impl RawConfig {
         OptionError::Invalid { name: name.to_owned(), value: spec.redacted(value), origin, expected }
     }
 
-    /// Whether nothing was given at all.
+    /// Whether no option is set.
     pub fn is_blank(&self) -> bool {
         self.values.is_empty() && self.notices.is_empty() && self.problems.is_empty()
     }
 
-    /// What is wrong with the names; values are not looked at.
+    /// The problems with option names. Values are not checked here.
     pub fn problems(&self) -> &Problems {
         &self.problems
     }
@@ -245,7 +245,7 @@ impl RawConfig {
         self.notices.push(line);
     }
 
-    /// Lines for the operator: of each accepted option that does nothing here, why; and what was fitted to the machine.
+    /// Notices for the operator: why an accepted option has no effect, and which defaults were adapted to the machine.
     pub fn notices(&self) -> &[String] {
         &self.notices
     }
@@ -319,8 +319,7 @@ fn known(name: &str) -> Spec {
     known::find(name).expect("unknown names are rejected when they are added")
 }
 
-/// The option that an environment variable gives a value, if it does. As in Kafka's container images `_` is a dot, `__` an underscore
-/// and `___` a dash.
+/// The option that an environment variable sets, if any. As in Kafka's container images, `_` is a dot, `__` an underscore and `___` a dash.
 pub fn option_of(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(ENVIRONMENT_PREFIX)?.to_lowercase();
     Some(name.replace("___", "-").replace("__", "\0").replace('_', ".").replace('\0', "_"))

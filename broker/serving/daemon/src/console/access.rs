@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::LISTENER;
 
-/// How long one of the console's calls may take with all that is tried again.
+/// The time limit of one call by the console, including retries.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// Mechanisms with a name and a password, in the order in which they are tried.
 const PASSWORDS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
@@ -40,7 +40,7 @@ pub(super) fn access_mode(listeners: &[Listener], endpoints: &[Endpoint]) -> Acc
     }
     let authenticates =
         |listener: &Listener| listener.tls.as_ref().is_some_and(|tls| tls.client_auth != "none");
-    // A private listener without logins is no way around those of the others.
+    // A private listener without authentication must not bypass the authentication of the other listeners.
     match candidates().next().filter(|_| !listeners.iter().any(authenticates)) {
         Some((listener, endpoint)) => AccessMode::Open(Box::new(config(listener, endpoint))),
         None => AccessMode::Closed(
@@ -90,7 +90,7 @@ fn config(listener: &Listener, endpoint: &Endpoint) -> ClientConfig {
         api_timeout: CALL_LIMIT,
         ..ClientOptions::default()
     };
-    // Whom to trust, but not the node's own key: with that everybody would be the node.
+    // Uses the trusted certificates but not the node's key, which would authenticate every user as the node.
     let trusted = listener.tls.clone().unwrap_or_default();
     let tls = TlsOptions {
         truststore: trusted.truststore,

@@ -1,4 +1,4 @@
-//! What the web console learns from this node, and from the other nodes through it.
+//! Provides the web console with data from this node and from the other nodes.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -36,14 +36,14 @@ const HISTORY: Rpc<Empty, Json<Vec<Point>>> = Rpc::on(&channels::CONSOLE_HISTORY
 /// The request is a group's name. The response covers the time in which the node coordinated that group.
 const LAGS: Rpc<Raw, Json<Vec<(i64, i64)>>> = Rpc::on(&channels::CONSOLE_LAGS);
 
-/// How long the controllers, or another node, may take to answer somebody who looks at a page.
+/// The time limit of a query to the controllers or to another node while a page loads.
 pub(super) const QUERY_LIMIT: Duration = Duration::from_secs(3);
 /// How long after a multiple of the interval a sample is taken.
 const SAMPLE_MARGIN: Duration = Duration::from_millis(20);
 /// The most load values that the chart of the balance page needs, counted over all brokers.
 const MAX_CHART_LOADS: usize = 15_000;
 
-/// This node, as the console sees it. Its parts come while the node starts.
+/// The console's interface to this node. Its parts are set while the node starts.
 pub(crate) struct ConsoleHost {
     node: NodeId,
     clock: Clock,
@@ -76,7 +76,7 @@ impl ConsoleHost {
         })
     }
 
-    /// The ways to the other nodes are there: from now on it answers them, and counts.
+    /// Starts sampling and responding to other nodes. Call it once the internal port is open.
     pub(crate) fn start(self: &Arc<Self>, operations: NodeOperations, port: Option<Port>, tasks: &TaskGroup) {
         if let Some(port) = &port {
             queries::serve(port, self.measurements.clone());
@@ -162,11 +162,11 @@ fn until_next_sample(now_ms: i64) -> Duration {
     Duration::from_millis(interval_ms - now_ms.unsigned_abs() % interval_ms) + SAMPLE_MARGIN
 }
 
-/// What another node knows of a group's lag; nothing if it does not answer.
+/// Another node's history of a group's lag. Empty if the node does not respond.
 async fn lags_of(port: &Port, node: NodeId, group: &str) -> Vec<(i64, i64)> {
     let ask =
         |group: &str| LAGS.call(&port.peers, node, &Bytes::copy_from_slice(group.as_bytes()), QUERY_LIMIT);
-    // A release that does not know the channel takes no question with bytes.
+    // A release that does not know the channel tolerates only empty requests.
     let known = async {
         ask("").await.ok()?;
         ask(group).await.ok()
@@ -261,7 +261,7 @@ impl Host for ConsoleHost {
     }
 
     async fn lags(&self, group: &str) -> Vec<(i64, i64)> {
-        // A group may have had several coordinators in these hours: each knows its part.
+        // The group's coordinator may have changed, and each coordinator has only its own part of the history.
         let mut known = self.lags.lock().of(group);
         if let Ok((_, Some(port), _)) = self.links() {
             let others = self.health.other_brokers().into_iter().filter(|node| *node != self.node);

@@ -43,7 +43,7 @@ pub(super) enum Query {
 /// The topics that had traffic in a broker's last sample.
 pub(super) type CurrentTraffic = Vec<(TopicId, TopicTraffic)>;
 
-/// What this node has measured.
+/// The measurements of this node.
 pub(super) struct Measurements {
     /// Weak, because the layers own the internal port, whose handlers own these measurements.
     health: Weak<NodeHealth>,

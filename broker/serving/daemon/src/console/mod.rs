@@ -9,5 +9,5 @@ mod schemas;
 pub(crate) use host::ConsoleHost;
 pub(crate) use schemas::schema_registry;
 
-/// The console among the audit log's listeners.
+/// The listener name of the console in the audit log.
 const LISTENER: &str = "console";

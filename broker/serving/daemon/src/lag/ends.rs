@@ -12,12 +12,12 @@ use tracing::debug;
 
 const ENDS: Rpc<Empty, Json<EndOffsets>> = Rpc::on(&channels::PARTITION_ENDS);
 
-/// Partitions in one answer, so that it fits the channel: each takes less than 80 bytes, its topic's id included.
+/// The most partitions in one response, so that it fits the channel. Each takes less than 80 bytes, including its topic id.
 const MOST: usize = 200_000;
 /// How long an answer may take.
 const CALL_LIMIT: Duration = Duration::from_secs(5);
 
-/// The ends of partitions, by topic and index.
+/// End offsets by topic and partition.
 pub(super) type EndOffsets = Vec<(TopicId, Vec<(i32, i64)>)>;
 
 /// Answers the other nodes from now on.
@@ -25,7 +25,7 @@ pub(super) fn serve(port: &Port, partitions: &Partitions) {
     ENDS.serve(&port.listener, partitions.clone(), |partitions, _, ()| async move { Ok(here(&partitions)) });
 }
 
-/// Those of this node.
+/// The end offsets of the partitions that this node leads.
 pub(super) fn here(partitions: &Partitions) -> EndOffsets {
     let mut topics = BTreeMap::<TopicId, Vec<(i32, i64)>>::new();
     for partition in partitions.open().iter().take(MOST) {
@@ -35,7 +35,7 @@ pub(super) fn here(partitions: &Partitions) -> EndOffsets {
     topics.into_iter().collect()
 }
 
-/// Those of another node; none if it does not answer.
+/// Queries the end offsets of another node. Empty if the node does not respond.
 pub(super) async fn ask(peers: &Peers, node: NodeId) -> EndOffsets {
     ENDS.call(peers, node, &(), CALL_LIMIT).await.unwrap_or_else(|reason| {
         debug!(%node, %reason, "cannot get the end offsets from a partition leader");

@@ -1,12 +1,13 @@
 //! The lag and the states of groups, for the metrics page.
 //!
 //! ```text
-//!   coordinator of the group: what it has committed ──┐
-//!   leaders of its partitions: where they end ────────┴─> Lags, every few seconds
+//!   coordinator of the group: committed offsets ──────┐
+//!   leaders of its partitions: end offsets ───────────┴─> Lags, every few seconds
 //! ```
 //!
-//! Each node tells of the groups that it coordinates. It asks other leaders over the internal port, and itself in the process.
-//! The lag of a share group comes from the share coordinator, which knows how many records after the start offset are finished.
+//! Each node reports the groups that it coordinates. It reads the end offsets of its own partitions directly, and queries other
+//! leaders over the internal port. The lag of a share group comes from the share coordinator, which knows how many records after
+//! the start offset are finished.
 
 mod ends;
 mod trends;
@@ -31,7 +32,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use self::trends::Trends;
 
-/// How often it is looked: most scrape every 15 s or less often.
+/// The interval between measurements. Most scrapers poll every 15 s or less often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The limit on committed offsets, and separately on share partitions. Further groups are left out.
@@ -40,7 +41,7 @@ const MOST_OFFSETS: usize = 100_000;
 /// The groups that a node coordinates.
 #[derive(Debug, Default)]
 pub(crate) struct Lags {
-    /// By name.
+    /// Sorted by name.
     pub(crate) groups: Vec<GroupLag>,
     /// Groups that are missing because there are too many offsets.
     pub(crate) left_out: usize,
@@ -54,7 +55,7 @@ pub(crate) struct Lags {
 pub(crate) struct GroupLag {
     pub(crate) group: String,
     pub(crate) members: usize,
-    /// By topic and index.
+    /// Sorted by topic and index.
     pub(crate) partitions: Vec<PartitionLag>,
 }
 
@@ -70,21 +71,21 @@ pub(crate) struct PartitionLag {
     pub(crate) topic_partitions: i32,
 }
 
-/// Where partitions end.
+/// End offsets by topic and partition.
 type Ends = HashMap<(TopicId, i32), i64>;
 
-/// Who is asked.
+/// Measures the lags periodically.
 pub(crate) struct LagMonitor {
     pub(crate) node: NodeId,
     pub(crate) groups: Groups,
     pub(crate) partitions: Partitions,
     pub(crate) metadata: MetadataClient,
-    /// The way to the other leaders, in a cluster.
+    /// The internal port for queries to other leaders. A standalone node has none.
     pub(crate) port: Option<Port>,
 }
 
 impl LagMonitor {
-    /// Looks every few seconds, until `tasks` stops. Answers the other nodes too.
+    /// Measures every few seconds until `tasks` stops, and serves this node's end offsets to the other nodes.
     pub(crate) fn start(self, tasks: &TaskGroup) -> watch::Receiver<Arc<Lags>> {
         if let Some(port) = &self.port {
             ends::serve(port, &self.partitions);
@@ -97,7 +98,7 @@ impl LagMonitor {
                 ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
                 loop {
                     ticks.tick().await;
-                    // While groups are being loaded, what was seen before stands.
+                    // While groups are loading, the previous measurement is kept.
                     let previous = sender.borrow().clone();
                     if let Some(lags) = self.compute(&previous.trends).await {
                         sender.send_replace(Arc::new(lags));
@@ -143,7 +144,7 @@ impl LagMonitor {
         Some(Lags { trends: trends.next(&lags.groups, end_of, Instant::now()), ..lags })
     }
 
-    /// Where the partitions of these leaders end.
+    /// The end offsets of the partitions of these leaders.
     async fn ends(&self, leaders: BTreeSet<NodeId>) -> Ends {
         let asked = leaders.into_iter().map(|leader| self.ends_of(leader));
         let offsets = join_all(asked).await.into_iter().flatten();
@@ -193,7 +194,7 @@ impl PartitionLag {
     fn of_commit(offset: &CommittedOffset, image: &Image, ends: &Ends) -> Option<Self> {
         let topic = image.topic_by_name(&offset.partition.topic)?;
         let index = offset.partition.partition;
-        // Another topic may have got the name.
+        // The topic may have been deleted and created again under the same name.
         offset.topic_id.is_none_or(|id| id == topic.id).then(|| Self {
             topic: topic.name.clone(),
             index,

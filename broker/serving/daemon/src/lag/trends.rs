@@ -27,7 +27,7 @@ struct Sample {
 
 #[derive(Clone, Copy, Debug)]
 struct Trend {
-    /// The beginning of the rates.
+    /// The sample from which the rates are computed.
     first: Sample,
     /// Replaces `first` when it is one window old.
     next_first: Sample,

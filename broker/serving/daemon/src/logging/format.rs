@@ -80,7 +80,7 @@ where
         self.untimed.format_event(context, Writer::new(&mut line), event)?;
         line.truncate(line.trim_end().len());
         let lines = match *event.metadata().level() {
-            // Whoever turns these on wants every line.
+            // An operator who enables these levels needs every line.
             Level::DEBUG | Level::TRACE => vec![line],
             _ => self.repeats.lock().fold(line, Instant::now()),
         };

@@ -1,4 +1,4 @@
-//! Which log lines are repeats, and the lines that report their number.
+//! Detects repeated log lines, and replaces them with a count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,7 +67,7 @@ impl Repeats {
             let Some((line, times)) = recent.folded.take() else { return false };
             lines.push(format!("{line} (repeated {times} times in the last {} s)", age.as_secs()));
             recent.since = now;
-            // After a long silence the line is news again.
+            // After a long silence, the line no longer counts as a repeat.
             age < 2 * WINDOW
         });
         lines

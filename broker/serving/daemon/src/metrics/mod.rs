@@ -55,9 +55,9 @@ pub(crate) struct Page {
 
 /// A listener's certificate.
 pub(crate) enum Certificate {
-    /// Of a listener for clients, or of the HTTP port.
+    /// The certificate of a client listener or of the HTTP port.
     Listener(Arc<Tls>),
-    /// Of the internal port.
+    /// The certificate of the internal port.
     Internal(Arc<NodeTls>),
 }
 

@@ -1,4 +1,4 @@
-//! OffsetCommit: answers when the offsets are durable.
+//! OffsetCommit: commits a group's offsets, and responds when they are durable.
 
 mod versions;
 
@@ -13,14 +13,14 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::errors;
 use crate::partition_codes::{PartitionCode, PartitionCodes, RequestedTopic};
 
-/// From here on clients know GROUP_ID_NOT_FOUND as an answer to a commit.
+/// From this version on, clients know GROUP_ID_NOT_FOUND as a response to a commit.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
-/// `retention_time_ms` of a client that leaves it to the broker.
+/// The `retention_time_ms` that selects the broker's default.
 const DEFAULT_RETENTION: i64 = -1;
 
 pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
     let request = versions::decode(&mut call);
-    // The oldest answers look like those of version 2.
+    // Responses of versions 0 and 1 have the layout of version 2.
     call.treat_as_version(call.version().max(2));
     call.later_to(request, |call, request: OffsetCommitRequest| async move {
         let asked = request.topics.into_iter().map(|topic| {

@@ -1,4 +1,4 @@
-//! The versions of the request that the wire crate does not know: 0 and 1 of old clients, and 10, which names topics by id.
+//! Decodes the request versions that `kafka-protocol` lacks: 0 and 1 for old clients, and 10, which names topics by id.
 
 use aquifer_coordinator::{Reader, SchemaError};
 use aquifer_server::handler::{Call, FatalRequestError, text};
@@ -18,7 +18,7 @@ pub(super) fn decode(call: &mut Call) -> Result<OffsetCommitRequest, FatalReques
     }
 }
 
-/// Version 0 knows no members, and version 1 has a time for each commit. Those are as old as the request: the broker's counts.
+/// Version 0 has no member fields. Version 1 has a timestamp for each commit, which is ignored in favour of the broker's time.
 fn read_old(reader: &mut Reader<'_>, version: i16) -> Result<OffsetCommitRequest, SchemaError> {
     let mut request = OffsetCommitRequest::default().with_group_id(GroupId(text(reader.string()?)));
     if version >= 1 {

@@ -18,13 +18,13 @@ use uuid::Uuid;
 use crate::errors;
 use crate::partition_codes::RequestedTopic;
 
-/// From here on an error stands beside the topics, before it in each partition.
+/// From this version on, the response has a top-level error. Earlier versions repeat the error for each partition.
 const ERROR_FROM: i16 = 2;
-/// From here on a partition tells its leader epoch.
+/// From this version on, the response has each partition's leader epoch.
 const LEADER_EPOCH_FROM: i16 = 5;
-/// From here on several groups are asked for at once (KIP-709).
+/// From this version on, a request can name several groups (KIP-709).
 const GROUPS_FROM: i16 = 8;
-/// From here on topics are named by id.
+/// From this version on, topics are named by id.
 const TOPIC_IDS_FROM: i16 = 10;
 
 /// The offsets that a request wants from one group.
@@ -83,11 +83,11 @@ fn named(name: TopicName) -> RequestedTopic {
     RequestedTopic { name, id: Uuid::nil() }
 }
 
-/// What a group has committed, or the code of its refusal.
+/// Returns a group's committed offsets, or an error code.
 async fn fetch(call: &Call, groups: &Groups, query: GroupQuery) -> Result<Vec<Topic>, i16> {
     call.allow(Operation::Describe, Resource::Group(&query.group_id)).map_err(|failure| failure.code)?;
     let image = call.image();
-    // The topics, and of those that may be looked at the partitions.
+    // All requested topics, and the partitions of the topics that the caller may describe.
     let (mut topics, mut partitions) = (Vec::new(), Vec::new());
     for (topic, indexes) in distinct(query.topics.iter().flatten().cloned().collect(), |it| it.0.clone()) {
         let name = find(call, &image, &topic);
@@ -111,7 +111,7 @@ async fn fetch(call: &Call, groups: &Groups, query: GroupQuery) -> Result<Vec<To
     if query.topics.is_none() {
         return Ok(by_topic(call, &image, fetched));
     }
-    // The answer may have taken a while.
+    // The image may have changed while the coordinator responded.
     let image = call.image();
     let open = topics.iter_mut().flat_map(|(_, offsets)| offsets).filter(|(_, code)| *code == NONE);
     for ((offset, code), fetched) in open.zip(fetched) {
@@ -124,7 +124,7 @@ async fn fetch(call: &Call, groups: &Groups, query: GroupQuery) -> Result<Vec<To
     Ok(topics)
 }
 
-/// The name of a topic that the caller may look at. Only an id must be known: a name without commits has none.
+/// The name of a topic that the caller may describe. An unknown id is an error, whereas an unknown name merely has no offsets.
 fn find(call: &Call, image: &Image, topic: &RequestedTopic) -> Result<String, ApiError> {
     if topic.id.is_nil() {
         call.allow(Operation::Describe, Resource::Topic(&topic.name))?;
@@ -133,7 +133,7 @@ fn find(call: &Call, image: &Image, topic: &RequestedTopic) -> Result<String, Ap
     call.topic_by_id(image, TopicId(topic.id), Operation::Describe).map(|topic| topic.name.to_string())
 }
 
-/// Whether the offset was committed for an earlier topic of that name, whose end the coordinator is about to hear of.
+/// Whether the offset belongs to an earlier topic of the same name, whose deletion the coordinator has not processed yet.
 fn is_of_another_topic(image: &Image, fetched: &FetchedOffset) -> bool {
     let now = image.topic_by_name(&fetched.partition.topic).map(|topic| topic.id);
     now.is_some_and(|now| fetched.topic_id.is_some_and(|id| id != now))
@@ -145,7 +145,7 @@ fn nothing(topic: &RequestedTopic, partition: i32) -> FetchedOffset {
     FetchedOffset { partition, topic_id: None, offset: -1, leader_epoch: -1, metadata, unstable: false }
 }
 
-/// All that a group has committed and the caller may know of. It comes sorted.
+/// Groups sorted offsets by topic, and omits the topics that the caller may not describe.
 fn by_topic(call: &Call, image: &Image, fetched: Vec<FetchedOffset>) -> Vec<Topic> {
     let mut topics: Vec<Topic> = Vec::new();
     for fetched in fetched {

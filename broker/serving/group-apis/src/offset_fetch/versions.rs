@@ -1,4 +1,4 @@
-//! The versions of the request that the wire crate does not know: 0, which looks as version 1 does, and 10, which names topics by id.
+//! Decodes the request versions that `kafka-protocol` lacks: 0, which has the layout of version 1, and 10, which names topics by id.
 
 use aquifer_coordinator::{Reader, SchemaError};
 use aquifer_server::handler::{Call, FatalRequestError, text};

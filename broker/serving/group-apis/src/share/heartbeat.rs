@@ -33,7 +33,7 @@ async fn heartbeat(
         member_epoch: request.member_epoch,
         rack_id: owned(request.rack_id),
         client_id: call.client_id().unwrap_or_default().to_owned(),
-        // Java shows an address like this.
+        // Formats the address as Java does.
         client_host: format!("/{}", call.client_ip()),
         topics: request
             .subscribed_topic_names

@@ -136,7 +136,7 @@ impl Drop for Connection {
 }
 
 impl ShareSessions {
-    /// No sessions yet.
+    /// Creates an empty set of sessions.
     pub fn new(shares: Shares) -> Self {
         Self { shares, table: Arc::default() }
     }

@@ -1,7 +1,7 @@
 //! One connection: requests are handled in order, and responses are sent in the same order.
 //!
 //! ```text
-//!   reader ── dispatch ──> Ready | Held, Later, Detached (the reader waits) | Pipelined (the reader goes on) | Nothing
+//!   reader ── dispatch ──> Ready | Held, Later, Detached (the reader waits) | Pipelined (the reader continues) | Nothing
 //!                                  │
 //!                            queue of pending replies (bounded)
 //!                                  v
@@ -36,22 +36,22 @@ use crate::login::{Login, SessionError};
 use crate::pace::MIN_RATE;
 use crate::peer::Activity;
 
-/// Requests of one connection that may wait for their reply; the reader pauses beyond.
+/// The reader pauses when this many requests of a connection are waiting for their replies.
 const MAX_PENDING_REPLIES: usize = 256;
 
-/// How long a connection may take until requests can be read from it: what its listener does with it first is a handshake at most.
+/// The time limit for opening a connection's byte stream, which takes at most a TLS handshake.
 const OPENING_LIMIT: Duration = Duration::from_secs(10);
 
 /// How long replies in flight may take once the node stops.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// Why a connection ended other than by its peer.
+/// Why a connection ended, unless the client closed it normally.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
     /// Its byte stream could not be opened.
     #[error("cannot open the connection: {0}")]
     Opening(io::Error),
-    /// The same, for no reason that is known.
+    /// The TLS handshake timed out.
     #[error("the TLS handshake did not complete within {OPENING_LIMIT:?}")]
     NeverOpened,
     /// The client did not log in before the deadline.
@@ -63,12 +63,12 @@ pub(crate) enum ConnectionError {
     /// Reading failed.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// A request that gets no answer.
+    /// A request failed with an error that has no response.
     #[error("{refusal}")]
     Refused {
-        /// What was asked for.
+        /// The failed request.
         info: RequestInfo,
-        /// Why.
+        /// The cause.
         refusal: FatalRequestError,
     },
     /// The client sent a request without a valid session.
@@ -77,10 +77,10 @@ pub(crate) enum ConnectionError {
     /// Writing failed.
     #[error("cannot send a response: {0}")]
     Write(io::Error),
-    /// The peer reads nothing.
+    /// The client stopped reading.
     #[error("the client did not read its responses for {0:?}")]
     SlowReader(Duration),
-    /// The peer reads so slowly that others waited for the memory of its replies.
+    /// The client read too slowly while other connections waited for the memory of its replies.
     #[error(
         "the client read less than {} bytes in {:?} while other connections waited for the memory that its responses hold",
         MIN_RATE.bytes,
@@ -90,7 +90,7 @@ pub(crate) enum ConnectionError {
 }
 
 impl ConnectionError {
-    /// Clients and the probes of load balancers come and go like this all day.
+    /// Whether clients and load balancer probes cause this error in normal operation.
     pub(crate) fn is_ordinary(&self) -> bool {
         matches!(
             self,
@@ -159,7 +159,7 @@ where
         let reading = requests.read(reader, incoming.expected.clone(), &stopping);
         let writing = write(&context, writer, replies, &unsent);
         tokio::pin!(reading, writing);
-        // Both halves live in one task: a request and its reply need no hop between threads.
+        // Both halves run in one task, so that a request and its reply need no thread switch.
         let read = tokio::select! {
             read = &mut reading => read,
             written = &mut writing => {
@@ -171,7 +171,7 @@ where
                 return written;
             }
         };
-        // The reader dropped its end of the queue: what is pending still goes out.
+        // The reader has dropped its end of the queue. Pending replies are still sent.
         match timeout(DRAIN, writing).await {
             Ok(Ok(())) | Err(_) => read,
             Ok(Err(error)) => read.and(Err(error)),

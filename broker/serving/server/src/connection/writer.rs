@@ -26,7 +26,7 @@ const MAX_UNSENT_BYTES: usize = 64 << 10;
 /// Most parts in one `writev`.
 const MAX_PARTS: usize = 256;
 
-/// Replies gathered for one write end at this size.
+/// The size at which the writer stops gathering replies for one write.
 const GATHER_BYTES: usize = 1 << 20;
 
 pub(super) enum Pending {
@@ -36,10 +36,10 @@ pub(super) enum Pending {
     HangUp,
 }
 
-/// A reply on its way, with the request memory it holds.
+/// A queued reply, with the request memory that it holds.
 pub(super) struct Outgoing {
     pub(super) pending: Pending,
-    /// Of its frame, and of what it was decoded to.
+    /// The memory of the frame and of the decoded request.
     pub(super) claims: [Claim; 3],
     pub(super) info: RequestInfo,
 }
@@ -116,8 +116,8 @@ async fn write_all<W: AsyncWrite + Unpin>(
     claims: &[Claim],
     idle: Duration,
 ) -> Result<(), ConnectionError> {
-    // A consumer that works on what it has may take nothing for long: only idle connections end, as with Kafka. What it keeps others
-    // from is another matter, which `TransferMonitor` judges.
+    // A consumer may stop reading for a long time while it processes records, so as in Kafka only the idle timeout applies.
+    // `TransferMonitor` also requires a minimum rate while other connections wait for the reply's memory.
     let mut pace = TransferMonitor::new(idle, MIN_RATE, Instant::now());
     while !parts.is_empty() {
         let mut wrote = match timeout(pace.check_interval(), write_some(writer, parts)).await {
@@ -149,7 +149,7 @@ async fn write_all<W: AsyncWrite + Unpin>(
 
 /// Writes from the first parts, as many bytes as the peer takes.
 async fn write_some<W: AsyncWrite + Unpin>(writer: &mut W, parts: &VecDeque<Bytes>) -> io::Result<usize> {
-    // The slices are made for each try, so that an idle connection does not carry their room.
+    // The slices are rebuilt for each poll, so that they take no memory in an idle connection.
     std::future::poll_fn(|context| {
         let mut slices = [IoSlice::new(&[]); MAX_PARTS];
         let count = parts.len().min(MAX_PARTS);
@@ -162,13 +162,13 @@ async fn write_some<W: AsyncWrite + Unpin>(writer: &mut W, parts: &VecDeque<Byte
 }
 
 impl Pending {
-    /// A reply that is there, and how long the connection pauses after it.
+    /// A ready reply, and the connection's pause after it.
     pub(super) fn now(reply: Reply) -> (Option<Self>, Duration) {
         let pause = reply.pause;
         (Some(Self::Ready(reply)), pause)
     }
 
-    /// Whether the reply is there; takes it from a future that is done.
+    /// Whether the reply is ready. Takes the reply out of a completed future.
     fn poll_now(&mut self, unsent: &Unsent) -> Result<bool, FatalRequestError> {
         if let Self::Waiting(answer) = self {
             let Some(reply) = answer.now_or_never() else { return Ok(false) };

@@ -10,7 +10,7 @@ use crate::call::{Answer, Call};
 use crate::creation;
 use crate::errors::NONE;
 
-/// From here on clients know PRODUCER_FENCED.
+/// From this version on, clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
 
 pub(super) fn handle(call: Call) -> Answer {

@@ -1,4 +1,5 @@
-//! AddPartitionsToTxn: partitions join a transaction. Clients name one transaction; brokers name several from version 4 on, and may only ask.
+//! AddPartitionsToTxn: adds partitions to a transaction. Clients name one transaction. From version 4 on, brokers name several,
+//! and can request verification only.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_transactions::{Partitions, Producer, TransactionError};
@@ -15,9 +16,9 @@ use crate::errors::NONE;
 use crate::lists::{distinct, join_bounded};
 use crate::view::{self, topic_name};
 
-/// From here on only brokers ask, about several transactions at once.
+/// From this version on, only brokers send the request, and it can name several transactions.
 const BROKERS_FROM: i16 = 4;
-/// From here on clients know PRODUCER_FENCED.
+/// From this version on, clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
 
 pub(super) fn handle(call: Call) -> Answer {
@@ -48,7 +49,7 @@ pub(super) fn handle(call: Call) -> Answer {
     })
 }
 
-/// Adds all partitions or none; a code for each.
+/// Adds all partitions or none. Returns an error code for each partition.
 async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddPartitionsToTxnTopicResult> {
     let topics = asked.topics.iter().map(|topic| (&topic.name, topic.partitions.as_slice()));
     let partitions = transactional::partitions(topics);

@@ -1,4 +1,4 @@
-//! ApiVersions: what this broker answers, generated from the dispatch table.
+//! ApiVersions: the APIs and versions that this broker supports, generated from the dispatch table.
 
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ use crate::reply::{self, ReplyHeader, throttle_ms};
 use crate::spec::ApiSpec;
 use crate::throttle::ThrottleTime;
 
-/// Needed where answers differ from all other APIs.
+/// The API key, for code that treats ApiVersions differently from all other APIs.
 pub(crate) const KEY: i16 = 18;
 
-/// From here on the response tells for how long the client should pause.
+/// From this version on, the response has a throttle time.
 const THROTTLE_TIME_FROM: i16 = 1;
-/// From here on the response has room for features.
+/// From this version on, the response lists features.
 const FEATURES_FROM: i16 = 3;
 /// The first version that may list a supported feature whose minimum level is 0. Java clients 3.3 to 3.7, which send
 /// version 3, reject the whole response if it has one (KAFKA-17011, KAFKA-17492).
@@ -31,7 +31,7 @@ const NEWEST_RESPONSE: i16 = 4;
 const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_REQUEST: i16 = 42;
 const REBOOTSTRAP_REQUIRED: i16 = 129;
-/// Who asks in an unknown version is answered at once.
+/// A request in an unknown version is not throttled.
 const NO_PAUSE: (Duration, ThrottleTime) = (Duration::ZERO, ThrottleTime::Absent);
 
 pub(super) fn handle(mut call: Call) -> Answer {

@@ -1,4 +1,4 @@
-//! EndTxn: commits or aborts a transaction. Answers when that is decided for good; the partitions are told afterwards.
+//! EndTxn: commits or aborts a transaction. Responds when the decision is durable; the markers are written afterwards.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_transactions::{Producer, Protocol};
@@ -7,9 +7,9 @@ use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use super::transactional;
 use crate::call::{Answer, Call};
 
-/// From here on clients know PRODUCER_FENCED.
+/// From this version on, clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
-/// From here on the answer has the epoch of the next transaction (KIP-890).
+/// From this version on, the response has the epoch of the next transaction (KIP-890).
 const EPOCHS_FROM: i16 = 5;
 
 pub(super) fn handle(call: Call) -> Answer {

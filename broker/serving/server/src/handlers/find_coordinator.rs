@@ -15,14 +15,13 @@ use crate::call::{Answer, Call};
 use crate::errors::{ApiError, NONE, invalid};
 use crate::{creation, view};
 
-/// From here on several keys are asked for at once.
+/// From this version on, a request can name several keys.
 const BATCHES_FROM: i16 = 4;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 const SHARE_FROM: i16 = 6;
 
-/// Where a coordinator is reached.
 struct CoordinatorAddress {
     node: BrokerId,
     host: StrBytes,
@@ -63,7 +62,7 @@ fn single(found: Result<CoordinatorAddress, ApiError>, version: i16) -> FindCoor
                 .with_node_id(found.node)
                 .with_host(found.host)
                 .with_port(found.port);
-            // Kafka's word for no error; clients compare it.
+            // Kafka sends this message on success, and clients compare it.
             (response, Some(view::text("NONE")))
         }
         Err(failure) => {

@@ -8,9 +8,9 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, Pr
 use super::transactional;
 use crate::call::{Answer, Call};
 
-/// From here on clients know PRODUCER_FENCED.
+/// From this version on, clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 4;
-/// Stands for an id or epoch that is not given.
+/// The value of an absent producer id or epoch.
 const NONE_GIVEN: i16 = -1;
 
 pub(super) fn handle(call: Call) -> Answer {
@@ -45,7 +45,7 @@ async fn init(call: &Call, request: &InitProducerIdRequest) -> Result<Producer, 
             Ok(id) => Ok(Producer { id, epoch: 0 }),
             Err(reason) => {
                 tracing::info!(reason, "could not allocate producer ids from the metadata quorum");
-                // What idempotent producers retry.
+                // Idempotent producers retry this error.
                 Err(Code::CoordinatorLoadInProgress.code())
             }
         };

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where a leader epoch ended, so that a client finds out what it must read again.
+//! OffsetForLeaderEpoch: the end offset of a leader epoch, with which a client detects log truncation.
 
 use aquifer_access::{Operation, Resource};
 use aquifer_partition::ReadError;
@@ -50,7 +50,7 @@ async fn look(call: &Call, topic: OffsetForLeaderTopic) -> OffsetForLeaderTopicR
 }
 
 async fn find(call: &Call, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ApiError> {
-    // Brokers may ask for all topics.
+    // ClusterAction permission, which brokers have, covers all topics.
     let partition = match call.may(Operation::ClusterAction, Resource::Cluster) {
         true => call.context.services.partitions.get_by_name(topic, asked.partition)?,
         false => call.partition(topic, asked.partition, Operation::Describe)?,
@@ -58,7 +58,7 @@ async fn find(call: &Call, topic: &str, asked: &OffsetForLeaderPartition) -> Res
     partition.check_leader_epoch(Some(asked.current_leader_epoch))?;
     match partition.epoch_end_offset(asked.leader_epoch) {
         Some(end) => Ok(end),
-        // Its records were lost, and the client resets its offset; or this node has been replaced.
+        // Either the epoch's records were lost and the client must reset its offset, or this node is no longer the leader.
         None if partition.surely_leads().await => Ok(UNDEFINED),
         None => Err((&ReadError::NotLeader).into()),
     }

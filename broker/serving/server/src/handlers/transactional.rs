@@ -1,4 +1,4 @@
-//! What the requests of transactional producers share.
+//! Helpers for the requests of transactional producers.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +37,7 @@ impl Context {
     }
 }
 
-/// The code of a refusal. Old clients know a fenced producer by another one.
+/// The Kafka error code for `error`. Clients that do not know PRODUCER_FENCED get an older code.
 pub(super) fn code(error: TransactionError, knows_fenced: bool) -> i16 {
     match error {
         TransactionError::ProducerFenced if !knows_fenced => Code::InvalidProducerEpoch.code(),

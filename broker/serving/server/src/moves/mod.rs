@@ -30,12 +30,13 @@ pub(crate) type Key = (TopicId, i32);
 /// or 10 minutes, and an error before that could fail or reorder their writes.
 pub(crate) const FORWARDING_PERIOD: Duration = Duration::from_secs(15 * 60);
 
-/// The same for idempotent and transactional batches. Their producers retry safely and in order, so an error only has to wait for the
-/// clients that refresh their metadata on a short timer.
+/// The forwarding period of idempotent and transactional batches. Their producers retry safely and in order, so the period only
+/// has to cover the clients that refresh their metadata on a short timer.
 pub(crate) const IDEMPOTENT_FORWARDING_PERIOD: Duration = Duration::from_secs(30);
 
-/// The same for all batches with acknowledgements while this broker is degraded. One retriable error costs their producers less than
-/// minutes of slow writes. The period covers kafka-go, which refreshes its metadata within 6 s but retries slowly.
+/// The forwarding period of all batches with acknowledgements while this broker is degraded. One retriable error costs their
+/// producers less than minutes of slow writes. The period covers kafka-go, which refreshes its metadata within 6 s but retries
+/// slowly.
 pub(crate) const DEGRADED_FORWARDING_PERIOD: Duration = Duration::from_secs(10);
 
 /// Carries produced batches to other brokers.

@@ -1,4 +1,4 @@
-//! The consumers that quotas have recently made pause. Only a request that is throttled updates this table.
+//! Tracks the recently throttled consumers. Only throttled requests update this table.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -161,7 +161,7 @@ async fn the_replicas_that_a_user_assigns_are_those_that_clients_see() {
     seen.sort_by_key(|partition| partition.partition_index);
     let seen: Vec<_> = seen.iter().map(|one| (one.leader_id, one.replica_nodes.clone())).collect();
     assert_eq!(seen, [(BrokerId(1), brokers(&[1, 3, 2])), (BrokerId(3), brokers(&[3, 2, 1]))]);
-    // What is added later has as many replicas as what was given more.
+    // Added partitions follow the replica count that a reassignment has raised.
     client.create("u", 1).await;
     assert_eq!(reassign(&mut client, "u", 0, Some(&[1, 2, 3])).await, 0);
     let more = CreatePartitionsTopic::default().with_name(topic("u")).with_count(2).with_assignments(None);
@@ -244,7 +244,7 @@ async fn all_who_ask_for_everything_at_once_are_sent_the_same_bytes() {
     assert!((50_000..80_000).contains(&held), "{held} bytes were held, where one answer has about 60 000");
     assert_eq!(node.server.request_memory_bytes(), 0);
 
-    // Nobody is sent what is old, though the last answer is still on its way to somebody.
+    // No client gets stale metadata, even while the previous response is still being sent to another client.
     let (last, others) = clients.split_last_mut().expect("twenty");
     let slow = last.send(VERSION, &everything).await;
     others[0].create("new", 1).await;

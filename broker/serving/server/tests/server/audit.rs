@@ -1,4 +1,4 @@
-//! What the audit log says of requests.
+//! The audit events of requests.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! A Kafka client over a pipe, made of the wire crate.
+//! A Kafka client over a pipe, built on `kafka-protocol`.
 
 use aquifer_record::{BatchBuilder, Compression, NewRecord};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -172,7 +172,7 @@ impl Client {
         self.receive::<R>(version, id).await
     }
 
-    /// Creates a topic and tells its id.
+    /// Creates a topic, and returns its id.
     pub(crate) async fn create(&mut self, name: &str, partitions: i32) -> Uuid {
         let creatable = CreatableTopic::default()
             .with_name(topic(name))

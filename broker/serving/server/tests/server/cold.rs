@@ -1,4 +1,4 @@
-//! Fetches of what only the object store has.
+//! Fetches of records that are only in the object store.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ async fn a_store_that_is_away_keeps_back_only_what_it_has() {
 
     let mut both = fetch(12, "cold", Uuid::nil(), 0);
     both.topics.extend(fetch(12, "hot", Uuid::nil(), 0).topics);
-    // A client that is ready to wait for long gets what there is all the same; and what the store has leaves room for the rest.
+    // A long poll still returns the available records, and reads from the store leave space for them in the response.
     both.max_wait_ms = 20_000;
     both.max_bytes = 1_000;
     let began = Instant::now();

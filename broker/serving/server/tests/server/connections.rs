@@ -1,4 +1,4 @@
-//! What a connection survives, and what it does not.
+//! The conditions that close a connection, and those that do not.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -149,7 +149,7 @@ async fn a_peer_that_never_reads_is_closed_and_its_memory_given_back() {
         request.topics[0].partitions[0].partition_max_bytes = 10 << 20;
         client.send(13, &request).await;
     }
-    // A consumer may work on what it has for long, but not longer than a connection may be idle.
+    // A consumer may stop reading while it processes records, but only until the idle timeout.
     tokio::time::sleep(std::time::Duration::from_secs(540)).await;
     assert!(node.server.fetch_memory_bytes() > 0);
     tokio::time::sleep(std::time::Duration::from_secs(120)).await;

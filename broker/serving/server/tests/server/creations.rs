@@ -1,4 +1,4 @@
-//! Topics of one CreateTopics are decided about together, and assigned replicas are led by one that lives.
+//! CreateTopics plans its topics together, and chooses a live leader among assigned replicas.
 
 use aquifer_image::FenceBroker;
 use aquifer_types::NodeId;

@@ -260,7 +260,7 @@ async fn simple_commits_and_their_deletion_need_no_membership() {
     node.stop().await;
 }
 
-/// More than the largest batch of the topic at once.
+/// The commits together exceed the topic's maximum batch size.
 #[tokio::test(start_paused = true)]
 async fn many_commits_become_batches_that_their_topic_takes() {
     let node = Node::start().await;
@@ -288,7 +288,7 @@ async fn many_commits_become_batches_that_their_topic_takes() {
     node.stop().await;
 }
 
-/// Clients compare these with what Kafka sends.
+/// Clients compare these values with those that Kafka sends.
 #[tokio::test(start_paused = true)]
 async fn what_is_not_there_is_said_as_kafka_says_it() {
     let node = Node::start().await;
@@ -337,7 +337,7 @@ async fn bad_joins_are_refused_with_kafkas_codes() {
     node.stop().await;
 }
 
-/// Its partition of `__consumer_offsets` is the third, which moves away while the others of the group are waited for.
+/// The group's partition 3 of `__consumer_offsets` moves while the join waits for the other members.
 #[tokio::test(start_paused = true)]
 async fn who_waits_to_join_hears_at_once_that_the_coordinator_moved() {
     const GROUP: &str = "g";

@@ -1,4 +1,4 @@
-//! Logins by SASL, also again on a connection that has one, and the delegation tokens of those who are logged in.
+//! SASL logins, re-authentication, and delegation tokens.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::client::{Client, batch, fetch, text};
 use crate::node::{NODE, NOW_MS, Node, Setup};
 use crate::rights::Rights;
 
-/// Lets everybody in as ann, for a minute, or for as long as there is the delegation token whose id is shown.
+/// Authenticates every client as ann: for a minute or, if the client sends a delegation token's id, while that token exists.
 #[derive(Debug)]
 struct Anyone;
 
@@ -78,7 +78,7 @@ pub(crate) async fn connected(node: &Node, address: std::net::SocketAddr) -> Cli
     let mut stream = TcpStream::connect(address).await.expect("it listens");
     let stopping = node.tasks.stopping().child_token();
     node.tasks.spawn("bridge", OnEnd::Continue, async move {
-        // Either end may break it: the test sees that by the answer that is missing.
+        // Either side may close the connection. The test detects that from the missing response.
         let _ = stopping.run_until_cancelled(copy_bidirectional(&mut theirs, &mut stream)).await;
         Ok::<(), std::convert::Infallible>(())
     });

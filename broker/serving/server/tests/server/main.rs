@@ -1,5 +1,5 @@
-//! A whole node in one process, spoken to over a pipe as a Kafka client speaks: the quorum, the WAL's disk
-//! and the object store are the simulated twins.
+//! Tests of a whole node in one process, through the Kafka protocol over a pipe. The quorum, the WAL's disk and the object store
+//! are simulated.
 
 mod acl_hosts;
 mod admin;

@@ -36,7 +36,7 @@ pub(crate) const NODE: NodeId = NodeId(1);
 pub(crate) const LISTENER: &str = "PLAINTEXT";
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
-/// A node with its clients' way in.
+/// A node that test clients can connect to.
 pub(crate) struct Node {
     pub(crate) server: Server,
     pub(crate) groups: Groups,
@@ -49,7 +49,7 @@ pub(crate) struct Node {
     pub(crate) disk: SimulatedDisk,
 }
 
-/// What a node is made of: by default in a new cluster, with its store in memory, open to everybody.
+/// The configuration of a test node. The default is a new cluster with an in-memory store and no access control.
 pub(crate) struct Setup {
     /// Levels that its cluster was founded with.
     pub(crate) features: Vec<(String, i16)>,
@@ -185,7 +185,7 @@ impl Node {
         self.client_over(1 << 20)
     }
 
-    /// The same over a pipe that takes so many bytes before they are read.
+    /// A client whose pipe buffers `pipe_bytes` bytes.
     pub(crate) fn client_over(&self, pipe_bytes: usize) -> Client {
         let (ours, theirs) = tokio::io::duplex(pipe_bytes);
         let opening = ready(Ok(tokio::io::split(theirs)));

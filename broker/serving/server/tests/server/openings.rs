@@ -1,4 +1,4 @@
-//! Produce that meets a partition which this broker leads and has not opened yet: its history is read from the store first.
+//! Produce requests for a partition that this broker leads, but is still opening from the store.
 
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ async fn produce_waits_for_a_partition_that_is_being_opened_and_keeps_its_order(
     returning.node.stop().await;
 }
 
-/// Told of a gap, librdkafka begins a new epoch; and a producer's first batch would be out of order behind its second.
+/// A sequence gap would make librdkafka bump its epoch. If a producer's second batch were accepted, its first would be out of order.
 #[tokio::test(start_paused = true)]
 async fn behind_a_batch_that_came_before_a_partition_was_open_there_is_no_gap() {
     let mut returning = Returning::new().await;
@@ -115,7 +115,7 @@ async fn behind_a_batch_that_came_before_a_partition_was_open_there_is_no_gap() 
         assert!([0, not_leader].contains(&returning.send(8, 0).await));
         sleep(Duration::from_millis(100)).await;
     }
-    // What was under way behind the first batch arrives now.
+    // The batches that were in flight behind the first batch arrive now.
     assert_eq!(returning.send(7, 2).await, not_leader);
     assert_eq!(returning.send(9, 1).await, not_leader, "nobody knows this producer's first batch yet");
     for (producer, sequence) in [(7, 1), (7, 2), (9, 0), (9, 1)] {

@@ -1,4 +1,4 @@
-//! Who uses more than its quota has to pause, and is told so.
+//! A client that exceeds its quota is throttled, and receives its throttle time.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::client::{Client, batch, fetch, produce, text, topic};
 use crate::node::Node;
 
-/// Gives everybody a quota.
+/// Sets a default quota.
 pub(crate) async fn limit(node: &Node, name: &str, value: f64) {
     let entity = QuotaEntity { user: Some(Named::Default), ..QuotaEntity::default() };
     let values = vec![(name.to_owned(), Some(value.to_string()))];
@@ -21,7 +21,7 @@ pub(crate) async fn limit(node: &Node, name: &str, value: f64) {
         .propose(AlterQuotas { changes: vec![QuotaChange { entity, values }] })
         .await
         .expect("valid");
-    // Until the server has taken it up.
+    // Lets the server load the quota.
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 
@@ -167,7 +167,7 @@ async fn set(client: &mut Client, entries: Vec<asked::EntryData>) -> Vec<i16> {
     response.entries.iter().map(|entry| entry.error_code).collect()
 }
 
-/// What is described, as `kind=name … key=value`.
+/// The described quotas, formatted as `kind=name … key=value`.
 async fn described(client: &mut Client, strict: bool, filter: &[(&str, i8, Option<&str>)]) -> Vec<String> {
     let part = |(kind, how, name): &(&str, i8, Option<&str>)| {
         ComponentData::default().with_entity_type(text(kind)).with_match_type(*how).with_match(name.map(text))

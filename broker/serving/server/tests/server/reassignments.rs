@@ -1,4 +1,4 @@
-//! Partitions that go from one broker to another: what admin clients and producers see.
+//! Partition moves between brokers, as admin clients and producers see them.
 
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ use uuid::Uuid;
 use crate::client::{Client, batch, produce, topic};
 use crate::node::{LISTENER, Node};
 
-/// Registers a second broker, which is not there.
+/// Registers a second broker without running it.
 pub(crate) async fn second(node: &Node) {
     register(node, 2).await;
 }
 
-/// Registers a broker that is not there.
+/// Registers a broker without running it.
 pub(crate) async fn register(node: &Node, id: u16) {
     node.metadata.propose(registration(id)).await.expect("registers");
 }
@@ -108,7 +108,7 @@ async fn a_leader_among_the_new_replicas_stays_until_the_preferred_one_is_electe
     let codes: Vec<_> =
         response.replica_election_results[0].partition_result.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [Code::ElectionNotNeeded.code(), Code::UnknownTopicOrPartition.code()]);
-    // What a dead leader left has to be taken over first: no election gives it up.
+    // A dead leader's WAL must be taken over first. No election abandons its records.
     let broker_epoch = node.metadata.image().broker_epoch(NodeId(2)).expect("registered");
     node.metadata.propose(FenceBroker { node: NodeId(2), broker_epoch }).await.expect("fenced");
     for (kind, code) in [(0, Code::PreferredLeaderNotAvailable), (1, Code::EligibleLeadersNotAvailable)] {
@@ -146,7 +146,7 @@ async fn a_reassignment_to_dead_brokers_waits_and_a_cancelled_one_leaves_no_trac
     node.stop().await;
 }
 
-/// Kafka's tools cancel only what removes a replica.
+/// Kafka's tools cancel only reassignments that remove a replica.
 #[tokio::test(start_paused = true)]
 async fn who_leads_after_a_takeover_is_among_the_replicas_that_go() {
     let node = Node::start().await;

@@ -1,4 +1,4 @@
-//! Produce, Fetch and the offsets between them.
+//! Produce, Fetch and offset lookups.
 
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord, patch_offset_and_epoch};
 use aquifer_server::ServerConfig;
@@ -92,7 +92,7 @@ async fn pipelined_produces_get_their_offsets_and_replies_in_order() {
     node.stop().await;
 }
 
-/// Told of a timeout, a producer would send again what is there.
+/// After a timeout, a producer would resend records that are already stored.
 #[tokio::test(start_paused = true)]
 async fn without_a_time_limit_a_producer_waits_until_the_disks_answer() {
     let node = Node::start().await;
@@ -108,8 +108,8 @@ async fn without_a_time_limit_a_producer_waits_until_the_disks_answer() {
     node.stop().await;
 }
 
-/// Where each partition waits for its own upload, one that goes away says nothing about the others: told so, a plain producer
-/// would send theirs again.
+/// When each partition waits for its own upload, the deletion of one must not fail the others. A non-idempotent producer would
+/// duplicate their records.
 #[tokio::test(start_paused = true)]
 async fn of_a_request_for_several_partitions_each_is_answered_for_itself() {
     let upload_age = Duration::from_secs(5);
@@ -251,7 +251,7 @@ async fn a_consumer_that_is_behind_does_not_wait_for_its_min_bytes() {
         assert!(partition.records.is_some_and(|records| !records.is_empty()), "offset {offset}");
     }
     assert!(start.elapsed() < Duration::from_secs(30), "more was there, and was waited for");
-    // The last one: only a new record could fill the answer.
+    // From the last record on, only a new record could fill the response.
     request.topics[0].partitions[0].fetch_offset = 2;
     client.call(12, &request).await;
     assert!(start.elapsed() >= Duration::from_secs(30));
@@ -300,7 +300,7 @@ async fn who_goes_on_asking_for_a_deleted_topic_waits_with_the_others() {
     assert_eq!(both.responses[1].partitions[0].error_code, Code::UnknownTopicId.code());
     assert!(started.elapsed().as_secs() >= 10);
 
-    // One that goes during the wait is told at once.
+    // A topic that is deleted during the wait is reported immediately.
     let going = client.create("going", 1).await;
     request.topics[1].topic_id = going;
     let started = tokio::time::Instant::now();
@@ -376,7 +376,7 @@ async fn a_filling_wal_mutes_a_producer_before_it_refuses() {
         let response = client.call(13, &produce(13, "t", id, 0, -1, sent.clone())).await;
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         throttles.push(response.throttle_time_ms);
-        // The next request is read when the pause is over, whether the client kept to it or not.
+        // The next request is read only after the pause, even if the client ignores the throttle time.
         client.call(12, &fetch(12, "t", Uuid::nil(), 0)).await;
         let pause = Duration::from_millis(u64::try_from(response.throttle_time_ms).expect("not negative"));
         assert!(before.elapsed() >= pause, "{:?} instead of {pause:?}", before.elapsed());

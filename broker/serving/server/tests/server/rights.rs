@@ -1,4 +1,4 @@
-//! Each API asks for the right that Kafka asks for, and refuses in its own words who has not got it.
+//! Each API requires the same permission as in Kafka, and returns its own error code without that permission.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::client::{Client, batch, fetch, produce, text, topic, transactional_batch};
 use crate::node::{Node, Setup};
 
-/// Allows exactly what is listed, to everybody.
+/// Grants exactly the listed permissions to every client.
 #[derive(Debug, Default)]
 pub(crate) struct Rights(Mutex<BTreeSet<String>>);
 
@@ -53,7 +53,7 @@ async fn guarded() -> (Node, Arc<Rights>, Client) {
 
 const T: Resource<'static> = Resource::Topic("t");
 
-/// Holds that a request is refused without a right, and not refused with it.
+/// Asserts that a request is denied without a permission, and is not denied with it.
 macro_rules! needs {
     ($node:ident, $operation:expr, $resource:expr, $code:ident, $version:expr, $request:expr, $codes:expr) => {{
         let (rights, client) = (&$node.1, &mut $node.2);

@@ -1,4 +1,4 @@
-//! Transactional producers, by the requests of the oldest clients and of the newest.
+//! Transactions, with the request versions of the oldest and the newest clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -36,7 +36,7 @@ pub(crate) fn id() -> TransactionalId {
     TransactionalId(text("tx"))
 }
 
-/// Begins to use the transactional id, once the transaction before has ended.
+/// Initializes the transactional id, once its previous transaction has ended.
 pub(crate) async fn init(client: &mut Client) -> Producer {
     let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("tx"));
     assert_eq!(client.call(2, &find).await.error_code, 0);
@@ -104,7 +104,7 @@ pub(crate) async fn end(
     }
 }
 
-/// What a consumer of committed records reads, without the records of aborted transactions, once nothing is open.
+/// The records that a `read_committed` consumer reads once no transaction is open.
 async fn committed(client: &mut Client) -> Vec<String> {
     let request = fetch(12, "t", Uuid::nil(), 0).with_isolation_level(1);
     loop {

@@ -1,4 +1,4 @@
-//! Everything that ApiVersions promises is kept: each API answers in each version, and each answer decodes.
+//! Every version that ApiVersions advertises returns a response that can be decoded.
 
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::*;
@@ -53,7 +53,7 @@ async fn the_table_holds_what_older_clients_look_for() {
 async fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let node = Node::start().await;
     let mut client = node.client();
-    // Key 18, version 99, correlation id 5, and a body that nobody here can read.
+    // Key 18, version 99, correlation id 5, and an undecodable body.
     client.frame(&[0, 18, 0, 99, 0, 0, 0, 5, 0xff, 1, 2, 3]).await;
     let mut frame = client.reply().await.expect("answered");
     assert_eq!(frame.split_to(4), [0, 0, 0, 5][..]);

@@ -10,14 +10,14 @@ use super::read;
 use crate::problems::{OptionError, Problems};
 use crate::raw::RawConfig;
 
-/// The node among others.
+/// The settings for the node's membership in a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterSettings {
-    /// The node names no other: it is a cluster of its own, at least at first.
+    /// No other node is configured, so this node forms a cluster by itself, at least initially.
     pub alone: bool,
     /// The internal addresses of the controllers, as configured.
     pub servers: Vec<String>,
-    /// Absent for a node that is a cluster of its own.
+    /// Absent on a standalone node.
     pub internal: Option<InternalPort>,
     /// `broker.heartbeat.interval.ms`
     pub heartbeat: Duration,
@@ -34,7 +34,7 @@ pub struct InternalPort {
     pub name: String,
     /// `host:port` to listen on.
     pub listen: String,
-    /// Where the others reach it; `None`: where it listens.
+    /// The address advertised to other nodes; `None` uses the bound address.
     pub advertised: Option<(String, u16)>,
     /// How connections are protected.
     pub security: Security,
@@ -84,8 +84,8 @@ fn servers(raw: &RawConfig, options: &NodeOptions) -> Result<Vec<String>, Option
     Ok(found)
 }
 
-/// The internal port. A node that is alone opens it only where that is safe as configured: a stock Kafka file has a
-/// plain one on all interfaces, which nobody needs then. `None` if something is wrong with it.
+/// The settings of the internal port; `None` if they are invalid. A standalone node opens the port only if its configuration is
+/// safe, because Kafka's stock file has a plaintext controller listener on all interfaces, which such a node does not need.
 fn internal(
     raw: &RawConfig,
     options: &NodeOptions,

@@ -1,7 +1,7 @@
-//! Whether each security option that was given reaches the port that it is meant for.
+//! Checks that each configured security option takes effect on the port that it is meant for.
 //!
-//! An option is refused if the node would be more open than its configuration says. It gets a warning if it is unused
-//! and nothing is more open for that, or if Apache Kafka documents the same behaviour.
+//! An option is rejected if the node would be less secure than its configuration suggests. An unused option causes only a warning
+//! if ignoring it weakens no protection, or if Apache Kafka documents the same behaviour.
 
 use aquifer_image::SecurityProtocol;
 use aquifer_options::{Effect, Scope, Spec, Texts, entries};
@@ -224,7 +224,7 @@ impl Ports<'_> {
         Verdict::Refused(format!("{reason}; correct the name or remove the option"))
     }
 
-    /// Whether a listener that misses this `sasl.jaas.config` would go on with other users or other trusted CAs.
+    /// Whether a listener that does not get this `sasl.jaas.config` would fall back to other users or other trusted CAs.
     fn has_default_login(&self, scope: Scope<'_>) -> bool {
         let is_general = |name: &str| Scope::of(name, JAAS).is_none_or(|scope| scope.mechanism.is_none());
         scope.mechanism.is_some_and(|name| name.eq_ignore_ascii_case(OAUTHBEARER))

@@ -9,7 +9,7 @@ use super::{read, security};
 use crate::problems::{OptionError, Problems};
 use crate::raw::RawConfig;
 
-/// What the port is called among options of one listener.
+/// The listener name of the HTTP port in per-listener options.
 pub(super) const LISTENER: &str = "http";
 
 /// Values of `metrics.exporter.names`.
@@ -101,7 +101,7 @@ impl MetricsOptions {
 pub struct HttpSettings {
     /// `host:port`; `None`: there is no such port.
     pub listen: Option<String>,
-    /// The certificate that it shows, if it speaks TLS.
+    /// The TLS options, if the port uses TLS.
     pub tls: Option<TlsOptions>,
     /// `http.password`
     pub password: Option<Secret>,

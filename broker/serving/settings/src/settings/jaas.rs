@@ -1,4 +1,4 @@
-//! The parts of a `sasl.jaas.config` that would decide who gets in, and cannot here.
+//! Rejects the parts of a `sasl.jaas.config` that would control access in Kafka, but have no effect in Aquifer.
 
 use aquifer_sasl::LoginModule;
 
@@ -20,7 +20,7 @@ const HARMLESS: [&str; 3] = ["ssl.truststore.", "ssl.protocol", "ssl.endpoint.id
 /// Checks one module.
 ///
 /// # Errors
-/// What would have been right, to follow "expected".
+/// A description of a valid module, to follow the word "expected" in a message.
 pub(super) fn check(module: &LoginModule) -> Result<(), String> {
     let class = &module.class;
     if !BUILT_IN.iter().any(|known| known == class || known.rsplit('.').next() == Some(class)) {

@@ -67,7 +67,7 @@ impl ListenerOptions {
     }
 }
 
-/// A Kafka listener: where it listens and what clients are told.
+/// A Kafka listener, with its bound and advertised addresses.
 #[derive(Clone, Debug)]
 pub struct Listener {
     /// Its name, `PLAINTEXT` unless the operator chose another.
@@ -76,13 +76,13 @@ pub struct Listener {
     pub host: String,
     /// Port to bind; 0 takes a free one.
     pub port: u16,
-    /// Host and port that clients are told; `None`: those that are bound.
+    /// The advertised host and port; `None` uses the bound address.
     pub advertised: Option<(String, u16)>,
-    /// What clients speak there.
+    /// The listener's security protocol.
     pub protocol: SecurityProtocol,
-    /// The certificate that they are shown, and those that they may show.
+    /// The listener's certificate, and the client certificates that it trusts.
     pub tls: Option<TlsOptions>,
-    /// How they log in, if they must.
+    /// The SASL configuration; `None` if the listener requires no login.
     pub sasl: Option<SaslSettings>,
 }
 
@@ -142,7 +142,7 @@ pub(super) fn check(
     if clients.is_empty() {
         problems.add(raw.invalid("listeners", "at least one client listener".to_owned()));
     }
-    // Of each what is wrong with it, not only of the first.
+    // Reports the problems of all listeners, not only of the first.
     let checked: Vec<_> = clients
         .into_iter()
         .map(|address| problems.keep(for_clients(raw, &options, address, &advertised)))

@@ -45,7 +45,7 @@ use super::known;
 use super::problems::Problems;
 use super::raw::RawConfig;
 
-/// Options that were checked: of each layer its own settings, and what the node does with the rest.
+/// The validated settings of the node and of each of its layers.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// `node.id`
@@ -66,11 +66,11 @@ pub struct Settings {
     pub http: HttpSettings,
     /// The client listeners.
     pub listeners: Vec<Listener>,
-    /// What users may do; `None`: everything.
+    /// The authorizer's configuration; `None` allows all operations.
     pub access: Option<RulesConfig>,
     /// The audit log.
     pub audit: AuditOptions,
-    /// Who can log in from the beginning, if a cluster is founded here.
+    /// The initial users of a cluster that this node founds.
     pub first_users: Vec<NewUser>,
     /// The Kafka server.
     pub server: ServerConfig,
@@ -80,7 +80,7 @@ pub struct Settings {
     pub groups: GroupConfig,
     /// The transaction coordinator.
     pub transactions: TransactionConfig,
-    /// Brokers that must be there for anything to be acknowledged.
+    /// The number of brokers needed to acknowledge a write.
     pub min_copies: usize,
     /// Absent for a node that is a controller only.
     pub storage: Option<StorageSettings>,
@@ -99,7 +99,7 @@ impl Settings {
     /// Every missing or invalid option, except those whose check depends on another invalid option.
     pub fn from_raw(raw: &RawConfig) -> Result<Self, Problems> {
         let mut problems = raw.problems().clone();
-        // What is not even well formed counts as not given, so that the rest can be looked at in the same run.
+        // Malformed options are treated as unset, so that the other options can be checked in the same run.
         let mut validated = raw.validated(&mut problems);
         limits::size_request_memory(&mut validated);
         deletion::choose_default_grace(&mut validated);
@@ -110,20 +110,20 @@ impl Settings {
     }
 }
 
-/// Checks names and values, each for itself: for who gives options to several nodes, each of which has more of its own.
+/// Checks each name and value individually, for a partial configuration that several nodes share.
 ///
 /// # Errors
-/// Everything that is wrong.
+/// All problems that were found.
 pub fn check_values(raw: &RawConfig) -> Result<(), Problems> {
     let mut problems = raw.problems().clone();
     raw.validated(&mut problems);
     if problems.is_empty() { Ok(()) } else { Err(problems) }
 }
 
-/// How the store is reached; all that `aquifer store probe` needs. What a start would refuse is refused here too.
+/// The options of the store, which are all that `aquifer store probe` needs. They are validated as at startup.
 ///
 /// # Errors
-/// Everything that is wrong.
+/// All problems that were found.
 pub fn store_options(raw: &RawConfig) -> Result<StoreOptions, Problems> {
     let mut problems = raw.problems().clone();
     let validated = raw.validated(&mut problems);
@@ -221,13 +221,13 @@ fn groups(
     }
 }
 
-/// Kafka's options among what was given, as plain numbers and words; some of them give topics their defaults.
+/// The configured Kafka options in canonical form. Some of them set topic defaults.
 fn broker_options(raw: &RawConfig) -> BrokerOptions {
     let kafka_options = raw.specs().filter(|(_, spec)| spec.owner == Owner::Kafka && !spec.is_secret());
     kafka_options.filter_map(|(name, _)| Some((name.to_owned(), raw.shown_value(name)?))).collect()
 }
 
-/// Every option as DescribeConfigs shows it, also once more for each listener that has its own value.
+/// All options as DescribeConfigs shows them, with an additional entry for each per-listener value.
 fn shown(raw: &RawConfig) -> Vec<BrokerOption> {
     let show = |name: &str, spec: Spec| {
         let source = match spec.effect {

@@ -68,7 +68,7 @@ impl NodeOptions {
     }
 }
 
-/// What the node is.
+/// The roles of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
     /// Serves clients.
@@ -99,7 +99,7 @@ pub(super) fn cluster_id(raw: &RawConfig, options: &NodeOptions) -> Result<Optio
     parsed.map_err(|_| raw.invalid("cluster.id", expected.to_owned()))
 }
 
-/// Where the quorum's log is and the admin socket; all that `aquifer node` needs.
+/// The directory of the metadata log and the admin socket. It is the only setting that `aquifer node` needs.
 pub fn metadata_dir(raw: &RawConfig) -> Result<PathBuf, OptionError> {
     let dir: Option<PathBuf> = raw.value("metadata.dir")?;
     dir.ok_or(OptionError::Missing {

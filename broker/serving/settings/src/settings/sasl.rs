@@ -14,12 +14,12 @@ use super::jaas;
 use crate::problems::OptionError;
 use crate::raw::RawConfig;
 
-/// The mechanisms that a client may be given to choose from.
+/// The supported SASL mechanisms.
 pub(super) const MECHANISMS: [&str; 5] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", GSSAPI, OAUTHBEARER];
 
-/// The name of the login with a token of an identity provider.
+/// The mechanism for tokens from an identity provider.
 pub const OAUTHBEARER: &str = "OAUTHBEARER";
-/// The name of the login with a Kerberos ticket.
+/// The mechanism for Kerberos tickets.
 pub const GSSAPI: &str = "GSSAPI";
 
 /// The option that limits how long a login lasts.
@@ -47,23 +47,23 @@ options! {
 /// How the clients of a listener log in.
 #[derive(Clone, Debug)]
 pub struct SaslSettings {
-    /// Names of the mechanisms that they may choose.
+    /// The names of the enabled mechanisms.
     pub mechanisms: Vec<String>,
     /// Users of PLAIN.
     pub plain: Arc<PlainUsers>,
-    /// After how long they must log in again, for each mechanism that has a limit.
+    /// The maximum session lifetime of each mechanism that has one.
     pub max_sessions: BTreeMap<String, Duration>,
     /// Limits on attempts to log in.
     pub limits: LoginLimits,
     /// How Kerberos names are read, and the broker's key, if GSSAPI is among the mechanisms.
     pub kerberos: Option<(KerberosOptions, ServiceKey)>,
-    /// Whose tokens are taken, if OAUTHBEARER is among the mechanisms, and whom the keys are read from.
+    /// If OAUTHBEARER is enabled, the rules for tokens, and the TLS options for reading the provider's keys.
     pub oauth: Option<(OAuthOptions, TlsOptions)>,
     /// How users of the web console obtain their tokens for OAUTHBEARER.
     pub console_oauth: CodeFlowOptions,
 }
 
-/// How the clients of a listener log in, by its security protocol.
+/// The SASL settings of a listener, if its security protocol uses SASL.
 pub(super) fn sasl(
     raw: &RawConfig,
     listener: &str,

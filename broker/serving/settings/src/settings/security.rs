@@ -33,7 +33,7 @@ options! {
     }
 }
 
-/// Who can log in from the beginning.
+/// The initial users of a cluster that this node founds.
 pub(super) fn first_users(raw: &RawConfig, problems: &mut Problems) -> Option<Vec<NewUser>> {
     let options: FoundingOptions = read(raw, problems)?;
     let text = options.first_users.as_ref().map_or("", Secret::reveal);
@@ -43,7 +43,7 @@ pub(super) fn first_users(raw: &RawConfig, problems: &mut Problems) -> Option<Ve
     )
 }
 
-/// What decides what users may do; `None`: everybody may do everything.
+/// The authorizer's configuration; `None` allows all operations.
 pub(super) fn access(raw: &RawConfig, problems: &mut Problems) -> Option<Option<RulesConfig>> {
     let options: AccessOptions = read(raw, problems)?;
     match options.authorizer.as_deref() {
@@ -69,7 +69,7 @@ pub(super) fn access(raw: &RawConfig, problems: &mut Problems) -> Option<Option<
     Some(Some(RulesConfig { super_users, allow_if_none: options.allow_if_none }))
 }
 
-/// How a listener speaks TLS, by its security protocol.
+/// The TLS options of a listener, if its security protocol uses TLS.
 pub(super) fn tls(
     raw: &RawConfig,
     listener: &str,
@@ -81,7 +81,7 @@ pub(super) fn tls(
     let scope = Scoped::listener(raw, listener);
     let mut options = TlsOptions::read(&scope)
         .map_err(|invalid| raw.invalid(&scope.source(invalid.name), invalid.expected))?;
-    // A login or a password says who it is, and only a listener's own option asks its clients for certificates as well.
+    // If SASL or a password identifies the client, only the listener's own option enables client certificates.
     let is_kafkas = protocol == SecurityProtocol::Ssl && listener != super::http::LISTENER;
     let own = format!("listener.name.{}.ssl.client.auth", listener.to_lowercase());
     if !is_kafkas && raw.text(&own).is_none() {

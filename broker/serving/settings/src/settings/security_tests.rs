@@ -89,7 +89,7 @@ fn other_value(spec: &Spec) -> String {
     }
 }
 
-/// What decides who gets in, as the server receives it.
+/// The security settings that the server receives.
 fn enforced(settings: &Settings) -> String {
     let options = &settings.server.options;
     let of_listeners = settings.listeners.iter().flat_map(|listener| {

@@ -78,7 +78,7 @@ pub struct StorageSettings {
     pub engine: Engine,
     /// The broker's own WAL.
     pub wal: WalConfig,
-    /// The log of copies that are kept for others.
+    /// The log that holds copies of other brokers' WALs.
     pub mirror: WalConfig,
     /// The spool.
     pub spool: SpoolConfig,
@@ -86,20 +86,20 @@ pub struct StorageSettings {
     pub streams: StreamsConfig,
 }
 
-/// What is known of the storage of a node, which may be a controller only.
+/// The validated storage options. A dedicated controller has only `min_copies`.
 pub(super) struct Checked {
     pub(super) min_copies: usize,
     pub(super) settings: Option<StorageSettings>,
 }
 
 impl Checked {
-    /// What DescribeLogDirs shows: where the WAL is.
+    /// The WAL's directory, which DescribeLogDirs reports.
     pub(super) fn log_dir(&self) -> String {
         self.settings.as_ref().map(|settings| settings.wal_dir.display().to_string()).unwrap_or_default()
     }
 }
 
-/// A controller that is no broker has no storage, but by the options that it shares with the brokers it knows their copies.
+/// A dedicated controller has no storage, but derives the required number of copies from the options that it shares with the brokers.
 pub(super) fn check(
     raw: &RawConfig,
     is_broker: bool,
@@ -215,7 +215,7 @@ fn mode(
     Ok(mode)
 }
 
-/// Each segment has an eighth of a mirror's log, and goes on only if that holds the largest batch twice.
+/// Each segment gets an eighth of a mirror's log, and makes progress only if two batches of the maximum size fit into that share.
 fn mirror_bytes(raw: &RawConfig, options: &StorageOptions, mode: WalMode) -> Result<u64, OptionError> {
     const BATCHES: u64 = 2 * 8;
     let largest_batch: u64 = raw.value("message.max.bytes")?;
@@ -229,7 +229,7 @@ fn mirror_bytes(raw: &RawConfig, options: &StorageOptions, mode: WalMode) -> Res
     }
 }
 
-/// How the store is reached.
+/// The options of the store's client.
 pub(super) fn store_options(raw: &RawConfig, problems: &mut Problems) -> Option<StoreOptions> {
     client_options(raw, raw, str::to_owned, problems)
 }

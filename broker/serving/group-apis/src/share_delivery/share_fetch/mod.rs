@@ -29,7 +29,7 @@ use crate::share_delivery::{PartitionKey, ShareSessions};
 
 /// The longest wait for records, whatever the client requests.
 const MAX_WAIT: Duration = Duration::from_secs(300);
-/// The same for a request that keeps its memory, because too many requests wait already.
+/// The longest wait of a request that must keep its request memory, because the budget for waiting requests is exhausted.
 const SCARCE_WAIT: Duration = Duration::from_millis(100);
 /// How long acquired records wait for the request's acknowledgements. After that, their locks may expire or another leader may
 /// deliver them before the response is sent.

@@ -61,7 +61,7 @@ impl Slot {
     }
 }
 
-/// What one pass over the partitions has found. The numbers are positions among the slots.
+/// The result of one pass over the partitions. The numbers are indexes of slots.
 #[derive(Default)]
 struct Pass {
     offers: Vec<(usize, Offer)>,
@@ -74,7 +74,7 @@ struct Pass {
     /// The first partition that waits for the share coordinator, and until when it is worth waiting for.
     pending: Option<(usize, Instant)>,
     changes: Vec<watch::Receiver<()>>,
-    /// For the records from the caches, and for those from the object store.
+    /// The memory of the unsent records: one claim for cached records, and one for records from the object store.
     claims: [MemoryClaim; 2],
     records: i64,
     bytes: usize,
@@ -243,7 +243,7 @@ impl Fetch<'_> {
         let mut reads: Vec<_> = (pass.uncached.iter())
             .filter_map(|&(position, request)| Some((position, slots[position].share.clone()?, request)))
             .collect();
-        // Partitions that only an unavailable store has must not take the turns of the others.
+        // Reads that need an unavailable store must not delay the other reads.
         reads.sort_by_cached_key(|(_, share, request)| share.partition().waits_for_store(request));
         reads.truncate(STORE_READS);
         let Some(&(first, ref share, ref request)) = reads.first() else { return };

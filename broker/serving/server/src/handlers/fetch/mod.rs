@@ -1,4 +1,4 @@
-//! Fetch: records by reference, long polls, sessions.
+//! Fetch: sends records without copying them, with long polls and fetch sessions.
 
 mod legacy;
 mod read;
@@ -20,14 +20,14 @@ use crate::reply::Reply;
 use crate::sessions::{FetchPlan, RequestedPartition, SessionRequest, TopicKey};
 use crate::view;
 
-/// From here on requests have sessions.
+/// From this version on, requests have sessions.
 const SESSIONS_FROM: i16 = 7;
-/// From here on topics are named by id.
+/// From this version on, topics are named by id.
 const IDS_FROM: i16 = 13;
 
 /// A long poll waits this long at most, whatever the client asks for.
 const MAX_WAIT: Duration = Duration::from_secs(300);
-/// The same for one that keeps the memory of its request, because so many wait already.
+/// The longest wait of a request that must keep its request memory, because the budget for waiting requests is exhausted.
 const SCARCE_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) fn handle(mut call: Call) -> Answer {
@@ -82,7 +82,7 @@ async fn answer(
     }
 }
 
-/// Sends what was read, unless others of the same quota have used it up meanwhile.
+/// Sends the records, unless other connections have used up the shared quota meanwhile.
 fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
     if redirect::closes_connection(call, fetching, &pass) {
         return Err(FatalRequestError::LeaderMoved);
@@ -96,18 +96,18 @@ fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, F
     }
 }
 
-/// As in Kafka a consumer that has to pause first gets nothing, and asks again.
+/// As in Kafka, a throttled consumer gets an empty response, and fetches again after its pause.
 fn nothing_before(pause: Duration, call: &Call, fetching: &FetchPlan) -> Result<Reply, FatalRequestError> {
     call.throttle(pause);
     if fetching.incremental {
         return respond::nothing(call, fetching.session);
     }
-    // Its client takes an empty answer to a whole request for no session.
+    // A client interprets an empty response to a full fetch as having no session.
     call.context.sessions.close(call.peer.principal(), fetching.session);
     respond::nothing(call, 0)
 }
 
-/// What is asked for, without the request: waits and sessions are longer than it lives.
+/// Copies the requested partitions, because long polls and sessions outlive the request.
 fn session_request(version: i16, request: FetchRequest) -> SessionRequest {
     let topic_ids = version >= IDS_FROM;
     let key = |name: TopicName, id| {

@@ -1,4 +1,4 @@
-//! One pass over the partitions of a fetch: what memory holds at once, the rest from the object store.
+//! One pass over the partitions of a fetch. Cached records are read immediately, and the others from the object store.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::sessions::{RequestedPartition, TopicKey};
 
 /// Reads from the object store that one fetch has in flight.
 const COLD_READS: usize = 8;
-/// How long the other partitions wait for what is asked of the store: as long as clients by their defaults do for new records.
+/// How long reads from the store may delay the other partitions. It equals the clients' default wait for new records.
 const COLD_WAIT: Duration = Duration::from_millis(500);
 
-/// What a fetch may get.
+/// The limits of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) min_bytes: usize,
@@ -39,12 +39,12 @@ impl Limits {
     }
 }
 
-/// A partition that is not served, and who leads it if that is why.
+/// The error of a partition, with the current leader if the error concerns leadership.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionFailure {
     pub(super) failure: ApiError,
     pub(super) leader: Option<(NodeId, i32)>,
-    /// The high watermark, which an offset out of range is told with.
+    /// The high watermark, which is reported with OFFSET_OUT_OF_RANGE.
     pub(super) high_watermark: i64,
     pub(super) log_start_offset: i64,
     /// The client has probably learned of a move before this broker completed it.
@@ -64,7 +64,7 @@ impl PartitionFailure {
     }
 }
 
-/// What one partition gives.
+/// The result of reading one partition.
 pub(super) type Outcome = Result<ReadResult, PartitionFailure>;
 
 /// The errors of early partitions are withheld, so that their client stays with this broker.
@@ -75,25 +75,25 @@ pub(super) struct Hold {
     pub(super) is_complete: bool,
 }
 
-/// The outcome of all partitions, in the order in which they were wanted.
+/// The outcomes of all partitions, in the requested order.
 pub(super) struct ReadPass {
     pub(super) outcomes: Vec<Outcome>,
     /// Bytes of records.
     pub(super) bytes: usize,
-    /// There is something that must be told without waiting for more bytes.
+    /// The response must be sent without waiting for more bytes.
     pub(super) settled: bool,
-    /// There is a partition that does not exist. Who goes on asking for one is told each time: that alone must not make it ask without a
-    /// pause.
+    /// A partition does not exist. Every response repeats that error, so it must not end the wait by itself: the client would
+    /// fetch in a busy loop.
     pub(super) unknown: bool,
     pub(super) hold: Option<Hold>,
-    /// Memory that the records hold until they are sent: those from caches, and those from the store.
+    /// The memory of the unsent records: one claim for cached records, and one for records from the object store.
     pub(super) claims: [Claim; 2],
     pub(super) partitions: Vec<Option<Arc<Partition>>>,
 }
 
 impl ReadPass {
-    /// What memory holds, and what the store gives within a moment. What comes later is in memory for the next fetch: a store that is
-    /// away keeps back only what it has.
+    /// Reads the cached records, and the records that the store returns within a short wait. Later results are cached for the next
+    /// fetch, so an unavailable store blocks only the records that must be read from it.
     pub(super) async fn read(call: &Call, wanted: &[RequestedPartition], limits: Limits) -> Self {
         let asked = wanted.iter().map(|wanted| usize::try_from(wanted.max_bytes).unwrap_or(0));
         let most = asked.fold(0usize, usize::saturating_add).min(limits.max_bytes);
@@ -110,7 +110,7 @@ impl ReadPass {
             stalled: Vec::new(),
             out_of_range: Vec::new(),
         };
-        // The store may keep what is set aside for it to itself.
+        // Reads from the store may never fill their reservation, so they get only half of the response.
         reading.cold_left = reading.left.div_ceil(2);
         let mut partitions = Vec::with_capacity(wanted.len());
         for wanted in wanted {
@@ -122,7 +122,7 @@ impl ReadPass {
             reading.set_aside(stalled);
         }
         let cached_bytes = bytes_of(reading.outcomes.iter());
-        // Before anything waits for the store.
+        // Releases the unused memory before waiting for the store.
         cached.shrink(cached_bytes);
         let until = Instant::now() + COLD_WAIT;
         let mut cold = Claim::default();
@@ -130,7 +130,7 @@ impl ReadPass {
         if !reading.cold.is_empty() {
             match timeout_at(until, memory.cold.claim_some(reading.cold_bytes())).await {
                 Ok(claim) => cold = claim,
-                // Without memory nothing is read.
+                // No memory became free in time, so the reads from the store are skipped.
                 Err(_) => (late, reading.cold) = (true, Vec::new()),
             }
             reading.limit_cold(cold.bytes());
@@ -139,7 +139,7 @@ impl ReadPass {
         let hold = hold_early(call, &mut outcomes, &mut partitions);
         late |= unread;
         let bytes = bytes_of(outcomes.iter());
-        // Who is behind does not wait for new records to fill an answer that a limit has cut.
+        // If a limit has truncated the response, the consumer is behind and must not wait for new records.
         let behind = bytes > 0 && outcomes.iter().flatten().any(|result| result.more);
         let settled = behind
             || late
@@ -154,7 +154,7 @@ impl ReadPass {
         Self { outcomes, bytes, settled, unknown, hold, claims: [cached, cold], partitions }
     }
 
-    /// What was read is sent.
+    /// Counts the records of this pass as sent.
     pub(super) fn count_sent(&self) {
         for (partition, outcome) in self.partitions.iter().zip(&self.outcomes) {
             if let (Some(partition), Ok(result)) = (partition, outcome)
@@ -208,19 +208,19 @@ fn bytes_of<'a>(outcomes: impl Iterator<Item = &'a Outcome>) -> usize {
 struct Reading {
     read_committed: bool,
     left: usize,
-    /// What of it may be set aside for what the store has.
+    /// The part of `left` that may be reserved for reads from the store.
     cold_left: usize,
-    /// The first batch of the whole answer comes even if it is larger than any limit (KIP-74).
+    /// The first batch of the response is sent even if it exceeds all limits (KIP-74).
     nothing_yet: bool,
-    /// The same for what memory holds: the store may bring nothing for long.
+    /// The first cached batch is exempt too, because the store may not respond for a long time.
     nothing_cached: bool,
-    /// Of what is still to be read: what is told if that takes too long.
+    /// The outcome of each partition. For a pending read, it is the result to report after a timeout.
     outcomes: Vec<Outcome>,
-    /// What memory does not hold.
+    /// The reads that the caches cannot serve.
     cold: Vec<PendingRead>,
-    /// What only a store has that is away. It comes last, so that it takes neither room nor turns from what the spool has.
+    /// The reads that need an unavailable store. They come last, so that they take neither space nor turns from reads of the spool.
     stalled: Vec<PendingRead>,
-    /// What is out of range: nothing is read, but the metadata quorum is asked whether this node leads.
+    /// The reads whose offset is out of range. They only confirm with the metadata quorum that this node is the leader.
     out_of_range: Vec<PendingRead>,
 }
 
@@ -269,7 +269,7 @@ impl Reading {
         }
     }
 
-    /// A partition has records that memory does not hold: what they may take is set aside, for all cold reads go on at once.
+    /// Reserves response space for a partition's uncached records, because the cold reads run concurrently.
     fn set_aside(&mut self, (position, partition, request): PendingRead) {
         let max_bytes = request.max_bytes.min(self.left).min(self.cold_left);
         let request = ReadRequest { max_bytes, min_one_batch: self.nothing_yet, ..request };
@@ -279,12 +279,12 @@ impl Reading {
         self.cold.push((position, partition, request));
     }
 
-    /// What the cold reads may take.
+    /// The total bytes reserved for the cold reads.
     fn cold_bytes(&self) -> usize {
         self.cold.iter().map(|(_, _, request)| request.max_bytes).sum()
     }
 
-    /// Cuts the cold reads down to what was claimed for them, the first ones first.
+    /// Limits the cold reads to the claimed memory. Earlier reads take precedence.
     fn limit_cold(&mut self, mut left: usize) {
         for (_, _, request) in &mut self.cold {
             request.max_bytes = request.max_bytes.min(left);
@@ -292,7 +292,7 @@ impl Reading {
         }
     }
 
-    /// All outcomes, and whether the store had not given everything by `until`. The quorum has limits of its own.
+    /// Returns all outcomes, and whether reads from the store were still pending at `until`. Queries of the quorum have their own timeouts.
     async fn finish(mut self, until: Instant) -> (Vec<Outcome>, bool) {
         let asked =
             stream::iter(self.out_of_range).map(read).buffer_unordered(COLD_READS).collect::<Vec<_>>();
@@ -316,7 +316,7 @@ impl Reading {
     }
 }
 
-/// The partition has records, but the answer has no room for them, or the store has not brought them yet.
+/// The empty result of a partition whose records do not fit into the response, or have not arrived from the store yet.
 fn nothing(partition: &Partition, read_committed: bool) -> ReadResult {
     ReadResult {
         high_watermark: partition.high_watermark(),
@@ -330,7 +330,7 @@ fn nothing(partition: &Partition, read_committed: bool) -> ReadResult {
 
 fn find(call: &Call, wanted: &RequestedPartition) -> Result<Arc<Partition>, PartitionFailure> {
     let partitions = &call.context.services.partitions;
-    // Each pass asks again: rights may have gone since the session began.
+    // Each pass authorizes again, because permissions may have been revoked since the session began.
     let found = match &wanted.topic {
         TopicKey::Name(name) => {
             call.allow(Operation::Read, Resource::Topic(name))?;
@@ -381,7 +381,7 @@ fn refused(partition: &Partition, error: &ReadError) -> PartitionFailure {
         }
         _ => (-1, -1),
     };
-    // Who knows an older leader is told of this one.
+    // A client with a stale leader epoch receives the current leader.
     let fenced = matches!(error, ReadError::Epoch(EpochError::Fenced { .. }));
     let leader = fenced.then(|| partition.leader());
     let is_early = matches!(error, ReadError::Epoch(EpochError::Unknown { .. }));

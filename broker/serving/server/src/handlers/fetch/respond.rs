@@ -1,4 +1,4 @@
-//! The response, written here instead of by the wire crate so that records are sent by reference.
+//! Encodes the Fetch response without `kafka-protocol`, so that records are sent without a copy.
 
 use std::collections::BTreeSet;
 
@@ -24,16 +24,16 @@ const REPLICAS_FROM: i16 = 11;
 const FLEXIBLE_FROM: i16 = 12;
 const ENDPOINTS_FROM: i16 = 16;
 
-/// Bytes of a partition's fields beside its records, generously.
+/// A generous estimate of the size of a partition's fields, without its records.
 const PARTITION_BYTES: usize = 80;
 
-/// An answer without partitions: the request as a whole failed.
+/// The response to a request that failed as a whole.
 pub(super) fn failed(call: &Call, code: Code) -> Result<Reply, FatalRequestError> {
-    // Only sessions fail as a whole, so the version has the field.
+    // Only session errors fail a whole request, and all versions with sessions have the error field.
     empty(call, code.code(), 0)
 }
 
-/// An answer without partitions, to a consumer that has to pause.
+/// The empty response to a throttled consumer.
 pub(super) fn nothing(call: &Call, session: i32) -> Result<Reply, FatalRequestError> {
     empty(call, NONE, session)
 }
@@ -196,7 +196,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Everything of a partition before its records.
+    /// Writes the fields of a partition that precede its records.
     fn fixed(
         &mut self,
         index: i32,
@@ -251,7 +251,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The value of the tag that tells where the leaders in the answer are.
+/// Encodes the tagged field with the addresses of the leaders that the response names.
 fn endpoints(image: &Image, listener: &str, leaders: &BTreeSet<NodeId>) -> BytesMut {
     let found: Vec<_> = leaders
         .iter()

@@ -19,11 +19,11 @@ use crate::call::{Answer, Call};
 use crate::errors::{ApiError, invalid};
 use crate::lists::{Occurrence, Occurrences};
 
-/// The last version that the wire crate knows.
+/// The newest version in `kafka-protocol`.
 const LAST_IN_CRATE: i16 = 10;
-/// Partitions that are looked into at a time.
+/// The number of partitions that are searched concurrently.
 const LOOKS_AT_ONCE: usize = 8;
-/// From here on the answer tells the leader epoch.
+/// From this version on, the response has each partition's leader epoch.
 const EPOCHS_FROM: i16 = 4;
 
 pub(super) fn handle(mut call: Call) -> Answer {
@@ -61,7 +61,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
             }
             topics.push(ListOffsetsTopicResponse::default().with_name(topic.name));
         }
-        // What is old is looked up in the store.
+        // A lookup of old records reads from the store.
         let looks = looks.into_iter().map(|(topic, index, look)| async move {
             let found = match look {
                 Ok(look) => look.find(read_committed).await,
@@ -77,7 +77,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
     })
 }
 
-/// What a timestamp asks for, if the version of the request has it (KIP-734, 405, 1005, 1023).
+/// Interprets a timestamp, including the special values that the request's version supports (KIP-734, 405, 1005, 1023).
 fn spec(timestamp: i64, version: i16) -> Option<OffsetSpec> {
     let since = match timestamp {
         -3 => 7,

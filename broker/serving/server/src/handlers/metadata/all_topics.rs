@@ -1,5 +1,5 @@
-//! The metadata of all topics, made once for all who ask at the same time and may see everything: after a restart these may be
-//! thousands of clients.
+//! Builds the metadata of all topics once for all concurrent requests of unrestricted clients. After a restart, there can be
+//! thousands of such requests.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::errors::FatalRequestError;
 use crate::metadata_cache::{Body, CacheKey};
 use crate::reply::Reply;
 
-/// A reply's part in it.
+/// One reply's reference to the shared body.
 struct Part(Arc<Body>);
 
 impl AsRef<[u8]> for Part {
@@ -34,13 +34,13 @@ impl CacheKey {
     }
 }
 
-/// Answers a request for everything, which takes so many bytes while it is made.
+/// Responds to a request for all topics. Building the response takes `bytes` of memory.
 pub(super) async fn reply(
     call: &Arc<Call>,
     request: MetadataRequest,
     bytes: usize,
 ) -> Result<Reply, FatalRequestError> {
-    // Whoever asks meanwhile waits for this answer, and mostly takes it.
+    // Concurrent requests wait for this response, and can usually share it.
     let mut newest = call.context.all_topics_metadata.0.lock().await;
     let question = CacheKey::of(call, &request);
     let known = newest.as_ref().filter(|(asked, _)| *asked == question);
@@ -48,7 +48,7 @@ pub(super) async fn reply(
         Some(body) => body,
         None => {
             let mut memory = call.context.requests.claim_reply(bytes).await;
-            // What changes from here on may be in the answer already: then the next one is made anew for nothing.
+            // The response may include changes that are newer than this key. That only causes an unnecessary rebuild for the next request.
             let question = CacheKey::of(call, &request);
             let bytes = call.body(&super::answer(call, request).await)?;
             memory.shrink(bytes.len());
@@ -58,7 +58,7 @@ pub(super) async fn reply(
         }
     };
     drop(newest);
-    // For who judges how fast its peer takes it.
+    // The writer needs the claim to enforce the minimum transfer rate.
     let memory = body.memory.part();
     let mut reply = call.reply_with(Bytes::from_owner(Part(body)))?;
     reply.claims[0] = memory;

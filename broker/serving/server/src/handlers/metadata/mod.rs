@@ -1,4 +1,4 @@
-//! Metadata: brokers, topics and leaders; creates topics on demand where both sides want it.
+//! Metadata: brokers, topics and leaders. Creates missing topics if both the client and the broker allow it.
 
 mod all_topics;
 
@@ -22,16 +22,16 @@ use crate::call::{Answer, Call};
 use crate::errors::NONE;
 use crate::{creation, view};
 
-/// From here on a topic may be asked for by its id.
+/// From this version on, a topic may be asked for by its id.
 const IDS_FROM: i16 = 12;
-/// From here on replicas without a live broker are told.
+/// From this version on, the response lists offline replicas.
 const OFFLINE_FROM: i16 = 5;
 /// The first version whose clients know the error LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
 /// Replies about fewer partitions than this claim no memory.
 const FEW_PARTITIONS: usize = 256;
-/// What a partition takes at most while a reply is made, about.
+/// The approximate peak memory for each partition while a reply is built.
 const PARTITION_BYTES: usize = size_of::<MetadataResponsePartition>() + 128;
 
 pub(super) fn handle(mut call: Call) -> Answer {
@@ -41,8 +41,9 @@ pub(super) fn handle(mut call: Call) -> Answer {
     };
     let partitions = partitions(&call, &request);
     let memory = &call.context.requests;
-    // After a restart thousands of clients ask at once, and some of them read slowly: large replies wait for each other, with nothing
-    // in hand that anybody else needs. Where there is no room for who waits, nobody does.
+    // After a restart, thousands of clients request metadata concurrently, and some read slowly. Large replies therefore queue,
+    // without holding memory that other requests need. If the budget for waiting requests is exhausted, the request does not
+    // queue.
     let kept = (partitions >= FEW_PARTITIONS)
         .then(|| memory.waiting().try_claim(copy_names(&mut request)))
         .flatten();
@@ -66,7 +67,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
     if detached { Answer::Detached(answer) } else { Answer::Later(answer) }
 }
 
-/// Copies or drops what was decoded by reference, so that the frame can go; how much the request holds then.
+/// Copies or drops the fields that refer to the frame, so that the frame can be freed. Returns the request's remaining size.
 fn copy_names(request: &mut MetadataRequest) -> usize {
     let mut bytes = 0;
     request.unknown_tagged_fields.clear();
@@ -81,7 +82,7 @@ fn copy_names(request: &mut MetadataRequest) -> usize {
     bytes
 }
 
-/// How many partitions the reply will tell of, but for those that it creates.
+/// The number of partitions in the reply, excluding topics that the request creates.
 fn partitions(call: &Call, request: &MetadataRequest) -> usize {
     let image = call.context.image();
     if wants_all(call, request) {
@@ -178,7 +179,7 @@ async fn one(
             }
         }
         Err(failure) => {
-            // What a client retries; the creation itself may have been a race that another one won.
+            // Returns an error that clients retry. The creation may have failed only because another request created the topic first.
             if failure.code != Code::ThrottlingQuotaExceeded.code() {
                 info!(topic = %name.0, reason = %failure.message, "could not create a topic automatically");
             }

@@ -1,4 +1,4 @@
-//! Produce: offsets are assigned before the next request is read, the reply waits for durability.
+//! Produce: assigns offsets before the next request is read, and responds when the records are durable.
 
 mod divert;
 pub(crate) mod forwarded;
@@ -33,21 +33,22 @@ use transaction::Verified;
 /// From this version on, requests name topics by id.
 const IDS_FROM: i16 = 13;
 
-/// From here on batches may be compressed with zstd.
+/// From this version on, batches may be compressed with zstd.
 const ZSTD_FROM: i16 = 7;
 
-/// How long a producer is muted at least whose batch was refused because the WAL is full.
+/// The minimum time for which a producer is muted after a full WAL has rejected its batch.
 const FULL_PAUSE: Duration = Duration::from_millis(250);
 
-/// How long a request may be held before its producer is told: by a partition that is being opened or handed over, and by a full WAL, which
-/// may take longer ([`hold_limit`]). Meanwhile nothing more is read from its connection: producers go as fast as the store takes their records,
-/// and hear at once who leads next, instead of sending their records over and over; and what was sent behind a batch never overtakes it.
+/// How long a request may wait for a partition that is being opened or handed over. The wait for a full WAL can be longer ([`hold_limit`]).
+///
+/// The connection reads no further request meanwhile. Instead of resending records repeatedly, producers thus slow down to the
+/// store's rate, and learn of a new leader immediately. A later batch never overtakes the held batch.
 const HOLD_LIMIT: Duration = Duration::from_secs(1);
 
 /// How long a large request waits for a short WAL queue. A WAL that does not advance is left to [`hold_limit`].
 const QUEUE_WAIT_LIMIT: Duration = Duration::from_millis(100);
-/// How long acks=1 waits at least, and acks=all if the request has no time limit (0 or less). A producer that is told of a timeout
-/// sends records again that are in the log.
+/// The minimum wait for durability with acks=1, and the wait with acks=all if the request's timeout is 0 or less. After a timeout,
+/// a producer resends records that are already in the log.
 const LEAST_WAIT: Duration = Duration::from_secs(30);
 
 /// Client id of Kafka's own admin tools, which may write to internal topics.
@@ -71,7 +72,7 @@ pub(super) struct PartitionOutcome {
 }
 
 impl PartitionOutcome {
-    /// The WAL takes no more until some of it is in the object store.
+    /// Whether the batch was rejected because the WAL is full until the next upload.
     fn is_full(&self) -> bool {
         self.result.as_ref().is_err_and(|refused| refused.failure.code == Code::RequestTimedOut.code())
     }
@@ -171,8 +172,8 @@ fn writable<'a>(
     request.topics.iter().zip(targets).filter_map(|(data, target)| Some((data, target.as_ref().ok()?)))
 }
 
-/// An eighth of the request's own limit, and no less than [`HOLD_LIMIT`]. Five requests that a client has sent, one behind the other, then have
-/// all been answered before it gives up the first of them: what it gave up is sent again, and would be here twice.
+/// An eighth of the request's timeout, and at least [`HOLD_LIMIT`] if the timeout allows it. Five pipelined requests are then all
+/// answered before the first one times out. After a timeout, the client would resend its records and duplicate them.
 fn hold_limit(limit: Duration) -> Duration {
     HOLD_LIMIT.min(limit).max(limit / 8)
 }
@@ -263,7 +264,7 @@ fn is_idempotent(records: &[u8]) -> bool {
     BatchHeader::parse(records).is_ok_and(|header| header.producer_id >= 0)
 }
 
-/// How long the producer should pause, as the filling of the WAL demands.
+/// How long the producer should pause, depending on how full the WAL is.
 fn pause(call: &Call, topics: &[(TopicKey, Vec<PartitionOutcome>)]) -> Duration {
     let full = topics.iter().flat_map(|(_, outcomes)| outcomes).any(PartitionOutcome::is_full);
     let least = if full { FULL_PAUSE } else { Duration::ZERO };
@@ -281,7 +282,7 @@ fn durability_limit(acks: i16, timeout_ms: i32) -> Duration {
     time_limit(timeout_ms).max(if acks == -1 { Duration::ZERO } else { LEAST_WAIT })
 }
 
-/// Waits until what was appended is durable; otherwise what to say instead.
+/// Waits until the appended batches are durable. Returns the error to report if the wait fails.
 async fn durable(ticket: CommitTicket, limit: Duration) -> Option<ApiError> {
     match timeout(limit, ticket.wait()).await {
         Ok(Ok(())) => None,
@@ -295,7 +296,7 @@ async fn durable(ticket: CommitTicket, limit: Duration) -> Option<ApiError> {
 
 struct Outcomes {
     topics: Vec<(TopicKey, Vec<PartitionOutcome>)>,
-    /// For the largest of the appends, if there was one.
+    /// One ticket that covers all appended batches, if there are any.
     ticket: Option<CommitTicket>,
 }
 
@@ -411,7 +412,7 @@ fn find_partition(
             _ => None,
         };
         let error = match (error, key) {
-            // Deleted meanwhile, and asked for by name.
+            // The topic was deleted meanwhile, and the request identifies it by name.
             (LookupError::UnknownTopicId, TopicKey::Name(_)) => LookupError::UnknownTopic,
             (error, _) => error,
         };

@@ -1,4 +1,4 @@
-//! The response, with what each version has room for.
+//! Builds the Produce response with the fields that the request's version supports.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,8 +22,8 @@ const MESSAGES_FROM: i16 = 8;
 /// From this version on, an error names the partition's leader (KIP-951).
 pub(super) const LEADERS_FROM: i16 = 10;
 
-/// `late` overrules the outcome of every batch that was appended and whose durability is not known: others of the request may be
-/// durable all the same, as those of partitions that stayed where one moved away. The client is asked to send nothing for `pause`.
+/// `late` replaces the outcome of each appended batch whose durability is unknown. Other batches of the request may still be
+/// durable, for example if only one partition has moved. `pause` is the client's throttle time.
 pub(super) fn respond(
     call: &Call,
     topics: Vec<(TopicKey, Vec<PartitionOutcome>)>,

@@ -16,9 +16,9 @@ use crate::context::Context;
 use crate::errors::ApiError;
 use crate::handlers::verification::VerifyOptions;
 
-/// From here on producers know TRANSACTION_ABORTABLE.
+/// From this version on, producers know TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;
-/// From here on partitions join the transaction with their first batch (KIP-890).
+/// From this version on, a partition is added to the transaction with its first batch (KIP-890).
 const JOINS_FROM: i16 = 12;
 
 /// Partitions where the producer has no open transaction, and which the coordinator must therefore verify.
@@ -72,7 +72,7 @@ pub(super) fn unverified(call: &Call, request: &ProduceRequest, targets: &[Targe
             let Some(BatchHeader { producer_id, producer_epoch, .. }) = header else { continue };
             match call.context.services.partitions.get(topic.id, *index) {
                 Ok(partition) if partition.has_transaction(producer_id, producer_epoch) => continue,
-                // The append refuses it. In a transaction it would be waited for when that ends.
+                // The append rejects an unknown partition. If it were added to the transaction, the transaction's end would wait for it.
                 Err(LookupError::UnknownPartition { .. }) => continue,
                 Ok(_) | Err(_) => {}
             }
