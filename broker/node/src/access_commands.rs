@@ -17,7 +17,7 @@ use crate::arguments::{AccessCommand, Apply};
 use crate::commands::block_on;
 use crate::node_commands::{say, socket};
 
-/// What is wrong with the file.
+/// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
 enum FileError {
     #[error("{path}: {source}")]
@@ -28,7 +28,7 @@ enum FileError {
     Wrong { path: PathBuf, reason: String },
 }
 
-/// Runs a subcommand of `aquifer access` to its end.
+/// Runs a subcommand of `aquifer access`.
 pub(crate) fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Error>> {
     let AccessCommand::Apply(Apply { file, dry_run, format, admin }) = command;
     let bytes = read(file)?;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use aquifer_cli::{ConnectionArgs, OutputFormat};
 use clap::{Args, Subcommand};
 
-/// Where a quickstart goes that names no directory.
+/// The default directory of a quickstart.
 pub(crate) const QUICKSTART_DIR: &str = "aquifer-quickstart";
-/// Where its clients connect if it names no address.
+/// The default client address of a quickstart.
 pub(crate) const QUICKSTART_LISTEN: &str = aquifer_cli::DEFAULT_ADDRESS;
 
 #[derive(Debug, Args)]

@@ -21,7 +21,7 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
 };
 
-/// Certificates are replaced by an operator's decision, not by surprise.
+/// Far in the future, so that certificates never expire unexpectedly.
 const LAST_YEAR: i32 = 2126;
 
 /// Why no certificates were made.
@@ -55,10 +55,10 @@ pub(crate) enum CertsError {
     Made(#[from] rcgen::Error),
 }
 
-/// Makes certificates for `nodes` below `dir`; the CA that is there is used again.
+/// Creates certificates for `nodes` below `dir`. An existing CA is reused.
 ///
 /// # Errors
-/// Nothing that exists is overwritten.
+/// A certificate cannot be created. Existing files are never overwritten.
 pub(crate) fn make(dir: &Path, nodes: &[u32]) -> Result<(), CertsError> {
     check_nodes(dir, nodes)?;
     let (ca, issuer) = authority(dir)?;
@@ -74,19 +74,19 @@ pub(crate) fn make(dir: &Path, nodes: &[u32]) -> Result<(), CertsError> {
     Ok(())
 }
 
-/// What became of a host's certificate.
+/// The outcome of requesting a host's certificate.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum HostKeystore {
     Made(PathBuf),
-    /// It has the names already.
+    /// The existing certificate already has the requested names.
     Kept(PathBuf),
 }
 
-/// Makes a certificate for the listeners of a host with these names and addresses. With `if_needed` one that is there stays if it has
-/// them, and is replaced if not.
+/// Creates a listener certificate for a host with these names and addresses. With `if_needed`, an existing certificate is kept if
+/// it has them, and is replaced otherwise.
 ///
 /// # Errors
-/// Without `if_needed` nothing that exists is overwritten.
+/// The certificate cannot be created. Without `if_needed`, existing files are never overwritten.
 pub(crate) fn make_for_host(
     dir: &Path,
     names: &[String],
@@ -100,7 +100,7 @@ pub(crate) fn make_for_host(
     if path.exists() && !if_needed {
         return Err(CertsError::HostExists { path });
     }
-    // Addresses have more than one form.
+    // Normalizes IP addresses, which have several spellings.
     let shortest = |name: &String| match name.parse::<IpAddr>() {
         Ok(address) => address.to_string(),
         Err(_) => name.clone(),
@@ -118,7 +118,7 @@ pub(crate) fn make_for_host(
     Ok(HostKeystore::Made(path))
 }
 
-/// A key for listeners with these names and addresses, with its certificate by the CA in `dir`, which is made if there is none.
+/// Creates a key and a certificate for these names and addresses. The CA in `dir` signs it, and is created if necessary.
 pub(crate) fn host_keystore(dir: &Path, names: &[String]) -> Result<String, CertsError> {
     let (_, issuer) = authority(dir)?;
     let mut params = CertificateParams::new(names)?;
@@ -130,13 +130,13 @@ pub(crate) fn host_keystore(dir: &Path, names: &[String]) -> Result<String, Cert
     Ok(format!("{}{}", key.serialize_pem(), signed.pem()))
 }
 
-/// Letters that no file name and no certificate minds.
+/// Whether the name has only characters that are safe in file names and certificates.
 fn is_name(name: &str) -> bool {
     let fits = |letter: char| letter.is_ascii_alphanumeric() || "-_.:*".contains(letter);
     !name.is_empty() && !name.starts_with('.') && name.chars().all(fits)
 }
 
-/// The CA in `dir`, made if there is none: its certificate, and what signs others.
+/// The certificate and the issuer of the CA in `dir`. Creates the CA if necessary.
 fn authority(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), CertsError> {
     fs::create_dir_all(dir).map_err(file(dir))?;
     let (certificate, key) = (dir.join("ca.pem"), dir.join("ca.key"));
@@ -149,12 +149,12 @@ fn authority(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), CertsErro
     let ca = fs::read_to_string(&certificate).map_err(file(&certificate))?;
     let ca_key = fs::read_to_string(&key).map_err(file(&key))?;
     let unfit = |source| CertsError::Ca { path: key.clone(), source };
-    // The CA was made here, so its name and its key are all that a signature needs of it.
+    // This command created the CA, so its name and key suffice for signing.
     let issuer = Issuer::new(ca_params()?, KeyPair::from_pem(&ca_key).map_err(unfit)?);
     Ok((ca, issuer))
 }
 
-/// All of them can get one: none is made where another is refused.
+/// Checks all nodes first, so that no certificate is created if one node is rejected.
 fn check_nodes(dir: &Path, nodes: &[u32]) -> Result<(), CertsError> {
     for (at, &node) in nodes.iter().enumerate() {
         if NodeId(node) > NodeId::MAX {
@@ -202,7 +202,7 @@ fn node_params(node: u32) -> Result<CertificateParams, CertsError> {
     Ok(params)
 }
 
-/// Writes a file that is not there yet.
+/// Creates a new file.
 pub(crate) fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     let create = || -> io::Result<File> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
@@ -217,7 +217,7 @@ fn file(path: &Path) -> impl Fn(io::Error) -> CertsError {
     move |source| CertsError::File { path: path.clone(), source }
 }
 
-/// What to do with them.
+/// Instructions for installing the certificates.
 pub(crate) fn advice(dir: &Path, nodes: &[u32]) -> String {
     let mut text = String::new();
     for node in nodes {
@@ -234,7 +234,7 @@ pub(crate) fn advice(dir: &Path, nodes: &[u32]) -> String {
     text
 }
 
-/// What to do with a host's.
+/// Instructions for installing a host's certificate.
 pub(crate) fn advice_for_host(keystore: &Path) -> String {
     let ca = keystore.parent().and_then(Path::parent).unwrap_or(Path::new(".")).join("ca.pem");
     format!(

@@ -139,7 +139,7 @@ pub(crate) enum Command {
     },
 }
 
-/// Runs a subcommand to its end; what the process exits with.
+/// Runs a subcommand, and returns the exit code.
 pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
     let done: Outcome = match command {
         Command::Serve(arguments) => serve::serve(&arguments),
@@ -205,11 +205,11 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
     done.map(|()| ExitCode::SUCCESS)
 }
 
-/// Carries out a command that speaks to a cluster.
+/// Runs a command that connects to a cluster.
 pub(crate) fn ask<T>(work: impl Future<Output = Result<T, Box<dyn Error>>>) -> Result<T, Box<dyn Error>> {
     let runtime = runtime()?;
     let outcome = block_on(&runtime, work);
-    // A read of standard input that nobody ends must not keep the process.
+    // A pending read of standard input must not keep the process from exiting.
     runtime.shutdown_background();
     outcome
 }

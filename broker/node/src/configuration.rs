@@ -6,7 +6,7 @@ use aquifer_settings::{OptionError, Problems, RawConfig};
 
 use crate::arguments::ConfigOverrides;
 
-/// What the operator gave; what is wrong with names is in it.
+/// Reads the operator's options. Problems with their names are recorded in the result.
 pub(crate) fn given(config: Option<&Path>, overrides: &ConfigOverrides) -> Result<RawConfig, OptionError> {
     let mut given = RawConfig::default();
     if let Some(path) = config {
@@ -17,7 +17,7 @@ pub(crate) fn given(config: Option<&Path>, overrides: &ConfigOverrides) -> Resul
     Ok(given)
 }
 
-/// What the operator gave, for who looks at a few options only: all names are known.
+/// Reads the operator's options and checks only their names, for commands that use few options.
 pub(crate) fn known(config: Option<&Path>, overrides: &ConfigOverrides) -> Result<RawConfig, Problems> {
     let given = given(config, overrides)?;
     if given.problems().is_empty() { Ok(given) } else { Err(given.problems().clone()) }

@@ -1,4 +1,4 @@
-//! What the node that is installed on this machine is given: its properties file, and the secrets that its unit hands it.
+//! Reads the configuration of the installed node: its properties file, and the secrets that its systemd unit passes to it.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,51 +12,51 @@ use crate::options_file;
 
 /// Where packages and the Ansible collection put the configuration.
 const CONFIG: &str = "/etc/aquifer/aquifer.properties";
-/// Variables for the unit, beside it.
+/// The unit's environment file, in the directory of the configuration.
 const SECRETS: &str = "secrets.env";
 
 /// Set for processes that systemd starts as a unit.
 const OF_UNIT: &str = "INVOCATION_ID";
 
-/// The file of the node that is meant if none is named: the installed one, or that of a quickstart below this directory.
+/// The default configuration file: that of the installed node, or else that of a quickstart in the current directory.
 pub(crate) fn usual() -> Option<PathBuf> {
     let quickstart = |node: &str| Path::new(QUICKSTART_DIR).join(node).join(options_file::NAME);
     let places = [PathBuf::from(CONFIG), quickstart(""), quickstart("node-1")];
-    // One that may not be looked at is there.
+    // A path that cannot be checked, for example without permission, counts as existing.
     places.into_iter().find(|path| path.try_exists().unwrap_or(true))
 }
 
-/// Where a node's file was looked for in vain.
+/// The message that lists where no configuration file was found.
 pub(crate) fn nowhere() -> String {
     format!("found neither {CONFIG} nor a quickstart in ./{QUICKSTART_DIR}")
 }
 
-/// The file that is read.
+/// The configuration file to read.
 pub(crate) fn file(of: &Installed) -> Option<PathBuf> {
     of.config.clone().or_else(usual)
 }
 
-/// Reads them. Without a file the options are those of the environment and the command line. A unit that may not read the secrets was
-/// handed them as variables.
+/// Reads the options. Without a file, only the environment and the command line apply. A unit that may not read the secrets file
+/// has received its contents as environment variables.
 ///
 /// # Errors
-/// A file that is there cannot be read.
+/// An existing file cannot be read.
 pub(crate) fn options(of: &Installed) -> Result<RawConfig, OptionError> {
     read(of, std::env::var_os(OF_UNIT).is_some()).map(|(given, _)| given)
 }
 
-/// The same for a process that was handed the unit's variables by another one.
+/// Like [`options`], for a process that has received the unit's variables from its parent.
 ///
 /// # Errors
-/// As [`options`] has them.
+/// An existing file cannot be read.
 pub(crate) fn options_as_unit(of: &Installed) -> Result<RawConfig, OptionError> {
     read(of, true).map(|(given, _)| given)
 }
 
-/// The same, and all variables in the file with secrets: some may be for others than this program.
+/// Like [`options`], but also returns all variables of the secrets file, including those that are not Aquifer's options.
 ///
 /// # Errors
-/// As [`options`] has them.
+/// An existing file cannot be read.
 pub(crate) fn with_secrets(of: &Installed) -> Result<(RawConfig, Vec<(String, String)>), OptionError> {
     read(of, false)
 }
@@ -85,7 +85,7 @@ fn read(of: &Installed, has_secrets: bool) -> Result<(RawConfig, Vec<(String, St
     Ok((given, secrets))
 }
 
-/// The variables of a file as systemd's `EnvironmentFile=` has them.
+/// Parses a file in the format of systemd's `EnvironmentFile=`.
 fn variables(text: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut letters = text.chars();
@@ -102,10 +102,10 @@ fn variables(text: &str) -> Vec<(String, String)> {
     }
 }
 
-/// Reads one up to the end of its line, or of the line where its quotes close.
+/// Reads a value up to the end of its line. A quoted value can span several lines.
 fn value(letters: &mut Chars<'_>) -> String {
     let mut text = String::new();
-    // Behind it are only blanks.
+    // The length of the value without trailing white space.
     let mut end = 0;
     let mut plain = false;
     while let Some(letter) = letters.next() {
@@ -132,7 +132,7 @@ fn value(letters: &mut Chars<'_>) -> String {
     text
 }
 
-/// Reads up to the closing quote. As in a shell, `\` stays before what needs none.
+/// Reads up to the closing quote. As in a shell, `\` is kept before a character that needs no escape.
 fn quoted(letters: &mut Chars<'_>, text: &mut String) {
     while let Some(letter) = letters.next().filter(|&letter| letter != '"') {
         match letter {

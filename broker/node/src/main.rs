@@ -28,7 +28,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Large buffers come and go with every request; the system's allocator would return and refault their pages.
+/// Every request allocates and frees large buffers. The system allocator would release their pages and fault them in again.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! `aquifer man`: the manual pages, from the commands and options themselves.
+//! `aquifer man`: generates the manual pages from the definitions of the commands and options.
 
 use std::fs;
 use std::io;

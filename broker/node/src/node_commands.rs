@@ -26,9 +26,10 @@ use crate::installed;
 
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
-/// What `safe-to-stop` exits with when the answer is no, `recover` while something is waited for, and `status` without a quorum; 1 is an error.
+/// The exit code of `safe-to-stop` if stopping is unsafe, of `recover` while a takeover is blocked, and of `status` without a
+/// quorum. Errors exit with 1.
 pub(crate) const NOT_NOW: u8 = 3;
-/// Pause between two looks at a node that is waited for.
+/// The polling interval while a command waits for a node.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
 /// A node did not reach the requested state in time.
@@ -44,7 +45,7 @@ struct WaitTimeout {
     status: String,
 }
 
-/// Runs a subcommand of `aquifer node` to its end.
+/// Runs a subcommand of `aquifer node`.
 pub(crate) fn run(command: &NodeCommand) -> Outcome {
     block_on(&runtime()?, async {
         match command {
@@ -71,7 +72,7 @@ pub(crate) fn run(command: &NodeCommand) -> Outcome {
     })
 }
 
-/// Runs `aquifer recover` to its end.
+/// Runs `aquifer recover`.
 pub(crate) fn recover(command: &Recover) -> Outcome {
     let target = &command.target;
     block_on(&runtime()?, async {
@@ -129,7 +130,7 @@ async fn ask<T: serde::de::DeserializeOwned>(
     Ok(client.ask(method, &format!("/v1/nodes/{}{action}", target.id)).await?)
 }
 
-/// Where the admin socket is, by what the operator gave.
+/// The path of the admin socket, from the arguments or the configuration.
 pub(crate) fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>> {
     if let Some(socket) = &admin.socket {
         return Ok(socket.clone());
@@ -147,7 +148,7 @@ pub(crate) fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>>
     Ok(metadata_dir(&given)?.join(SOCKET))
 }
 
-/// Asks for `action` and waits until the node is as `wanted`.
+/// Requests `action`, and waits until the node is in the state `wanted`.
 async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
     let (target, limit) = (&wait.target, Duration::from_secs(wait.timeout));
     let deadline = Instant::now() + limit;
@@ -168,7 +169,7 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
         match ask(&client, target, Method::GET, "").await {
             Ok(NodeReport { quorum_lost: Some(lost), .. }) => trouble = Some(lost),
             Ok(newer) => report = newer,
-            // The node that is asked may itself be the one that goes.
+            // The queried node may itself be the node that is leaving.
             Err(error) => trouble = Some(error.to_string()),
         }
     }
@@ -185,7 +186,7 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What is waited for.
+/// Describes the condition that the command is waiting for.
 fn status(report: &NodeReport, wanted: State) -> String {
     let NodeReport { leads, moving, live, state, left, .. } = report;
     match state {
@@ -270,7 +271,7 @@ fn verdict_text(verdict: &Verdict) -> String {
     format!("node {} is not safe to stop:\n{}", verdict.node, reasons.join("\n"))
 }
 
-/// Answers in the form that was asked for.
+/// Prints the result in the requested format.
 pub(crate) fn say(format: OutputFormat, answer: &impl Serialize, text: &str) {
     match format {
         OutputFormat::Text => show(text),

@@ -1,4 +1,4 @@
-//! The options of a node that a quickstart starts, as a file for `serve`, `doctor`, `bundle` and `node`.
+//! Writes a quickstart node's options to a file, for `serve`, `doctor`, `bundle` and `node`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use aquifer_options::properties::escape;
 use aquifer_settings::{Origin, RawConfig, is_secret};
 
-/// Its name, as in Kafka.
+/// The file name, as in Kafka.
 pub(crate) const NAME: &str = "server.properties";
-/// The node's log, beside it.
+/// The node's log file, in the same directory.
 pub(crate) const LOG: &str = "log";
 
 /// The file cannot be written.
@@ -22,14 +22,14 @@ pub(crate) struct WriteError {
     reason: String,
 }
 
-/// What was given, but for secrets in the environment: they stay there.
+/// The options to write. Secrets from the environment are omitted.
 pub(crate) fn options(given: &RawConfig) -> BTreeMap<String, String> {
     let stays = |name: &str, origin: &Origin| is_secret(name) && matches!(origin, Origin::Environment(_));
     let given = given.all().filter(|(name, _, origin)| !stays(name, origin));
     given.map(|(name, value, _)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// Writes it whole or not at all. Only its owner can read it: it may hold secrets.
+/// Writes the file atomically. Only its owner can read it, because it may contain secrets.
 pub(crate) fn write(path: &Path, options: &BTreeMap<String, String>) -> Result<(), WriteError> {
     let staged = path.with_extension("properties.new");
     let written = || {

@@ -12,10 +12,10 @@ use crate::arguments::ConfigOverrides;
 use crate::commands::block_on;
 use crate::configuration::given;
 
-/// A node waits longer for its store; who probes one wants to know.
+/// Shorter than a node's retry time, because an operator is waiting for the result.
 const PROBE_RETRIES: Duration = Duration::from_secs(20);
 
-/// The probe found what Aquifer cannot do without; scripts look at the exit code.
+/// The store lacks a capability that Aquifer requires. This is an error, because scripts check the exit code.
 #[derive(Debug, thiserror::Error)]
 #[error("Aquifer cannot use the object store at {url}: see the lines marked FAILS")]
 struct UnusableStore {

@@ -15,7 +15,7 @@ use crate::commands::block_on;
 use crate::configuration::given;
 use crate::version::BUILD;
 
-/// How long calls to the operating system that are under way may take when the process ends.
+/// How long the exiting process waits for blocking system calls in progress.
 const LAST_CALLS: Duration = Duration::from_secs(2);
 
 pub(crate) fn serve(arguments: &Serve) -> Outcome {
@@ -45,12 +45,12 @@ pub(crate) fn serve(arguments: &Serve) -> Outcome {
         notify(STOPPING);
         stop(node, how, signals).await
     });
-    // A disk that does not answer must not keep the process from ending.
+    // An unresponsive disk must not keep the process from exiting.
     runtime.shutdown_timeout(LAST_CALLS);
     outcome
 }
 
-/// Names, values and what they need of each other, keys and certificates; neither addresses nor the store are looked at.
+/// Validates the options, their combinations, and the keys and certificates. Addresses and the store are not checked.
 pub(crate) fn check(arguments: &Check) -> Outcome {
     let mut given = given(arguments.config.as_deref(), &arguments.overrides)?;
     fit_memory(&mut given, process_use::memory_limit());

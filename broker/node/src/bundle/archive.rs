@@ -8,17 +8,17 @@ use aquifer_runtime::Clock;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-/// A compressed archive of texts, none of which has a secret.
+/// A compressed archive of text files, with secrets redacted.
 pub(super) struct Archive {
     tar: tar::Builder<GzEncoder<File>>,
-    /// The directory that everything lies in.
+    /// The archive's top-level directory.
     name: String,
     secrets: Secrets,
     written_s: u64,
 }
 
 impl Archive {
-    /// Only its owner can read it.
+    /// Creates an archive that only its owner can read.
     pub(super) fn create(path: &Path, name: String, secrets: Secrets) -> io::Result<Self> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         let tar = tar::Builder::new(GzEncoder::new(file, Compression::default()));

@@ -1,4 +1,4 @@
-//! Where a node's log is: a file that it writes, or the journal of its unit.
+//! Finds a node's log, in a file or in the journal of its systemd unit.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -10,21 +10,22 @@ use tokio::time::timeout;
 
 use crate::options_file;
 
-/// The unit of a node that does not run.
+/// The unit name that is assumed if the node is not running.
 const UNIT: &str = "aquifer.service";
-/// The newest lines of the journal.
+/// The number of journal lines to include.
 const MOST_LINES: &str = "200000";
-/// The end of a log file, in bytes.
+/// The number of bytes to include from the end of a log file.
 const MOST_LOG_BYTES: u64 = 64 << 20;
 /// How long the journal may take.
 const JOURNAL_LIMIT: Duration = Duration::from_secs(60);
 
-/// The log of the node that `process` runs, if it does, with the options in `config`. The error says where it is not.
+/// Reads the log of the node with the configuration file `config` and, if it is running, the process id `process`. The error names
+/// the location that was tried.
 pub(super) async fn find(config: Option<&Path>, process: Option<i32>) -> Result<String, String> {
     let mut places: Vec<PathBuf> = Vec::new();
     // A quickstart's log is beside its options.
     places.extend(config.map(|config| config.with_file_name(options_file::LOG)));
-    // Standard error, where whoever started the node may have sent it to a file.
+    // The node's standard error may be redirected to a file.
     places.extend(process.and_then(|process| fs::read_link(format!("/proc/{process}/fd/2")).ok()));
     if let Some(path) = places.into_iter().find(|path| path.is_file()) {
         return end_of(&path).map_err(|error| format!("{}: {error}", path.display()));
@@ -57,7 +58,7 @@ async fn journal(unit: &str) -> Result<String, String> {
         .map_err(|_| format!("journalctl did not finish within {JOURNAL_LIMIT:?}"))?
         .map_err(|error| format!("journalctl: {error}"))?;
     let lines = String::from_utf8_lossy(&said.stdout);
-    // Remarks of its own, as in `-- No entries --`.
+    // Ignores journalctl's own messages, such as `-- No entries --`.
     if lines.lines().any(|line| !line.starts_with("-- ")) {
         return Ok(lines.into_owned());
     }

@@ -1,9 +1,9 @@
-//! `aquifer bundle`: what a report about a cluster needs, in one archive, without secrets.
+//! `aquifer bundle`: collects a cluster's diagnostic data in one archive, without secrets.
 //!
 //! ```text
 //!   options ── secrets out ──> configuration.txt ─┐
 //!   doctor ──────────────────> doctor.txt         │
-//!   admin socket ────────────> node/*.json, txt   ├── every secret that is known is taken out of each text ──> .tar.gz
+//!   admin socket ────────────> node/*.json, txt   ├── redact all known secrets ──> .tar.gz
 //!   log files or journal ────> log/*.txt          │
 //!   other nodes ─────────────> nodes/ID/*         │
 //!   metadata ────────────────> cluster/*          │
@@ -38,7 +38,7 @@ use aquifer_settings::{RawConfig, metadata_dir};
 
 use archive::Archive;
 
-/// What the kernel tells of the machine.
+/// The files below `/proc` that describe the host.
 const OF_HOST: [&str; 6] = ["meminfo", "loadavg", "cpuinfo", "diskstats", "pressure/io", "pressure/memory"];
 
 /// The archive cannot be written.
@@ -83,7 +83,7 @@ struct Summary {
 
 /// Runs `aquifer bundle`.
 pub(crate) fn run(bundle: &Bundle) -> Outcome {
-    // What goes wrong stands in the archive.
+    // Errors are recorded in the archive instead.
     logging::start("off");
     let (host, client) = sources(bundle)?;
     let runtime = runtime()?;
@@ -210,7 +210,7 @@ async fn collect_host(archive: &mut Archive, host: &Host, bundle: &Bundle) -> io
     Ok(missing)
 }
 
-/// All options that were given, and where; of secrets only that they were.
+/// Lists the configured options with their origins. Secret values are hidden.
 fn configuration(given: &RawConfig) -> String {
     let mut text = given.listing();
     if !given.problems().is_empty() {
@@ -219,7 +219,7 @@ fn configuration(given: &RawConfig) -> String {
     text
 }
 
-/// What the running node says of itself; what is missing if it does not.
+/// Adds the running node's reports. Returns the missing parts if the node does not respond.
 async fn of_node(archive: &mut Archive, client: &AdminClient, node: &str) -> io::Result<Option<String>> {
     let state: Result<Value, _> = client.ask(Method::GET, "/v1/state").await;
     let state = match state {

@@ -1,4 +1,4 @@
-//! The disks of the log and of the metadata: whether they keep what was flushed, how fast, and how much they have left.
+//! Checks the disks of the WAL and the metadata: durability of flushes, latency and free space.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -10,9 +10,9 @@ use indicatif::BinaryBytes;
 use super::finding::Findings;
 use super::unit::Unit;
 
-/// What the metadata should always have left.
+/// The minimum free space for the metadata.
 const METADATA_BYTES: u64 = 1 << 30;
-/// A slower disk is felt by producers, in microseconds.
+/// The disk latency above which producers are noticeably delayed, in microseconds.
 const SLOW_US: u64 = 4_000;
 /// With the value 1, only privileged processes and the members of one group may use io_uring.
 const IO_URING_DISABLED: &str = "/proc/sys/kernel/io_uring_disabled";
@@ -22,12 +22,12 @@ pub(super) struct DataDir<'a> {
     pub(super) option: &'static str,
     pub(super) path: &'a Path,
     pub(super) engine: Engine,
-    /// What it will take of the disk.
+    /// The disk space that the directory will need.
     pub(super) needed: u64,
 }
 
 impl DataDir<'static> {
-    /// Where packages put a node.
+    /// The data directory of a packaged installation.
     pub(super) fn packaged() -> Self {
         Self {
             option: "disk",
@@ -43,7 +43,7 @@ impl<'a> DataDir<'a> {
         Self { option: "metadata.dir", path, engine: Engine::Threads, needed: METADATA_BYTES }
     }
 
-    /// Writes a few blocks there, in a directory that is removed again.
+    /// Checks the disk by writing a few blocks to a temporary directory.
     pub(super) async fn look(&self, unit: Option<&Unit>, findings: &mut Findings) {
         let subject = self.option;
         if let Some(unit) = unit {
@@ -82,7 +82,7 @@ impl<'a> DataDir<'a> {
         }
     }
 
-    /// Who started a node by hand as root leaves files that the unit's user cannot write.
+    /// Checks file ownership. Starting a node manually as root leaves files that the unit's user cannot write.
     fn owner(&self, unit: &Unit, findings: &mut Findings) {
         let Ok(found) = fs::metadata(self.path) else { return };
         if found.uid() != unit.uid {
@@ -96,7 +96,7 @@ impl<'a> DataDir<'a> {
     }
 }
 
-/// The nearest directory that is there: a node makes what is missing.
+/// The nearest existing ancestor. A node creates the missing directories.
 fn existing(path: &Path) -> PathBuf {
     path.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/")).to_owned()
 }
@@ -105,7 +105,7 @@ async fn measure(directory: &Path, engine: Engine) -> Result<DeviceInfo, DiskErr
     let own = directory.join(format!("aquifer-doctor-{}", std::process::id()));
     let opened = aquifer_disk::open(&own, &DiskOptions { engine }).await;
     let info = opened.map(|disk| disk.info().clone());
-    // What cannot be removed was not made.
+    // The directory may not have been created.
     let _ = fs::remove_dir_all(&own);
     info
 }

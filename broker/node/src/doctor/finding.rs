@@ -2,23 +2,23 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// How it stands with one thing.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum State {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// A node works, and something should be seen to.
+    /// The node works, but something needs attention.
     Warning,
-    /// A node does not start, or may lose what it acknowledged.
+    /// The node cannot start, or may lose acknowledged records.
     Problem,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Finding {
     pub(crate) state: State,
-    /// Of what, in a word or two.
+    /// The subject of the check, in one or two words.
     pub(crate) subject: String,
     pub(crate) found: String,
     /// What to do.
@@ -26,7 +26,7 @@ pub(crate) struct Finding {
     pub(crate) remedy: Option<String>,
 }
 
-/// All that was looked at.
+/// The results of all checks.
 #[derive(Debug, Default)]
 pub(crate) struct Findings(pub(crate) Vec<Finding>);
 
@@ -43,7 +43,7 @@ impl Findings {
         self.add(State::Problem, subject, found.to_string(), Some(remedy.to_string()));
     }
 
-    /// A problem whose text says what to do.
+    /// Adds a problem whose message includes its remedy.
     pub(super) fn refusal(&mut self, subject: &str, error: impl ToString) {
         self.add(State::Problem, subject, error.to_string(), None);
     }
@@ -54,7 +54,7 @@ impl Findings {
         self.0.rotate_right(1);
     }
 
-    /// Something that its own text tells what to do about, and that does not stop a node.
+    /// Adds a finding that does not stop a node, and whose message includes its remedy.
     pub(super) fn notice(&mut self, subject: &str, notice: impl ToString) {
         self.add(State::Warning, subject, notice.to_string(), None);
     }
@@ -63,7 +63,7 @@ impl Findings {
         self.0.push(Finding { state, subject: subject.to_owned(), found, remedy });
     }
 
-    /// How many are in this state.
+    /// The number of findings in this state.
     pub(crate) fn count(&self, state: State) -> usize {
         self.0.iter().filter(|finding| finding.state == state).count()
     }

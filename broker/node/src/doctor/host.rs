@@ -1,4 +1,4 @@
-//! Kernel, memory, limits and clock.
+//! Checks the kernel, the memory, the resource limits and the clock.
 
 use std::fs;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use tokio::time::timeout;
 
 use super::finding::Findings;
 
-/// What the unit asks for: each connection takes one.
+/// The open file limit that the unit requests. Each connection needs a file descriptor.
 const OPEN_FILES: u64 = 1 << 20;
-/// Below it a node makes its budgets smaller.
+/// With less memory, a node reduces its budgets.
 const FULL_MEMORY: u64 = 1 << 30;
-/// Below it it does not start.
+/// With less memory, a node does not start.
 const LEAST_MEMORY: u64 = 256 << 20;
 /// How long another program may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// Looks at the machine, and at the process of the node that runs there.
+/// Checks the host, and the node's process if it is running.
 pub(super) async fn look(node: Option<u32>, findings: &mut Findings) {
     let read = |name: &str| fs::read_to_string(name).unwrap_or_default().trim().to_owned();
     findings.fine("kernel", format!("Linux {}", read("/proc/sys/kernel/osrelease")));
@@ -73,12 +73,12 @@ fn clock(is_synchronised: Option<bool>, findings: &mut Findings) {
             "set up NTP, such as chrony or systemd-timesyncd: record timestamps depend on the clock, and \
              S3 rejects requests if it is 15 minutes off",
         ),
-        // In a container it is the host's business.
+        // In a container, the host is responsible for the clock.
         None => {}
     }
 }
 
-/// Whether something keeps the clock right; `None` if nobody can tell.
+/// Whether the clock is synchronised; `None` if that cannot be determined.
 async fn synchronised() -> Option<bool> {
     let mut ask = Command::new("timedatectl");
     ask.args(["show", "--property=NTPSynchronized", "--value"]).kill_on_drop(true);

@@ -1,4 +1,4 @@
-//! `aquifer doctor`: what on this host would keep a node from running well, with its remedy.
+//! `aquifer doctor`: checks this host for problems that would impair a node, and suggests remedies.
 //!
 //! ```text
 //!   options, keys ──> as `aquifer check` sees them ─┐
@@ -8,8 +8,8 @@
 //!   store: an object, written and deleted ──────────┘
 //! ```
 //!
-//! Whether keys, ports, names and the store are as a node needs them depends on who looks. Root has a second process look at them, with
-//! the rights of the unit's user.
+//! The checks of keys, ports, names and the store depend on the user who runs them. Under root, a second process runs them with
+//! the permissions of the unit's user.
 
 mod disk;
 mod finding;
@@ -43,11 +43,11 @@ use disk::DataDir;
 pub(crate) use finding::{Finding, Findings, State};
 use unit::{Unit, me};
 
-/// What the command exits with when a node could not run well.
+/// The exit code if a problem is found.
 const NOT_FIT: u8 = 3;
-/// Whoever looks wants to know soon.
+/// Short, because an operator is waiting for the result.
 const STORE_RETRIES: Duration = Duration::from_secs(10);
-/// As whom was looked.
+/// The subject of the finding that names the user who ran the checks.
 const USER: &str = "user";
 /// The subject of findings about the object store.
 const STORE: &str = "store";
@@ -60,7 +60,7 @@ struct DoctorReport<'a> {
 
 /// Runs `aquifer doctor`.
 pub(crate) fn run(doctor: &Doctor) -> Result<ExitCode, Box<dyn Error>> {
-    // What was found is told once, in order.
+    // Log lines would repeat the findings, and disturb their order.
     logging::start("off");
     let (of, skip_store) = (&doctor.installed, doctor.skip_store);
     let findings = match doctor.as_unit {
@@ -78,7 +78,7 @@ pub(crate) fn run(doctor: &Doctor) -> Result<ExitCode, Box<dyn Error>> {
     Ok(if fit { ExitCode::SUCCESS } else { ExitCode::from(NOT_FIT) })
 }
 
-/// Looks at everything that can be looked at.
+/// Runs all applicable checks.
 pub(crate) async fn look(installed: &Installed, skip_store: bool) -> Findings {
     let mut findings = Findings::default();
     let config = installed::file(installed);
@@ -161,7 +161,7 @@ async fn check_as_unit_user(
     None
 }
 
-/// What [`user_dependent_checks`] finds in a process that has the rights of the unit.
+/// Runs [`user_dependent_checks`] in the process that has the unit's permissions.
 async fn look_as_unit(installed: &Installed, skip_store: bool) -> Findings {
     let mut findings = Findings::default();
     let given = installed::options_as_unit(installed).map_err(|error| error.to_string());
@@ -175,7 +175,7 @@ async fn look_as_unit(installed: &Installed, skip_store: bool) -> Findings {
     findings
 }
 
-/// What a start makes of the options.
+/// Validates the options as a starting node does.
 fn check(mut given: RawConfig) -> Result<Settings, Problems> {
     fit_memory(&mut given, process_use::memory_limit());
     Settings::from_raw(&given)
@@ -184,7 +184,7 @@ fn check(mut given: RawConfig) -> Result<Settings, Problems> {
 async fn disks(settings: &Settings, runs: bool, unit: Option<&Unit>, findings: &mut Findings) {
     if let Some(storage) = &settings.storage {
         let needed = if runs || storage.wal_dir.join("disk.id").exists() {
-            // It has taken its room.
+            // The WAL has already reserved its space.
             0
         } else {
             let mirror = if settings.cluster.alone { 0 } else { storage.mirror.capacity_bytes };
@@ -197,7 +197,7 @@ async fn disks(settings: &Settings, runs: bool, unit: Option<&Unit>, findings: &
     DataDir::metadata(&settings.metadata_dir).look(unit, findings).await;
 }
 
-/// What depends on who looks.
+/// The checks whose results depend on the user who runs them.
 async fn user_dependent_checks(settings: &Settings, runs: bool, skip_store: bool, findings: &mut Findings) {
     let keys = keys::check(settings);
     keys.problems.iter().for_each(|problem| findings.refusal("keys", problem));
@@ -254,7 +254,7 @@ async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
     Some(process)
 }
 
-/// Whose admin socket it is.
+/// The id of the process that serves an admin socket.
 async fn process_of(socket: &Path) -> Option<u32> {
     let process = AdminClient::new(socket.to_owned()).process().await?;
     u32::try_from(process).ok()
@@ -265,7 +265,7 @@ async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
         "mount or restore the store, or correct store.url. Do not replace it with an empty one";
     // A node creates the id of its disk right after it has first opened the store.
     let was_used = storage.wal_dir.join("disk.id").try_exists().unwrap_or(runs);
-    // Made now it would belong to whoever runs this, and not to the node's user.
+    // A directory that is created now would belong to the current user instead of the node's user.
     let is_missing = |path: &&str| Path::new(path).try_exists().is_ok_and(|exists| !exists);
     if let Some(directory) = storage.url.strip_prefix("file://").filter(is_missing) {
         return match was_used {

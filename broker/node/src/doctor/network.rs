@@ -1,4 +1,4 @@
-//! Names and ports: of this node, and the way to the controllers.
+//! Checks this node's host names and ports, and the connections to the controllers.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -15,9 +15,9 @@ use super::finding::Findings;
 
 /// How long a name or a controller may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// Below it ports are for privileged processes, which the unit is not.
+/// The file with the lowest port that an unprivileged process, such as the unit, can bind.
 const UNPRIVILEGED: &str = "/proc/sys/net/ipv4/ip_unprivileged_port_start";
-/// From here on ports are given to outgoing connections.
+/// The file with the port range for outgoing connections.
 const EPHEMERAL: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 
 /// An address of the configuration.
@@ -28,7 +28,7 @@ struct Address {
     port: u16,
 }
 
-/// Looks at all of them. Ports are in use where the node `runs`.
+/// Checks all configured addresses. If the node `runs`, its ports are expected to be in use.
 pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Findings) {
     if let Some(address) = settings.http.listen.as_ref().filter(|_| !runs)
         && lives(address).await
@@ -57,7 +57,7 @@ pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Fin
     findings.0.extend(join_all(controllers).await.into_iter().flatten());
 }
 
-/// Whether a node answers there. It does so before it has its admin socket.
+/// Whether a node responds at this HTTP address. The HTTP port opens before the admin socket.
 async fn lives(address: &str) -> bool {
     let response = HttpClient::plain(ANSWER_LIMIT).get(address, "/livez").await;
     response.is_ok_and(|(status, body)| status.is_success() && body == "ok\n")
@@ -146,7 +146,7 @@ async fn name(address: &Address, has_others: bool, findings: &mut Findings) {
             "add the name to DNS, or to /etc/hosts on this host and all clients, or use an IP address";
         findings.problem(host, format!("the name does not resolve on this host ({option})"), remedy);
     } else if has_others && found.iter().all(|address| address.ip().is_loopback()) {
-        // As Debian's installer writes a host's own name into /etc/hosts.
+        // For example, Debian's installer maps the host's own name to a loopback address in /etc/hosts.
         let found = format!("resolves to the loopback address {} ({option})", found[0].ip());
         findings.warn(
             host,

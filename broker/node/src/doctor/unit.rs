@@ -1,4 +1,4 @@
-//! The unit that runs a node, and looking with the rights that it has.
+//! Finds the node's systemd unit, and runs checks with the unit's permissions.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -16,10 +16,10 @@ use crate::installed;
 const UNIT: &str = "aquifer.service";
 /// How long another program may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// How long a look may take: longer than all that it waits for.
+/// The time limit of the child process. It exceeds the timeouts of its checks.
 const LOOK_LIMIT: Duration = Duration::from_secs(90);
 
-/// As whom systemd starts the node.
+/// The user as whom systemd runs the node.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Unit {
     pub(super) user: String,
@@ -27,7 +27,7 @@ pub(super) struct Unit {
     gid: u32,
 }
 
-/// What the other process says.
+/// The output of the child process.
 #[derive(Deserialize)]
 struct DoctorReport {
     findings: Vec<Finding>,
@@ -47,7 +47,7 @@ impl Unit {
         Some(Self { user, uid, gid })
     }
 
-    /// Has a process with this user's rights look, and with the variables that the unit is given.
+    /// Runs the checks in a child process with the unit's user and environment variables.
     pub(super) async fn look(&self, of: &Installed, skip_store: bool) -> Result<Findings, String> {
         let to_text = |error: &dyn Display| error.to_string();
         let program = std::env::current_exe().map_err(|error| to_text(&error))?;
@@ -77,19 +77,19 @@ impl Unit {
     }
 }
 
-/// Who runs this.
+/// The current user.
 pub(super) async fn me() -> String {
     answer("id", &["-un"]).await.unwrap_or_else(|| rustix::process::geteuid().to_string())
 }
 
-/// What a program prints, if it works.
+/// The output of a program, if it succeeds.
 async fn answer(program: &str, words: &[&str]) -> Option<String> {
     let mut ask = Command::new(program);
     let answer = timeout(ANSWER_LIMIT, ask.args(words).kill_on_drop(true).output()).await.ok()?.ok()?;
     answer.status.success().then(|| String::from_utf8_lossy(&answer.stdout).trim().to_owned())
 }
 
-/// User and group of a unit that starts a node with `config`, by what systemctl shows of it.
+/// Parses the unit's user and group from `systemctl show`, if the unit starts a node with `config`.
 fn user_of(shown: &str, config: &Path) -> Option<(String, Option<String>)> {
     let property = |name: &str| shown.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
     let starts = property("ExecStart")?.split_whitespace().any(|word| Path::new(word) == config);
@@ -100,7 +100,7 @@ fn user_of(shown: &str, config: &Path) -> Option<(String, Option<String>)> {
     Some((given("User").unwrap_or_else(|| "root".to_owned()), given("Group")))
 }
 
-/// The number in a line of /etc/group.
+/// The group id in a line of /etc/group.
 fn group_number(line: &str) -> Option<u32> {
     line.split(':').nth(2)?.parse().ok()
 }

@@ -6,19 +6,19 @@ use std::time::Duration;
 use crate::arguments::QUICKSTART_LISTEN;
 use crate::quickstart::cluster::{NodeEntry, file_of};
 
-/// This program as it was called.
+/// The name by which this program was invoked.
 pub(crate) fn called() -> String {
     std::env::args().next().unwrap_or_else(|| "aquifer".to_owned())
 }
 
-/// This program as it can be called from any directory: by its name if it was found by that.
+/// A command that runs this program from any directory. It is the bare name if the program was found through `PATH`.
 fn program() -> String {
     let called = called();
     let path = std::env::current_exe().ok().filter(|_| called.contains('/'));
     quoted(&path.map_or(called, |path| path.display().to_string()))
 }
 
-/// A word as a shell takes it.
+/// Quotes a word for the shell if necessary.
 pub(crate) fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+…".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -35,7 +35,7 @@ pub(crate) enum ClientTarget<'a> {
     File(&'a str),
 }
 
-/// Aquifer's own commands for a first look at a cluster.
+/// Example commands for exploring a cluster.
 pub(crate) fn commands(target: &ClientTarget<'_>) -> String {
     let program = program();
     let connect = match target {
@@ -67,7 +67,7 @@ pub(crate) fn greeting(took: Duration, kafka: &str, http: Option<&str>, store: &
     )
 }
 
-/// What to try with an open node.
+/// Suggested commands for an unsecured node.
 pub(crate) fn advice(kafka: &str) -> String {
     format!(
         "\n  Try these commands in another terminal:\n\n{}\n  \
@@ -79,12 +79,12 @@ pub(crate) fn advice(kafka: &str) -> String {
     )
 }
 
-/// The addresses of several nodes, for clients to begin with.
+/// The bootstrap servers of a cluster.
 pub(crate) fn bootstrap(entries: &[NodeEntry]) -> String {
     entries.iter().map(NodeEntry::kafka).collect::<Vec<_>>().join(",")
 }
 
-/// What to say of several nodes.
+/// The message after a cluster has started.
 pub(crate) fn cluster_greeting(entries: &[NodeEntry], dir: &Path) -> String {
     let nodes: String = entries.iter().map(|entry| format!("    {entry}\n")).collect();
     format!(
@@ -96,7 +96,7 @@ pub(crate) fn cluster_greeting(entries: &[NodeEntry], dir: &Path) -> String {
     )
 }
 
-/// What to try with several open nodes.
+/// Suggested commands for an unsecured cluster.
 pub(crate) fn cluster_advice(entries: &[NodeEntry], dir: &Path) -> String {
     let (first, last) = (&entries[0], &entries[entries.len() - 1]);
     format!(
@@ -118,7 +118,7 @@ pub(crate) fn cluster_advice(entries: &[NodeEntry], dir: &Path) -> String {
     )
 }
 
-/// What to say when one of several nodes has ended.
+/// The message after a node of the cluster has exited.
 pub(crate) fn ended(id: u32, how: &str, dir: &Path) -> String {
     format!(
         "\n  Node {id} exited ({how}); its log is {}/node-{id}/log. To restart it, run in another terminal:\n\n    \
@@ -128,7 +128,7 @@ pub(crate) fn ended(id: u32, how: &str, dir: &Path) -> String {
     )
 }
 
-/// The command that starts a node again that has these options.
+/// The command that restarts a node with this options file.
 fn serve_again(options: &Path) -> String {
     format!("{} serve --config {}", program(), quoted(&options.display().to_string()))
 }

@@ -26,26 +26,26 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::options_file;
 use crate::quickstart::security::QuickstartSecurity;
 
-/// How long all nodes may take until they serve.
+/// The time limit for all nodes to become ready.
 const READY_LIMIT: Duration = Duration::from_secs(120);
-/// How long a node may take to stop at once: longer than its own limits.
+/// The time limit of a node's immediate shutdown. It is longer than the node's own limits.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
-/// A node that takes longer is named.
+/// A node that takes longer than this to stop is reported.
 const TELL_AFTER: Duration = Duration::from_secs(1);
-/// Pause between two looks at a node that starts.
+/// The polling interval while a node starts.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// Bytes of a node's log that are shown when it does not start.
 const LOG_TAIL: usize = 2_000;
 
-/// The file that one cluster holds.
+/// The lock file of a running cluster.
 const LOCK: &str = "quickstart.lock";
-/// What runs in a directory, written when all of it is ready.
+/// The file that lists the running nodes. It is written when all of them are ready.
 const RECORD: &str = "quickstart.json";
 /// Ports that each node takes: Kafka, internal, HTTP.
 const PORTS_PER_NODE: u32 = 3;
-/// Controllers vote; three survive the loss of one.
+/// A quorum of three controllers survives the loss of one.
 const CONTROLLERS: usize = 3;
-/// Options that are each node's own: one value for all of them would be none.
+/// Options that differ between nodes, and therefore cannot be set for the whole cluster.
 const OWN: [&str; 9] = [
     "node.id",
     "process.roles",
@@ -60,7 +60,7 @@ const OWN: [&str; 9] = [
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// What is wrong with the nodes.
+/// The errors of a local cluster.
 #[derive(Debug, thiserror::Error)]
 enum ClusterError {
     #[error(
@@ -97,22 +97,20 @@ pub(crate) struct NodeEntry {
 }
 
 impl NodeEntry {
-    /// Where Kafka clients reach it.
+    /// The node's address for Kafka clients.
     pub(crate) fn kafka(&self) -> &str {
         &self.kafka
     }
 
-    /// Where its HTTP port is.
+    /// The address of the node's HTTP port.
     pub(crate) fn http(&self) -> &str {
         &self.http
     }
 
-    /// Its process.
     pub(crate) fn pid(&self) -> u32 {
         self.pid
     }
 
-    /// Its node id.
     pub(crate) fn id(&self) -> u32 {
         self.id
     }
@@ -130,23 +128,23 @@ struct StateFile<'a> {
     nodes: &'a [NodeEntry],
 }
 
-/// What of it is read again.
+/// The fields of `quickstart.json` that a later run reads.
 #[derive(Deserialize)]
 struct StoredState {
     nodes: Vec<serde_json::Value>,
 }
 
-/// What earlier runs left in a directory.
+/// The data that earlier runs left in a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExistingData {
     Nothing,
     /// A single node.
     One,
-    /// A cluster of so many nodes; `None`: one that was never ready.
+    /// A cluster with this number of nodes; `None` if the cluster never became ready.
     Several(Option<u32>),
 }
 
-/// Looks what is there.
+/// Detects the data of earlier runs in `dir`.
 pub(crate) fn found(dir: &Path) -> Outcome<ExistingData> {
     let path = dir.join(RECORD);
     let unfit = |reason: String| ClusterError::Record { path: path.display().to_string(), reason };
@@ -163,21 +161,20 @@ pub(crate) fn found(dir: &Path) -> Outcome<ExistingData> {
     }
 }
 
-/// What the nodes have in common.
+/// The settings that all nodes share.
 pub(crate) struct Plan {
-    /// Where everything goes.
+    /// The cluster's directory.
     pub(crate) dir: PathBuf,
-    /// The first node's Kafka address; the others follow upwards, then internal ports, then HTTP ports.
+    /// The first node's Kafka address. The next ports are used for the other Kafka listeners, then the internal ports, then the HTTP ports.
     pub(crate) listen: String,
-    /// How many nodes.
     pub(crate) nodes: u32,
     /// The object store's URL.
     pub(crate) store: String,
-    /// What the operator gave, for all of them.
+    /// The operator's options, which apply to all nodes.
     pub(crate) given: RawConfig,
     /// Present with `--secure`.
     pub(crate) security: Option<QuickstartSecurity>,
-    /// What all of them together may use, as the system says.
+    /// The system's memory limit for all nodes together.
     pub(crate) memory_bytes: Option<u64>,
 }
 
@@ -188,7 +185,7 @@ pub(crate) struct LocalCluster {
     dir: PathBuf,
     /// The internal addresses of the controllers.
     controllers: Vec<String>,
-    /// Held while the nodes run: another cluster in the directory would take their answers for its own.
+    /// Held while the nodes run. A second quickstart in the directory would mistake these nodes for its own.
     _lock: File,
 }
 
@@ -200,7 +197,7 @@ impl LocalCluster {
         if let Some((name, _, origin)) = plan.given.all().find(|(name, ..)| OWN.contains(name)) {
             return Err(ClusterError::Own { name: name.to_owned(), origin: origin.clone() }.into());
         }
-        // It would answer for ours, which could not start.
+        // A node that is already running would respond in place of the new node, which could not start.
         let runs =
             |id: &u32| aquifer_quorum::is_in_use(&plan.dir.join(format!("node-{id}")).join("metadata"));
         if let Some(id) = (1..=plan.nodes).find(runs) {
@@ -224,7 +221,7 @@ impl LocalCluster {
         match ready.await {
             Ok(()) => Ok(cluster),
             Err(error) => {
-                // Those that still start take no signals yet. Nobody was told of any of them.
+                // Starting nodes do not handle signals yet. Killing them is safe, because their addresses have not been printed.
                 cluster.kill().await;
                 Err(error)
             }
@@ -260,7 +257,7 @@ impl LocalCluster {
         }
     }
 
-    /// Waits until all nodes serve. One that ends is told at once: the others would wait for it.
+    /// Waits until all nodes are ready. Fails immediately if a node exits, because the other nodes would wait for it.
     async fn until_ready(&mut self) -> Outcome<()> {
         let deadline = Instant::now() + READY_LIMIT;
         let mut waits = self.entries.clone();
@@ -296,7 +293,7 @@ impl LocalCluster {
         Ok(fs::rename(staged, self.dir.join(RECORD))?)
     }
 
-    /// Waits until a node has ended by itself or was killed; its id and how. For ever, if none does.
+    /// Waits without a time limit until a node exits or is killed. Returns its id and its exit status.
     pub(crate) async fn ended(&mut self) -> (u32, String) {
         loop {
             for (entry, child) in self.entries.iter_mut().zip(&mut self.children) {
@@ -311,12 +308,13 @@ impl LocalCluster {
         }
     }
 
-    /// Has all nodes stop at once, which none of them can do for another; waits until they have, and says for whom.
+    /// Requests an immediate shutdown of all nodes, because no node remains to take over from another. Waits for them, and reports
+    /// the slow ones.
     pub(crate) async fn stop(mut self) {
         for child in &self.children {
             let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
             if let Some(pid) = pid {
-                // It may have ended meanwhile.
+                // The process may have exited already.
                 let _ = kill_process(pid, Signal::QUIT);
             }
         }
@@ -346,7 +344,7 @@ fn ports(plan: &Plan) -> Outcome<Vec<Ports>> {
     if first.ip().is_unspecified() {
         return Err(unfit().into());
     }
-    // The internal ports may be plain, which nodes take on loopback addresses only.
+    // The internal ports may be plaintext, which nodes allow only on loopback addresses.
     let internal = if first.ip().is_loopback() { first.ip() } else { IpAddr::V4(Ipv4Addr::LOCALHOST) };
     // Passwords for the console must not cross the network, and the HTTP ports have no TLS.
     let http = if plan.security.is_some() { internal } else { first.ip() };
@@ -376,7 +374,7 @@ fn ports(plan: &Plan) -> Outcome<Vec<Ports>> {
         .collect()
 }
 
-/// The options of one node: what the operator gave counts, where it gave anything.
+/// The options of one node. The operator's options take precedence.
 fn options(plan: &Plan, id: u32, ports: &Ports, controllers: &[String]) -> BTreeMap<String, String> {
     let dir = plan.dir.join(format!("node-{id}"));
     let is_controller = usize::try_from(id).is_ok_and(|id| id <= controllers.len());
@@ -408,7 +406,7 @@ fn options(plan: &Plan, id: u32, ports: &Ports, controllers: &[String]) -> BTree
     options
 }
 
-/// Where the options of a node are written, for its start by hand.
+/// The path of a node's properties file, with which the node can be started manually.
 pub(crate) fn file_of(dir: &Path, id: u32) -> PathBuf {
     dir.join(format!("node-{id}")).join(options_file::NAME)
 }
@@ -420,14 +418,14 @@ fn spawn(plan: &Plan, id: u32, ports: &Ports, controllers: &[String]) -> Outcome
     options_file::write(&file, &options(plan, id, ports, controllers))?;
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["serve", "--end-with-parent", "--config"]).arg(file);
-    // The file has what the environment says, and what goes before that.
+    // The file already has the options from the environment, and the options that override them.
     for (variable, _) in std::env::vars() {
         if option_of(&variable).is_some_and(|name| !is_secret(&name)) {
             command.env_remove(variable);
         }
     }
     let error_log = log.try_clone()?;
-    // A group of its own: an interrupt of the terminal is for the one who then stops the nodes in good order.
+    // A separate process group, so that Ctrl-C reaches only the parent, which then stops the nodes in an orderly way.
     command.stdin(Stdio::null()).stdout(log).stderr(error_log).process_group(0).kill_on_drop(true);
     Ok(command.spawn()?)
 }

@@ -1,4 +1,4 @@
-//! `aquifer quickstart --demo`: a topic, 100 000 records through the real protocol, each one verified.
+//! `aquifer quickstart --demo`: creates a topic, sends 100 000 records through the Kafka protocol, and verifies each record.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -57,7 +57,7 @@ pub(crate) async fn run(address: &str) -> Outcome<()> {
     Ok(())
 }
 
-/// The `batch`-th batch. They go round the partitions.
+/// The `batch`-th batch. Batches are assigned to partitions round-robin.
 fn records(batch: u64) -> (i32, Vec<ProducedRecord>) {
     let (partition, first) = place(batch);
     let timestamp_ms = Clock::system().wall_ms();
@@ -109,7 +109,7 @@ pub(super) fn value(partition: i32, offset: u64) -> Bytes {
     let mut state = (u64::from(partition.unsigned_abs()) << 40 | offset) + 1;
     let mut bytes = Vec::with_capacity(RECORD_BYTES);
     while bytes.len() < RECORD_BYTES {
-        // xorshift64: any generator does that both sides can repeat
+        // xorshift64. Any generator suffices that the producer and the consumer can both reproduce.
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;

@@ -34,7 +34,7 @@ use aquifer_settings::{Settings, check_values, fit_memory, is_secret};
 /// A stop that takes longer is explained.
 const TELL_AFTER: Duration = Duration::from_secs(1);
 
-/// What is wrong with what was asked for.
+/// Invalid quickstart arguments.
 #[derive(Debug, thiserror::Error)]
 enum QuickstartError {
     #[error("cannot create the directory {dir} (--dir): {source}")]
@@ -49,7 +49,7 @@ enum QuickstartError {
     Other { dir: String, there: String, command: String },
 }
 
-/// Runs it until it is told to stop, or the demo is over.
+/// Runs the quickstart until a stop signal arrives or the demo ends.
 pub(crate) fn run(arguments: &Quickstart) -> Outcome {
     check_listen(&arguments.listen)?;
     aquifer_daemon::file_modes::create_private();
@@ -75,7 +75,7 @@ fn directory(dir: &Path) -> Result<PathBuf, QuickstartError> {
         .map_err(|source| QuickstartError::Directory { dir: dir.display().to_string(), source })
 }
 
-/// What an earlier run left is gone on with as it was, or not at all: its nodes know each other by their number and ports.
+/// Existing data can be resumed only with the same layout, because its nodes know each other by id and port.
 fn check_found(arguments: &Quickstart, found: ExistingData) -> Result<(), QuickstartError> {
     let (there, nodes) = match found {
         ExistingData::One if arguments.nodes > 1 => ("a single node".to_owned(), Some(1)),
@@ -91,7 +91,7 @@ fn check_found(arguments: &Quickstart, found: ExistingData) -> Result<(), Quicks
     Err(QuickstartError::Other { dir: arguments.dir.display().to_string(), there, command })
 }
 
-/// A node stays secured, or open, as it began: its users are made with its cluster.
+/// `--secure` cannot change between runs, because the users are created together with the cluster.
 fn check_secured(arguments: &Quickstart, found: ExistingData, secured: bool) -> Result<(), QuickstartError> {
     let there = match (found, secured) {
         (ExistingData::Several(_), true) if !arguments.secure => "a secured cluster",
@@ -133,7 +133,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     ] {
         given.default_to(name, value);
     }
-    // A node that runs there already keeps its own.
+    // The options file of a running node is not overwritten.
     if !aquifer_quorum::is_in_use(&dir.join("metadata")) {
         options_file::write(&dir.join(options_file::NAME), &options_file::options(&given))?;
     }
@@ -165,7 +165,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     })
 }
 
-/// Warnings go to the terminal, and all that a report needs to a file.
+/// Logs warnings to the terminal, and the details for a bug report to a file.
 fn log_to(path: &Path) -> Result<LogLevels, QuickstartError> {
     let file = fs::File::options().create(true).append(true).open(path);
     let file = file.map_err(|source| QuickstartError::Log { path: path.display().to_string(), source })?;
@@ -184,7 +184,7 @@ async fn stopped(node: Node, how: Stop, signals: StopSignals) -> Outcome {
     }
 }
 
-/// Runs several nodes as processes until it is told to stop.
+/// Runs several nodes as processes until a stop signal arrives.
 async fn several(arguments: &Quickstart, dir: PathBuf) -> Outcome {
     // Each node has a log of its own.
     logging::start("warn");
@@ -211,13 +211,13 @@ async fn several(arguments: &Quickstart, dir: PathBuf) -> Outcome {
     show("\n  Stopping all nodes.");
     tokio::select! {
         () = cluster.stop() => {}
-        // Whoever asks again does not want to wait: what is acknowledged outlives that, too.
+        // A second signal ends the wait. Acknowledged records survive the kill.
         _ = stop.received() => show("  Killing the remaining nodes."),
     }
     Ok(())
 }
 
-/// The command that starts so many nodes in the same directory, and in the same way otherwise but for the demo.
+/// The command that starts `nodes` nodes with the same directory and arguments, but without the demo.
 fn again(arguments: &Quickstart, nodes: Option<u32>) -> String {
     let Quickstart { dir, listen, nodes: _, secure, store, demo: _, overrides } = arguments;
     let mut words = vec![called(), "quickstart".to_owned()];
@@ -250,7 +250,7 @@ fn again(arguments: &Quickstart, nodes: Option<u32>) -> String {
     words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }
 
-/// Whether an option's value is nobody's business who looks over a shoulder; an access key is half of a secret.
+/// Whether an option's value must not be shown on the screen. That includes an access key, which is half of a credential.
 fn is_credential(name: &str) -> bool {
     is_secret(name) || name.ends_with(".key")
 }
@@ -270,7 +270,7 @@ mod tests {
         }
     }
 
-    /// Without the program.
+    /// The command to resume, without the program name.
     fn going_on(words: &str, nodes: Option<u32>) -> String {
         let command = again(&arguments(words), nodes);
         command.split_once(' ').expect("several words").1.to_owned()

@@ -1,8 +1,8 @@
-//! What `aquifer quickstart --secure` keeps: made by the first start, used by those after it.
+//! The files of `aquifer quickstart --secure`. The first start creates them, and later starts reuse them.
 //!
 //! ```text
 //!   DIR/security/ca.pem  ca.key       a CA of its own
-//!   DIR/security/keystore.pem         the listener's certificate, made anew by each start for the address of that start
+//!   DIR/security/keystore.pem         the listener's certificate, recreated at each start for the current address
 //!   DIR/security/internal/            with several nodes: another CA, and the certificates of their internal ports
 //!   DIR/security/password             of the user admin
 //!   DIR/security/client.properties    settings for Java and Kafka's tools
@@ -20,11 +20,11 @@ use aquifer_runtime::Random;
 use crate::certs::{self, CertsError};
 use crate::quickstart::advice::{ClientTarget, commands, quoted};
 
-/// Its directory below that of the quickstart.
+/// The subdirectory for these files.
 const DIR: &str = "security";
 /// The directory of the internal ports' certificates, below [`DIR`].
 const INTERNAL: &str = "internal";
-/// Who may do everything.
+/// The name of the super user.
 const ADMIN: &str = "admin";
 
 /// Why a node cannot be secured.
@@ -36,7 +36,7 @@ pub(crate) enum SecurityError {
     Certificates(#[from] CertsError),
 }
 
-/// What clients need.
+/// The certificates and credentials of a secured quickstart.
 pub(crate) struct QuickstartSecurity {
     dir: PathBuf,
     password: String,
@@ -48,7 +48,7 @@ pub(crate) fn is_there(dir: &Path) -> bool {
 }
 
 impl QuickstartSecurity {
-    /// Takes what an earlier start has made, or makes it, for a listener on `host`.
+    /// Reuses or creates the files for a listener on `host`.
     pub(crate) fn open(dir: &Path, host: &str) -> Result<Self, SecurityError> {
         let dir = dir.join(DIR);
         fs::create_dir_all(&dir).map_err(failed(&dir))?;
@@ -119,7 +119,7 @@ impl QuickstartSecurity {
         self.path(&format!("{INTERNAL}/node-{id}/{name}"))
     }
 
-    /// Writes the clients' settings for `bootstrap`, and says what they are. `stopped` names what Ctrl-C stops.
+    /// Writes the client configurations for `bootstrap`, and describes them. `stopped` names the nodes that Ctrl-C stops.
     pub(crate) fn tell(&self, bootstrap: &str, stopped: &str) -> Result<String, SecurityError> {
         let java = format!(
             "bootstrap.servers={bootstrap}\n\
@@ -170,7 +170,7 @@ impl QuickstartSecurity {
     }
 }
 
-/// Writes a file that its owner alone can read, whole or not at all.
+/// Atomically writes a file that only its owner can read.
 fn write(path: &Path, text: &str) -> Result<(), SecurityError> {
     let staged = path.with_extension("new");
     let write = || {

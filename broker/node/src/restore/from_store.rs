@@ -16,7 +16,7 @@ use super::restore_report::RestoreReport;
 use super::{dialog, guards};
 use crate::commands::block_on;
 
-/// Runs `aquifer restore` to its end.
+/// Runs `aquifer restore`.
 pub(crate) fn run(arguments: &Restore) -> Outcome {
     let controller = Controller::load(&arguments.common.installed)?;
     let runtime = runtime()?;

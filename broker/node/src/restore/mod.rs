@@ -15,7 +15,7 @@ mod restore_report;
 pub(crate) use arguments::{QuorumCommand, Restore};
 pub(crate) use from_store::run;
 
-/// Runs a subcommand of `aquifer quorum` to its end.
+/// Runs a subcommand of `aquifer quorum`.
 pub(crate) fn quorum(command: &QuorumCommand) -> aquifer_cli::Outcome {
     match command {
         QuorumCommand::Status(arguments) => crate::commands::ask(aquifer_cli::quorum::run(arguments)),

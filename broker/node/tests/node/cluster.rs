@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// Tries before a wait is given up; reached only by a bug.
+/// The number of polls before a wait fails. Only a bug reaches this limit.
 const TRIES: u32 = 600;
 
 /// The command that runs the nodes, or one of them; stopped when the test ends, however it ends.
@@ -31,11 +31,11 @@ impl Drop for Running {
 
 fn send(pid: u32, signal: Signal) {
     let pid = Pid::from_raw(i32::try_from(pid).expect("a process id")).expect("not 0");
-    // It may have ended.
+    // The process may have exited already.
     let _ = kill_process(pid, signal);
 }
 
-/// Asks until there is an answer.
+/// Polls until `ask` returns a value.
 fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     for _ in 0..TRIES {
         if let Some(answer) = ask() {
@@ -60,7 +60,7 @@ fn get(http: &str, path: &str) -> Option<String> {
     Some(answer)
 }
 
-/// A number of the metrics page.
+/// The value of a metric.
 fn metric(http: &str, name: &str) -> Option<u64> {
     let page = get(http, "/metrics")?;
     let line = page.lines().find(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(' ')))?;
@@ -88,7 +88,7 @@ fn leader(nodes: &[Node]) -> Option<usize> {
 #[test]
 fn three_processes_form_a_cluster_that_outlives_the_leader_of_its_quorum() {
     let dir = tempfile::tempdir().expect("a directory");
-    // Below the ports that the system gives out by itself; apart from other tests' by the process.
+    // Below the ephemeral port range. The process id separates these ports from those of other tests.
     let port = 20_000 + std::process::id() % 1_000 * 10;
     let command = || {
         let mut quickstart = Command::new(env!("CARGO_BIN_EXE_aquifer"));
@@ -117,13 +117,13 @@ fn three_processes_form_a_cluster_that_outlives_the_leader_of_its_quorum() {
         until("ready", || get(&node.http, "/readyz").filter(|answer| answer.starts_with("HTTP/1.1 200")));
     }
 
-    // The one who started them stops them.
+    // The quickstart process stops its nodes.
     quickstart.signal(Signal::TERM);
     for node in &nodes {
         until("stopped", || TcpStream::connect(&node.http).is_err().then_some(()));
     }
 
-    // Alone it waits for the others. Clients are refused meanwhile, so that they ask elsewhere.
+    // A single node waits for the others. It refuses connections meanwhile, so that clients try another broker.
     let config = dir.path().join("node-1/server.properties");
     let mut serve = Command::new(env!("CARGO_BIN_EXE_aquifer"));
     let _alone = Running(serve.arg("serve").arg("--config").arg(config).spawn().expect("the binary runs"));
@@ -146,7 +146,7 @@ fn sign_in(http: &str, password: &str) -> String {
 #[test]
 fn a_secured_cluster_keeps_its_password_and_topics_across_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
-    // Apart from the ports of the other test, which may run in the same process.
+    // Separate from the ports of the other test, which may run in the same process.
     let port = 10_000 + std::process::id() % 1_000 * 10;
     let aquifer = |line: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_aquifer"));

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Looks before a wait is given up; reached only by a bug.
+/// The number of polls before a wait fails. Only a bug reaches this limit.
 const LOOKS: u32 = 600;
 
 struct Node(Child);
@@ -35,7 +35,7 @@ fn is_ready(port: u16) -> bool {
     ask().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
 }
 
-/// Its disk may be full. Tasks that log must not end by that.
+/// The log's disk may be full. That must not end the tasks that log.
 #[test]
 fn a_node_serves_though_its_log_cannot_be_written() {
     let dir = tempfile::tempdir().expect("a directory");
