@@ -14,20 +14,20 @@ pub struct Requester<'a> {
     pub host: IpAddr,
 }
 
-/// Decides who may do what.
+/// Decides whether a client may perform an operation on a resource.
 ///
-/// It is asked for each resource of each request, on the threads that serve clients: an answer comes from memory, at once. An answer
-/// holds for this request; the next one asks again, so that changed rules hold for connections that are open.
+/// It is called for each resource of each request, on the threads that serve clients, so it must decide from memory without
+/// blocking. Decisions are not cached between requests, so changed rules apply to open connections.
 pub trait Authorizer: fmt::Debug + Send + Sync {
-    /// Whether `requester` may do this now.
+    /// Whether `requester` may perform the operation on the resource.
     fn allows(&self, requester: Requester<'_>, operation: Operation, resource: Resource<'_>) -> bool;
 
-    /// Whether `requester` may do this with some resource of that kind. `kind` has the name that means all, `*`.
+    /// Whether `requester` may perform the operation on at least one resource of this type. `kind` has the wildcard name `*`.
     fn allows_any(&self, requester: Requester<'_>, operation: Operation, kind: Resource<'_>) -> bool {
         self.allows(requester, operation, kind)
     }
 
-    /// Whether it decides by the cluster's ACLs, so that they can be read and changed.
+    /// Whether this authorizer uses the cluster's ACLs, so that clients can describe and change them.
     fn keeps_acls(&self) -> bool {
         false
     }
@@ -36,7 +36,7 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
     fn is_unlimited(&self, requester: Requester<'_>) -> bool;
 }
 
-/// Everybody may do everything: a cluster without an authorizer.
+/// Allows all operations, for a cluster without an authorizer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AllowAll;
 

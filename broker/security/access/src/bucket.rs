@@ -1,26 +1,27 @@
-//! What somebody may use by his quota.
+//! The token bucket that enforces a quota.
 
-/// Nobody waits longer. What he used beyond that is forgiven.
+/// The maximum throttle time. Debt beyond it is discarded.
 const MAX_WAIT_MS: i64 = 600_000;
 
-/// What a quota allows.
+/// The rate and the burst size of a quota.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Allowance {
-    /// So much per second.
+    /// The allowed rate.
     pub per_second: f64,
-    /// What was not used is saved up for so many seconds.
+    /// Unused allowance accumulates for up to this many seconds.
     pub seconds: f64,
 }
 
-/// What somebody may still use. It fills with time, up to its allowance, and can be overdrawn: a request is served whole, and then waited for.
+/// A client's remaining allowance, which refills over time up to the burst size. It can be overdrawn: a request is served
+/// completely, and the client is throttled afterwards.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bucket {
-    /// What is in it, and when that was reckoned; `None` before its first use, when it is full.
+    /// The balance and the time at which it was computed; `None` for an unused bucket, which is full.
     reckoned: Option<(f64, i64)>,
 }
 
 impl Allowance {
-    /// The most that can be saved up.
+    /// The maximum burst that a client can accumulate.
     pub fn full(self) -> f64 {
         self.per_second * self.seconds
     }
@@ -31,19 +32,19 @@ impl Allowance {
 }
 
 impl Bucket {
-    /// Takes `value` out, be it there or not.
+    /// Subtracts `value`, even if that overdraws the bucket.
     pub fn take(&mut self, allowance: Allowance, now_ms: i64, value: f64) {
         let left = (self.left(allowance, now_ms) - value).max(-allowance.most_owed());
         self.reckoned = Some((left, now_ms));
     }
 
-    /// How long to wait, in milliseconds, until it is not overdrawn any more; 0 if it is not.
+    /// The milliseconds until the bucket is no longer overdrawn; 0 if it is not overdrawn.
     pub fn wait_ms(&self, allowance: Allowance, now_ms: i64) -> i64 {
         let left = self.left(allowance, now_ms);
         if left >= 0.0 { 0 } else { (-left / allowance.per_second * 1000.0).ceil() as i64 }
     }
 
-    /// When it is full if nothing more is taken out: from then on it is like a new one.
+    /// When the bucket is full again without further use. From then on, it equals a new bucket.
     pub fn full_at_ms(&self, allowance: Allowance) -> i64 {
         self.reckoned.map_or(i64::MIN, |(left, at_ms)| {
             let missing = allowance.full() - left;
@@ -54,7 +55,7 @@ impl Bucket {
     fn left(&self, allowance: Allowance, now_ms: i64) -> f64 {
         self.reckoned.map_or(allowance.full(), |(left, at_ms)| {
             let passed_ms = (now_ms - at_ms).max(0) as f64;
-            // What was owed under a larger quota would be waited for much longer under a smaller one.
+            // Caps the debt again, because debt from a larger quota would take much longer to repay under a smaller one.
             let left = left.max(-allowance.most_owed());
             (left + allowance.per_second * passed_ms / 1000.0).min(allowance.full())
         })

@@ -1,4 +1,4 @@
-//! Users of SCRAM with their passwords, as operators write them for Kafka's `kafka-storage.sh format --add-scram`.
+//! Parses SCRAM users and passwords in the syntax of `kafka-storage.sh format --add-scram`.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 /// Bytes of the salt of a new password.
 pub const SALT_BYTES: usize = 32;
 
-/// Somebody who shall be able to log in.
+/// A SCRAM user to create.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NewUser {
     /// The name to log in with.
@@ -26,7 +26,7 @@ pub struct NewUser {
 #[derive(Clone, PartialEq, Eq)]
 enum Password {
     Text(String),
-    /// What SCRAM makes of password, salt and iterations.
+    /// The salted password, derived from the password, the salt and the iteration count.
     Salted(Vec<u8>),
 }
 
@@ -36,17 +36,17 @@ impl fmt::Debug for NewUser {
     }
 }
 
-/// What is wrong with a text that names new users. It shows none of the text, as any of it may be a secret.
+/// A syntax error in a list of users. It quotes no input, because any part may be a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("user {user}: {wrong}")]
 pub struct NewUserError {
-    /// Which one, from 1.
+    /// The position of the user in the list, starting at 1.
     user: usize,
     wrong: &'static str,
 }
 
 impl NewUser {
-    /// Somebody with that password.
+    /// A user with a plaintext password.
     pub fn new(mechanism: ScramMechanism, name: impl Into<String>, password: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -57,11 +57,11 @@ impl NewUser {
         }
     }
 
-    /// Reads `SCRAM-SHA-256=[name=alice,password="…"]`, or several of them with commas between. In quotes a value may have commas and
-    /// brackets.
+    /// Parses a comma-separated list of entries such as `SCRAM-SHA-256=[name=alice,password="…"]`. Quoted values may contain
+    /// commas and brackets.
     ///
     /// # Errors
-    /// What is wrong with the first that is.
+    /// The error of the first invalid entry.
     pub fn parse_all(text: &str) -> Result<Vec<Self>, NewUserError> {
         let mut users = Vec::new();
         let mut rest = text.trim();
@@ -74,18 +74,18 @@ impl NewUser {
         Ok(users)
     }
 
-    /// What is kept of the password. The salt is for who brings none. It takes milliseconds.
+    /// Derives the credential to store, which takes milliseconds. `salt` is used only if the entry has none.
     pub fn credential(&self, salt: [u8; SALT_BYTES]) -> ScramCredential {
         self.salted(self.salt.clone().unwrap_or_else(|| salt.to_vec()), self.iterations)
     }
 
-    /// The command that lets the user in.
+    /// The metadata change that stores the user's credential.
     pub fn change(&self, salt: [u8; SALT_BYTES]) -> ScramChange {
         let keys = Some(scram_keys(self.credential(salt)));
         ScramChange { user: self.name.clone(), mechanism: self.mechanism as i8, keys }
     }
 
-    /// Whether that is kept of this password already.
+    /// Whether the stored `keys` already match this password.
     pub fn is_kept(&self, keys: &ScramKeys) -> bool {
         NonZeroU32::new(keys.iterations)
             .is_some_and(|iterations| scram_keys(self.salted(keys.salt.clone(), iterations)) == *keys)
@@ -107,7 +107,7 @@ pub fn scram_keys(credential: ScramCredential) -> ScramKeys {
     ScramKeys { salt, stored_key, server_key, iterations }
 }
 
-/// The first user of a text, and what comes behind.
+/// Parses the first user, and returns it with the remaining text.
 fn parse(text: &str) -> Result<(NewUser, &str), &'static str> {
     const FORM: &str = "expected SCRAM-SHA-256=[name=NAME,password=PASSWORD] or SCRAM-SHA-512=[…]";
     let (mechanism, mut rest) = text.split_once("=[").ok_or(FORM)?;
@@ -154,7 +154,7 @@ fn parse(text: &str) -> Result<(NewUser, &str), &'static str> {
     Ok((NewUser { name, mechanism, iterations, salt, password }, rest))
 }
 
-/// A value, and what comes behind: the comma or bracket that ends it first.
+/// Parses a value, and returns it with the remaining text, which starts with a comma or a bracket.
 fn value(text: &str) -> Option<(&str, &str)> {
     if let Some(quoted) = text.strip_prefix('"') {
         let end = quoted.match_indices('"').map(|(at, _)| at);
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn a_salted_password_is_as_good_as_the_password() {
         let plain = NewUser::new(ScramMechanism::Sha256, "user", "pencil");
-        // The example of RFC 7677: what PBKDF2 makes of "pencil".
+        // The example of RFC 7677: the PBKDF2 hash of "pencil".
         let text = "SCRAM-SHA-256=[name=user,salt=W22ZaJ0SNY7soEsUEjb6gQ==,\
                     saltedpassword=xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=]";
         let [salted] = &NewUser::parse_all(text).expect("well formed")[..] else { panic!("one") };

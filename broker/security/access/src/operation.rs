@@ -1,4 +1,4 @@
-/// What can be allowed, by Kafka's numbers.
+/// An ACL operation, with Kafka's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Operation {
@@ -39,7 +39,7 @@ impl Operation {
         Self::ALL.into_iter().find(|operation| *operation as i8 == number)
     }
 
-    /// Its bit among the operations that a client is told it may do.
+    /// The operation's bit in the authorized operations of a response.
     pub fn bit(self) -> i32 {
         1 << self as i32
     }

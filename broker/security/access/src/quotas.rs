@@ -1,11 +1,11 @@
-//! Whose quota counts for whom.
+//! Determines which quota applies to a client.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 
 use aquifer_image::{Configs, Named, QuotaEntity};
 
-/// What a quota limits. Users and client ids have these.
+/// The kinds of quota for users and client ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Quota {
     /// Bytes of Produce requests per second.
@@ -19,7 +19,7 @@ pub enum Quota {
 }
 
 impl Quota {
-    /// All of them.
+    /// All quotas.
     pub const ALL: [Self; 4] = [Self::Produced, Self::Fetched, Self::ThreadTime, Self::Mutations];
     /// The quota of an address: connections that it may open per second.
     pub const CONNECTIONS: &str = "connection_creation_rate";
@@ -40,29 +40,29 @@ impl Quota {
     }
 }
 
-/// A quota that counts for somebody.
+/// The quota that applies to a client.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Limit<'a> {
-    /// What is allowed per second.
+    /// The allowed rate.
     pub per_second: f64,
-    /// The user that it was found for; `None`: all users with that client id share it.
+    /// The matched user; `None` if all users with the client id share the quota.
     pub user: Option<&'a str>,
-    /// The client id that it was found for; `None`: all clients of the user share it.
+    /// The matched client id; `None` if all clients of the user share the quota.
     pub client_id: Option<&'a str>,
 }
 
-/// All quotas of a cluster, arranged for looking up whose counts.
+/// All quotas of a cluster, indexed for lookups by client.
 #[derive(Debug, Default)]
 pub struct QuotaRules {
     users: HashMap<String, OfUser>,
     default_user: OfUser,
-    /// Of client ids, whoever uses them.
+    /// The quotas of client ids, regardless of the user.
     every_user: OfUser,
     addresses: HashMap<IpAddr, f64>,
     default_address: Option<f64>,
 }
 
-/// By [`Quota`].
+/// Indexed by [`Quota`].
 type Limits = [Option<f64>; Quota::ALL.len()];
 
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ struct OfUser {
 }
 
 impl QuotaRules {
-    /// Arranges the quotas of the metadata.
+    /// Indexes the quotas from the metadata.
     pub fn of<'a>(quotas: impl IntoIterator<Item = (&'a QuotaEntity, &'a Configs)>) -> Self {
         let mut rules = Self::default();
         for (entity, values) in quotas {
@@ -115,20 +115,20 @@ impl QuotaRules {
         }
     }
 
-    /// Whether anybody has this quota.
+    /// Whether this quota is set for any client.
     pub fn has(&self, quota: Quota) -> bool {
         let all = self.users.values().chain([&self.default_user, &self.every_user]);
         let mut limits = all.flat_map(|of| of.clients.values().chain([&of.together, &of.default_client]));
         limits.any(|limits| limits[quota as usize].is_some())
     }
 
-    /// The quota that counts for a request, the most specific first, as in Kafka:
+    /// Finds the quota that applies to a request. As in Kafka, the most specific quota takes precedence:
     ///
     /// | user | client id |
     /// |---|---|
-    /// | his own | its own, the default, none |
-    /// | the default | its own, the default, none |
-    /// | none | its own, the default |
+    /// | exact | exact, default, none |
+    /// | default | exact, default, none |
+    /// | none | exact, default |
     ///
     /// A client without an id has only the quotas of its user.
     pub fn find<'a>(&self, quota: Quota, user: &'a str, client_id: &'a str) -> Option<Limit<'a>> {
@@ -155,7 +155,7 @@ impl QuotaRules {
     }
 }
 
-/// What is stored was checked when it was set.
+/// Stored values were validated when they were set.
 fn number(values: &Configs, name: &str) -> Option<f64> {
     values.get(name)?.parse().ok()
 }
@@ -184,7 +184,7 @@ mod tests {
         QuotaRules::of(quotas.iter().map(|(entity, values)| (entity, values)))
     }
 
-    /// From the strongest to the weakest, and who shares each.
+    /// The quota entities in order of precedence, and the clients that share each quota.
     const PRECEDENCE: [(&str, &str, Option<&str>, Option<&str>); 8] = [
         ("ann", "app", Some("ann"), Some("app")),
         ("ann", "*", Some("ann"), Some("app")),

@@ -1,6 +1,6 @@
 use crate::Operation::{self, *};
 
-/// What an operation is done to.
+/// The target of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Resource<'a> {
     /// The cluster as a whole.
@@ -13,15 +13,15 @@ pub enum Resource<'a> {
     TransactionalId(&'a str),
     /// A delegation token, by its id.
     DelegationToken(&'a str),
-    /// A user for whom others ask, as `User:alice`.
+    /// A user on whose behalf others request delegation tokens, such as `User:alice`.
     User(&'a str),
 }
 
 impl<'a> Resource<'a> {
-    /// What ACLs call the cluster.
+    /// The name of the cluster resource in ACLs.
     pub const CLUSTER: &'static str = "kafka-cluster";
 
-    /// Kafka's number of its kind.
+    /// Kafka's code for the resource type.
     pub fn number(self) -> i8 {
         match self {
             Self::Topic(_) => 2,

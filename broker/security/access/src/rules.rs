@@ -1,4 +1,4 @@
-//! ACLs as Kafka's StandardAuthorizer decides them.
+//! Evaluates ACLs with the semantics of Kafka's StandardAuthorizer.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -16,33 +16,33 @@ pub mod acl {
     pub const ALL_OPERATIONS: i8 = 2;
     /// The name is that of one resource, or `*` for all of its kind.
     pub const LITERAL: i8 = 3;
-    /// The name is the beginning of names.
+    /// The name is a prefix of resource names.
     pub const PREFIXED: i8 = 4;
     /// The rule forbids.
     pub const DENY: i8 = 2;
     /// The rule permits.
     pub const ALLOW: i8 = 3;
-    /// All resources of a kind, all hosts; with `User:` before it all users.
+    /// The wildcard for resource names and hosts. `User:*` matches all users.
     pub const ANY: &str = "*";
 }
 
-/// What an operator says beside the ACLs.
+/// The authorizer's options, which apply in addition to the ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RulesConfig {
-    /// Principals that may do everything, as `User:admin`.
+    /// Principals that have all permissions, such as `User:admin`.
     pub super_users: BTreeSet<String>,
-    /// Whether everybody may use a resource that no ACL names.
+    /// Whether all clients may access a resource that has no ACLs.
     pub allow_if_none: bool,
 }
 
-/// Where the present metadata come from.
+/// Returns the current metadata.
 pub type Images = Box<dyn Fn() -> Arc<Image> + Send + Sync>;
 
-/// Decides by the ACLs of the cluster. A change holds for the next request of every connection.
+/// Authorizes requests with the cluster's ACLs. A change applies from the next request of every connection.
 pub struct AclAuthorizer {
     config: RulesConfig,
     images: Images,
-    /// Of the ACLs that were last seen, and when those had changed.
+    /// The cached index, with the log position at which its ACLs last changed.
     index: RwLock<(LogIndex, Arc<Index>)>,
 }
 
@@ -53,7 +53,7 @@ impl std::fmt::Debug for AclAuthorizer {
 }
 
 impl AclAuthorizer {
-    /// Decides by the ACLs of the present image.
+    /// Creates an authorizer that reads the ACLs from the current image.
     pub fn new(config: RulesConfig, images: Images) -> Self {
         Self { config, images, index: RwLock::default() }
     }
@@ -67,7 +67,7 @@ impl AclAuthorizer {
         }
         let index = Arc::new(Index::of(image.security().acls.iter()));
         let mut kept = self.index.write();
-        // Of two that saw different images the later one is kept.
+        // If two threads have indexed different images, the newer index is kept.
         if kept.0 < present {
             *kept = (present, index.clone());
         }
@@ -82,7 +82,7 @@ impl Authorizer for AclAuthorizer {
     }
 
     fn allows_any(&self, requester: Requester<'_>, operation: Operation, kind: Resource<'_>) -> bool {
-        // `kind` is named `*`: rules for all names decide first, and without any the default does.
+        // `kind` has the name `*`, so wildcard ACLs decide first. Without such ACLs, the default applies.
         self.allows(requester, operation, kind)
             || self.index().allows_some(requester, operation, kind.number())
     }
@@ -97,7 +97,7 @@ impl Authorizer for AclAuthorizer {
     }
 }
 
-/// ACLs by what they name.
+/// ACLs indexed by resource.
 #[derive(Debug, Default)]
 struct Index {
     /// By kind of resource.
@@ -109,7 +109,7 @@ struct Index {
 struct Kind {
     literal: HashMap<String, Vec<Rule>>,
     prefixed: HashMap<String, Vec<Rule>>,
-    /// Lengths of the prefixes: few beginnings of a name have to be looked up.
+    /// The distinct prefix lengths, so that only a few prefixes of a name need a lookup.
     lengths: BTreeSet<usize>,
 }
 
@@ -143,7 +143,7 @@ impl Index {
         index
     }
 
-    /// One rule that denies is enough; without one, one that allows. `None` if no ACL names the resource.
+    /// Allows the operation if an ALLOW rule matches and no DENY rule does. Returns `None` if the resource has no ACLs.
     fn decide(&self, requester: Requester<'_>, operation: Operation, resource: Resource<'_>) -> Option<bool> {
         let (kind, name) = (self.kinds.get(&resource.number())?, resource.name());
         let beginnings = kind.lengths.iter().filter_map(|length| name.get(..*length));
@@ -163,7 +163,7 @@ impl Index {
         named.then_some(allowed)
     }
 
-    /// Whether a rule allows this for a name, or for names, that no rule denies.
+    /// Whether a rule allows the operation for a name or a prefix for which no rule denies it.
     fn allows_some(&self, requester: Requester<'_>, operation: Operation, kind: i8) -> bool {
         let Some(kind) = self.kinds.get(&kind) else { return false };
         let principal = requester.principal.to_string();
@@ -195,7 +195,7 @@ impl Rule {
             && self.covers(operation)
     }
 
-    /// Who may read, write, delete or alter something may describe it as well. Who may not read it may still do so.
+    /// Allowing Read, Write, Delete or Alter implies Describe, and allowing AlterConfigs implies DescribeConfigs. A denial implies nothing.
     fn covers(&self, operation: Operation) -> bool {
         use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         let implied: &[Operation] = match operation {

@@ -1,4 +1,4 @@
-//! Whether somebody may write to some topic, where everybody may use what no ACL names.
+//! The check for Write permission on any topic, when resources without ACLs are open to all clients.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -2,56 +2,56 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-/// Bytes of a text that are kept. Clients choose their names, and some send long ones.
+/// Texts are truncated to this many bytes, because clients can choose long names.
 const MAX_TEXT: usize = 1000;
 
-/// What an event is about.
+/// The category of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// Somebody wanted to log in and was refused.
+    /// A login was rejected.
     Login,
-    /// Somebody was refused what he may not do.
+    /// An operation was denied.
     Access,
-    /// Somebody changed the cluster, or tried to.
+    /// A change of the cluster was made or attempted.
     Change,
 }
 
-/// Who did something, and from where.
+/// The user and the client that caused an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct Actor {
-    /// The principal, such as `User:ann`. Of a refused login what the client said.
+    /// The principal, such as `User:ann`. For a rejected login, the name that the client claimed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub user: String,
     /// The client's address.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub address: String,
-    /// The listener that it came through.
+    /// The listener that accepted the connection.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub listener: String,
-    /// What the client calls itself.
+    /// The client id.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub client_id: String,
 }
 
-/// One line of the audit log, but for its time.
+/// One line of the audit log, without its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct Event {
-    /// What it is about.
+    /// The category of an event.
     #[serde(rename = "event")]
     pub kind: Kind,
-    /// Who did it.
+    /// The user and the client that caused an event.
     #[serde(flatten)]
     pub actor: Actor,
-    /// What was done, such as `CreateTopics` or `Write`.
+    /// The action, such as `CreateTopics` or `Write`.
     pub action: String,
-    /// With what, such as `topic:orders`.
+    /// The affected resource, such as `topic:orders`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resource: String,
-    /// What it was changed to. Never a secret.
+    /// The details of the change. They never contain a secret.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub details: String,
-    /// Why it was not done.
+    /// Why the action failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
@@ -70,7 +70,7 @@ impl Event {
         size_of::<Self>() + texts.into_iter().chain(&self.error).map(String::capacity).sum::<usize>()
     }
 
-    /// The same with texts that are not too long.
+    /// Truncates long texts.
     pub(crate) fn shortened(mut self) -> Self {
         let Actor { user, address: _, listener: _, client_id } = &mut self.actor;
         let texts = [user, client_id, &mut self.action, &mut self.resource, &mut self.details];

@@ -17,7 +17,7 @@ use crate::event::{Event, Kind};
 use crate::queue::{Entry, Queue};
 use crate::target::Target;
 
-/// Lines that are written at once.
+/// The maximum number of lines in one write.
 const MAX_LINES: usize = 512;
 /// Made by systemd when it starts the node (`LogsDirectory=`).
 const UNIT_LOGS: &str = "/var/log/aquifer";
@@ -36,10 +36,10 @@ options! {
 }
 
 impl AuditOptions {
-    /// Whether the log could be written, as far as that is known without making it.
+    /// Checks that the log can be written, as far as possible without creating it.
     ///
     /// # Errors
-    /// A start would be refused.
+    /// The log is unusable, so the node would not start.
     pub fn check(&self) -> Result<(), AuditError> {
         let path = match self.log.as_deref() {
             None => return Ok(()),
@@ -71,7 +71,7 @@ pub enum AuditError {
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// There is no journal.
@@ -81,7 +81,7 @@ pub enum AuditError {
     Journal(io::Error),
 }
 
-/// The way into the audit log. Cheap to clone; without a log it does nothing.
+/// A handle for recording audit events. Cheap to clone. It does nothing if no audit log is configured.
 #[derive(Clone, Debug, Default)]
 pub struct Audit(Option<Arc<Inner>>);
 
@@ -101,17 +101,17 @@ struct Counts {
     dropped: AtomicU64,
 }
 
-/// The one that writes.
+/// The task that writes the queued events.
 struct Writer {
     target: Option<Target>,
     inner: Arc<Inner>,
-    /// Dropped events that the log tells of.
+    /// The number of dropped events that the log has already reported.
     told_dropped: u64,
-    /// The last lines could not be written, and the node's own log says so.
+    /// Whether the last write failed. The failure has been reported in the node's log.
     fails: bool,
 }
 
-/// A line as it is written, but for its time.
+/// A serialized line, without its timestamp.
 #[derive(Serialize)]
 struct Line<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -123,10 +123,10 @@ struct Line<'a> {
 }
 
 impl Audit {
-    /// Writes to where the options say, until `tasks` stops.
+    /// Writes events to the configured destination until `tasks` stops.
     ///
     /// # Errors
-    /// Nothing can be written there.
+    /// The destination cannot be written.
     pub fn start(
         options: &AuditOptions,
         node: u32,
@@ -261,7 +261,7 @@ impl Writer {
             let written = target.write(&lines);
             (target, written)
         });
-        // Otherwise the runtime shuts down.
+        // This fails only when the runtime shuts down.
         let Ok((target, written)) = writing.await else { return entries };
         self.target = Some(target);
         let unwritten = written.as_ref().map_or_else(|(unwritten, _)| *unwritten, |()| 0);

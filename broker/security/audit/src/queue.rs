@@ -19,7 +19,7 @@ pub(crate) struct Entry {
     pub(crate) is_change: bool,
 }
 
-/// The lines that wait. Those of refusals are limited by [`Refusals`], whose window only the writer ends.
+/// The unwritten lines. [`Refusals`] limits the lines for refusals in each window, and only the writer ends a window.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     entries: VecDeque<Entry>,

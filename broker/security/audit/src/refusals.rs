@@ -1,4 +1,4 @@
-//! Folding of refusals, so that a client cannot choose how much is written.
+//! Aggregates repeated refusals, so that a client cannot flood the audit log.
 
 use std::collections::HashMap;
 
@@ -62,7 +62,7 @@ impl Refusals {
     }
 }
 
-/// What identifies a client and is not its own choice: neither its client id, nor the name in a failed login.
+/// Identifies a client without the fields that it can choose freely: its client id, and the name in a failed login.
 fn client_of(event: &Event) -> Actor {
     let Actor { user, address, listener, .. } = &event.actor;
     let user = if event.kind == Kind::Login { String::new() } else { user.clone() };

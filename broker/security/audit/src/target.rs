@@ -4,24 +4,24 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
-/// Where the journal takes entries.
+/// The socket of the systemd journal.
 const JOURNAL: &str = "/run/systemd/journal/socket";
 /// Finds the lines in the journal: `journalctl -t aquifer-audit`.
 const IDENTIFIER: &str = "aquifer-audit";
 
-/// Where lines go. Its functions block.
+/// The destination of audit lines. Its methods block.
 #[derive(Debug)]
 pub(crate) enum Target {
     File(LogFile),
     Journal { socket: UnixDatagram, path: PathBuf },
 }
 
-/// A file that others may move away at any time, as logrotate does.
+/// A log file that another program, such as logrotate, may rename at any time.
 #[derive(Debug)]
 pub(crate) struct LogFile {
     path: PathBuf,
     open: Option<File>,
-    /// A line was written in part: the next one must not go on with it.
+    /// The last line is incomplete, so the next write must begin a new line.
     torn: bool,
 }
 
@@ -33,21 +33,21 @@ impl Target {
 
     fn journal_at(path: &Path) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
-        // Whether anybody listens there.
+        // Checks that the journal is listening.
         socket.connect(path)?;
         Ok(Self::Journal { socket: UnixDatagram::unbound()?, path: path.to_owned() })
     }
 
-    /// The file at `path`, which is made if it is not there.
+    /// Opens the file at `path`, and creates it if necessary.
     pub(crate) fn file(path: PathBuf) -> io::Result<Self> {
         let open = Some(open(&path)?);
         Ok(Self::File(LogFile { path, open, torn: false }))
     }
 
-    /// Writes lines, without their ends.
+    /// Writes lines, which must not include their line breaks.
     ///
     /// # Errors
-    /// How many were not written, and why.
+    /// The number of unwritten lines, and the cause.
     pub(crate) fn write(&mut self, lines: &[String]) -> Result<(), (usize, io::Error)> {
         match self {
             Self::File(file) => file.write(lines),

@@ -1,4 +1,4 @@
-//! Whose keys a keytab has: the library says only that one is missing.
+//! Lists the principals in a keytab, for error messages. The Kerberos library reports only that a key is missing.
 //!
 //! ```text
 //!   05 02 │ size │ count, realm, components, type, time, version, key │ size │ …      a negative size is a hole
@@ -6,14 +6,14 @@
 
 use std::collections::BTreeSet;
 
-/// The principals of a keytab, as `name/host@REALM`; `None` if it is none.
+/// The principals of a keytab, as `name/host@REALM`; `None` if the file is not a keytab.
 pub(crate) fn principals(file: &[u8]) -> Option<BTreeSet<String>> {
     let mut rest = file.strip_prefix(&[5, 2])?;
     let mut found = BTreeSet::new();
     while let Some((size, behind)) = rest.split_first_chunk() {
         let size = i32::from_be_bytes(*size);
         let (entry, behind) = behind.split_at_checked(usize::try_from(size.unsigned_abs()).ok()?)?;
-        // What is behind the last entry may be zeros.
+        // Zeros may follow the last entry.
         if size == 0 {
             break;
         }

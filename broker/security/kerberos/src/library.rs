@@ -1,6 +1,6 @@
 //! The parts of MIT's GSSAPI library (RFC 2744) that brokers and clients use, loaded at run time.
 //!
-//! Each function of the library is called in one place. What it allocates belongs to a type that gives it back on drop.
+//! Each library function is called in one place. Every allocation of the library is owned by a type that releases it on drop.
 #![expect(unsafe_code, reason = "functions of a C library, found by name when it is loaded")]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
@@ -14,11 +14,11 @@ use libloading::Library;
 /// The file that every Linux distribution has in its Kerberos packages.
 const FILE: &str = "libgssapi_krb5.so.2";
 
-/// The type of a name that is written as Kerberos does: 1.2.840.113554.1.2.2.1.
+/// The name type of a Kerberos principal: 1.2.840.113554.1.2.2.1.
 const KERBEROS_NAME: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02, 0x01];
 /// The type of a name that is written as `service@host`: 1.2.840.113554.1.2.1.4.
 const SERVICE_NAME: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x01, 0x04];
-/// Kerberos itself: 1.2.840.113554.1.2.2.
+/// The Kerberos mechanism: 1.2.840.113554.1.2.2.
 const KERBEROS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02];
 
 const INITIATE: c_int = 1;
@@ -27,7 +27,7 @@ const ACCEPT: c_int = 2;
 const CLIENT_FLAGS: u32 = 2 | 8 | 32;
 const INDEFINITE: u32 = u32::MAX;
 const CONTINUE_NEEDED: u32 = 1;
-/// The bits of a status that mean an error: those of the call and those of the routine.
+/// The status bits for calling errors and routine errors.
 const ERRORS: u32 = 0xffff_0000;
 /// Kinds of status for which there is a text: GSSAPI's own, and the mechanism's.
 const STATUS_KINDS: [c_int; 2] = [1, 2];
@@ -64,15 +64,15 @@ struct Store {
     entries: *const StoreEntry,
 }
 
-/// What the library keeps behind its handles is its own affair.
+/// An opaque handle of the library.
 type Handle = *mut c_void;
 
 macro_rules! functions {
     ($($name:ident($($argument:ty),* $(,)?);)*) => {
-        /// The functions that are used, as they stand in the library.
+        /// Pointers to the library functions that this crate uses.
         struct Functions {
             $($name: unsafe extern "C" fn($($argument),*) -> u32,)*
-            /// Keeps them in memory.
+            /// Keeps the functions loaded.
             _library: Library,
         }
 
@@ -116,12 +116,12 @@ functions! {
     gss_release_buffer(*mut u32, *mut Buffer);
 }
 
-/// What the library says about a call that failed.
+/// The library's error for a failed call.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub(crate) struct GssError {
     text: String,
-    /// Kerberos' own number.
+    /// The Kerberos error code.
     pub(crate) minor: u32,
 }
 
@@ -130,12 +130,12 @@ pub(crate) struct GssError {
 pub(crate) struct Gss(Arc<Functions>);
 
 impl Gss {
-    /// Loads it.
+    /// Loads the library.
     ///
     /// # Errors
-    /// It is not installed, or too old.
+    /// The library is not installed, or is too old.
     pub(crate) fn load() -> Result<Self, libloading::Error> {
-        // SAFETY: what it does when it is loaded is to prepare its own tables.
+        // SAFETY: the library's initializers only prepare its own tables.
         let library = unsafe { Library::new(FILE) }?;
         Ok(Self(Arc::new(Functions::of(library)?)))
     }
@@ -147,7 +147,7 @@ impl Gss {
         let store = Store { count: 1, entries: &raw const entry };
         let name = self.import_name(principal)?;
         let mut credential = Credential { gss: self.clone(), handle: null_mut() };
-        // SAFETY: the pointers lead to locals that outlive the call; null asks for the default, or says that an answer is not wanted.
+        // SAFETY: the pointers lead to locals that outlive the call; null selects a default or omits a result.
         self.check(|minor| unsafe {
             (self.0.gss_acquire_cred_from)(
                 minor,
@@ -262,7 +262,7 @@ impl Gss {
         Ok(name)
     }
 
-    /// Calls a function; gives its status, or what it says is wrong.
+    /// Calls a library function, and returns its status or its error.
     fn check(&self, call: impl FnOnce(*mut u32) -> u32) -> Result<u32, GssError> {
         let mut minor = 0;
         let major = call(&raw mut minor);
@@ -325,7 +325,7 @@ impl Output {
         if self.buffer.value.is_null() {
             return Vec::new();
         }
-        // SAFETY: the library filled so many bytes there, and they are released no sooner than on drop.
+        // SAFETY: the library has initialized this many bytes, and they are released only on drop.
         unsafe { std::slice::from_raw_parts(self.buffer.value.cast::<u8>(), self.buffer.length) }.to_vec()
     }
 }
@@ -360,7 +360,7 @@ impl Name {
 impl Drop for Name {
     fn drop(&mut self) {
         if !self.handle.is_null() {
-            // SAFETY: the library made it, and nobody else has it.
+            // SAFETY: the library created the handle, and this value is its only owner.
             unsafe { (self.gss.0.gss_release_name)(&mut 0, &raw mut self.handle) };
         }
     }
@@ -399,13 +399,13 @@ impl Credential {
 impl Drop for Credential {
     fn drop(&mut self) {
         if !self.handle.is_null() {
-            // SAFETY: the library made it, and nobody else has it.
+            // SAFETY: the library created the handle, and this value is its only owner.
             unsafe { (self.gss.0.gss_release_cred)(&mut 0, &raw mut self.handle) };
         }
     }
 }
 
-/// What a client and a service have agreed upon so far.
+/// The security context between a client and a service.
 pub(crate) struct Context {
     credential: Arc<Credential>,
     handle: Handle,
@@ -416,7 +416,7 @@ unsafe impl Send for Context {}
 
 /// The answer to a client's token.
 pub(crate) struct Accepted {
-    /// For the client, if it is not empty.
+    /// The token to send to the client, unless it is empty.
     pub(crate) reply: Vec<u8>,
     /// The client's principal, once it is proven.
     pub(crate) client: Option<String>,
@@ -431,14 +431,14 @@ impl Context {
         &self.credential.gss
     }
 
-    /// Takes the client's next token. It reads the keytab, and writes down that this ticket was seen.
+    /// Processes the client's next token. This reads the keytab, and records the ticket in the replay cache.
     pub(crate) fn accept(&mut self, token: &[u8]) -> Result<Accepted, GssError> {
         let gss = self.gss().clone();
         let token = input(token);
         let mut client = Name { gss: gss.clone(), handle: null_mut() };
         let mut reply = gss.output();
-        // SAFETY: the pointers lead to locals that outlive the call or to this context's handle; null says that an answer is not
-        // wanted. Name, reply and context are released on drop.
+        // SAFETY: the pointers lead to locals that outlive the call or to this context's handle; null omits a result. The name,
+        // the reply and the context are released on drop.
         let status = gss.check(|minor| unsafe {
             (gss.0.gss_accept_sec_context)(
                 minor,
@@ -526,7 +526,7 @@ impl Context {
 impl Drop for Context {
     fn drop(&mut self) {
         if !self.handle.is_null() {
-            // SAFETY: the library made it, and nobody else has it.
+            // SAFETY: the library created the handle, and this value is its only owner.
             unsafe { (self.gss().0.gss_delete_sec_context)(&mut 0, &raw mut self.handle, null_mut()) };
         }
     }

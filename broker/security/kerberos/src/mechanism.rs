@@ -13,7 +13,7 @@ use crate::{KerberosOptions, ServiceKey};
 /// Why a listener cannot offer GSSAPI.
 #[derive(Debug, thiserror::Error)]
 pub enum GssapiError {
-    /// It is not installed.
+    /// The Kerberos library is not installed.
     #[error(
         "cannot load the MIT Kerberos library ({0}): install libgssapi-krb5-2 (Debian) or krb5-libs (Red Hat)"
     )]
@@ -21,37 +21,37 @@ pub enum GssapiError {
     /// The file cannot be read.
     #[error("cannot read the keytab {}: {error}; check that the file exists and is readable by the node's user", path.display())]
     Keytab {
-        /// Which one.
+        /// The path of the keytab.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: std::io::Error,
     },
-    /// The file is something else.
+    /// The file is not a keytab.
     #[error("{} is not a keytab file: create one with kadmin's 'ktadd -k'", .0.display())]
     NoKeytab(PathBuf),
-    /// The key is not among those of the file.
+    /// The keytab has no key for the principal.
     #[error(
         "the keytab {} has no key for {principal}, only for {}: add the key with kadmin's 'ktadd -k', or configure another principal",
         path.display(),
         found.join(", ")
     )]
     NoKey {
-        /// Which file.
+        /// The path of the keytab.
         path: PathBuf,
-        /// Whose key is missing.
+        /// The broker's principal.
         principal: String,
-        /// Whose keys are there.
+        /// The principals in the keytab.
         found: Vec<String>,
     },
-    /// The library does not take the key.
+    /// The library rejects the key.
     #[error("cannot use the Kerberos key of {principal}: {reason}; check /etc/krb5.conf")]
     Unusable {
-        /// Whose it is.
+        /// The broker's principal.
         principal: String,
-        /// What the library says.
+        /// The library's error message.
         reason: String,
     },
-    /// A rule for names is wrong.
+    /// A principal mapping rule is invalid.
     #[error("sasl.kerberos.principal.to.local.rules: {0}")]
     Rules(#[from] RuleError),
 }
@@ -73,7 +73,7 @@ impl Gssapi {
     /// Loads the library and looks for the key. It may block.
     ///
     /// # Errors
-    /// What is missing or wrong.
+    /// The library or the key is missing or unusable, or a mapping rule is invalid.
     pub fn open(options: &KerberosOptions, mut key: ServiceKey) -> Result<Arc<Self>, GssapiError> {
         let gss = Gss::load()?;
         let file = std::fs::read(&key.keytab)

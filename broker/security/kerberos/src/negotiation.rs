@@ -10,13 +10,14 @@ const CLIENT_MESSAGE: &str =
     "Authentication failed during authentication due to invalid credentials with SASL mechanism GSSAPI";
 /// Kerberos error codes of a ticket that is not valid yet, and of a replayed one. A retry may succeed after both.
 const RETRIABLE: [u32; 2] = [0x96c7_3a00 + 33, 0x96c7_3a00 + 34];
-/// No protection beyond the login (RFC 4752): TLS is there for that. Behind it stands the largest message, which is then zero.
+/// Selects no security layer (RFC 4752), because TLS provides that. The last three bytes are the maximum message size, which must
+/// then be zero.
 pub(crate) const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
 /// One login by GSSAPI (RFC 4752).
 ///
 /// ```text
-///   client: ticket ──> Ticket ──> proof of the broker ── client: nothing ──> Layer ── client: takes it ──> done
+///   client: ticket ──> Ticket ──> proof of the broker ── client: empty token ──> Layer ── client: accepts ──> done
 /// ```
 pub(crate) struct GssapiLogin {
     gssapi: Arc<Gssapi>,
@@ -24,13 +25,13 @@ pub(crate) struct GssapiLogin {
 }
 
 enum State {
-    /// The client's ticket is awaited, or more about it.
+    /// Waits for the client's ticket, or for a further token of that exchange.
     Ticket(Option<Context>),
-    /// The client has the last answer about its ticket and says that it is content.
+    /// Waits for the client to acknowledge the broker's last token.
     Proven { context: Context, client: String },
-    /// The client must say that it wants no layer either.
+    /// Waits for the client to confirm that it uses no security layer.
     Layer { context: Context, client: String },
-    /// Nothing more can come.
+    /// The exchange has ended.
     Over,
 }
 
@@ -69,7 +70,7 @@ impl Negotiation for GssapiLogin {
             State::Proven { context, client } if token.is_empty() => self.offer(context, client),
             State::Layer { context, client } => {
                 let answer = context.unwrap(token).map_err(refused)?;
-                // Behind it stands whom the client wants to act for: Kafka's clients write all kinds of things there.
+                // The authorization id that follows is ignored, because Kafka clients send arbitrary values in it.
                 if answer.first() != Some(&NO_LAYER[0]) {
                     return Err(denied("the client requested a GSSAPI security layer, which is not supported; use SASL_SSL for encryption".to_owned()));
                 }

@@ -17,12 +17,12 @@ options! {
     }
 }
 
-/// The key that proves the broker to clients, as Java's `Krb5LoginModule` names it.
+/// The key that authenticates the broker to clients, as configured for Java's `Krb5LoginModule`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceKey {
     /// The file with the key.
     pub keytab: PathBuf,
-    /// Whose it is: `kafka/host@REALM`.
+    /// The broker's principal, such as `kafka/host@REALM`.
     pub principal: String,
 }
 
@@ -38,12 +38,12 @@ impl ServiceKey {
     /// From the modules of a `sasl.jaas.config`.
     ///
     /// # Errors
-    /// What is missing in it.
+    /// The login module, the keytab or the principal is missing.
     pub fn of(modules: &[LoginModule]) -> Result<Self, ServiceKeyError> {
         let module = modules.iter().find(|module| module.class.ends_with("Krb5LoginModule"));
         let module = module.ok_or(ServiceKeyError("the login module"))?;
         let option = |name: &'static str| {
-            // Java's module takes both spellings of a file's name.
+            // Option names such as `keyTab` are matched case-insensitively.
             let value = module.options.iter().find(|(option, _)| option.eq_ignore_ascii_case(name));
             value
                 .map(|(_, value)| value.clone())

@@ -26,12 +26,12 @@ const INVALID: &str = r#"{"status":"invalid_token"}"#;
 pub struct OAuthBearer {
     rules: TokenRules,
     source: KeySource,
-    /// How long keys are used, the first pause after a failure, and the longest.
+    /// The refresh interval of the keys, followed by the initial and the maximum retry backoff.
     refresh: Duration,
     backoff: (Duration, Duration),
     clock: Clock,
     keys: RwLock<Option<Loaded>>,
-    /// A token came whose key may be new.
+    /// Notified when a token names an unknown key.
     wanted: Notify,
 }
 
@@ -48,10 +48,10 @@ impl fmt::Debug for OAuthBearer {
 }
 
 impl OAuthBearer {
-    /// Opens the provider's keys and reads them. If they cannot be read, the log says so, and [`keep_fresh`](Self::keep_fresh) tries again.
+    /// Loads the provider's keys. If that fails, the error is logged, and [`keep_fresh`](Self::keep_fresh) retries.
     ///
     /// # Errors
-    /// What is wrong with the options, or with the truststore.
+    /// The options or the truststore are invalid.
     pub async fn open(options: OAuthOptions, trust: &TlsOptions, clock: Clock) -> Result<Arc<Self>, String> {
         ring_provider::install();
         let url = options.check().map_err(|wrong| format!("{}: expected {}", wrong.name, wrong.expected))?;
@@ -69,7 +69,7 @@ impl OAuthBearer {
         Ok(Arc::new(opened))
     }
 
-    /// Reads the keys again and again until `stopping`.
+    /// Reloads the keys periodically until `stopping` is cancelled.
     pub async fn keep_fresh(self: Arc<Self>, stopping: CancellationToken) {
         let mut failures = u32::from(self.loaded().is_none());
         loop {
@@ -92,7 +92,7 @@ impl OAuthBearer {
                     failures = 0;
                 }
                 Err(error) => {
-                    // Once for each outage: it may last a night.
+                    // Logs once for each outage, which may last for hours.
                     if failures == 0 {
                         self.report(&error);
                     }
@@ -135,7 +135,7 @@ impl OAuthBearer {
             .ok_or_else(|| LoginError::Unavailable("the JWKS has not been loaded yet".to_owned()))?;
         let accepted = match self.rules.check(message.token, &loaded.keys, self.clock.wall_ms()) {
             Ok(accepted) => accepted,
-            // The provider may have a new key. The client comes again by itself if it hears no refusal.
+            // The provider may have a new key. The client retries by itself unless it is rejected explicitly.
             Err(error @ TokenError::UnknownKey(_)) if loaded.at.elapsed() >= MIN_RELOAD_INTERVAL => {
                 self.wanted.notify_one();
                 return Err(LoginError::Unavailable(error.to_string()));
@@ -173,7 +173,7 @@ impl Mechanism for OAuthBearer {
 
 struct Login {
     bearer: Arc<OAuthBearer>,
-    /// What is wrong with the token, once the client was told.
+    /// Why the token was rejected, once the error challenge has been sent.
     refused: Option<String>,
 }
 

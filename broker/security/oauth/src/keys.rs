@@ -37,7 +37,7 @@ impl KeySet {
         self.0.is_empty()
     }
 
-    /// The keys that a token with this header may be signed with: the one that it names, or all of that kind.
+    /// The candidate keys for a token with this header: the key that it names, or else all keys of the matching type.
     pub(crate) fn of(&self, header: &Header) -> impl Iterator<Item = &DecodingKey> {
         let (family, id) = (header.alg.family(), header.kid.as_deref());
         let fits =

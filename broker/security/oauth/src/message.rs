@@ -1,19 +1,19 @@
-//! What a client says first (RFC 7628): `n,a=USER,^Aauth=Bearer TOKEN^Aname=value^A^A`, where `^A` is the byte 1.
+//! Parses the client's first message (RFC 7628): `n,a=USER,^Aauth=Bearer TOKEN^Aname=value^A^A`, where `^A` is the byte 1.
 
-/// Between the pairs of a message.
+/// Separates the key-value pairs of a message.
 pub(crate) const SEPARATOR: char = '\x01';
 
 /// A client's first message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct FirstMessage<'a> {
-    /// The user that the client wants to act for, if it says so.
+    /// The authorization id, if the client sends one.
     pub(crate) identity: Option<String>,
-    /// The token, not yet looked at.
+    /// The unverified token.
     pub(crate) token: &'a str,
 }
 
 impl<'a> FirstMessage<'a> {
-    /// Reads it; `None` if it is malformed. Pairs other than `auth` are extensions, which mean nothing here.
+    /// Returns `None` if the message is malformed. Pairs other than `auth` are extensions, which are ignored.
     pub(crate) fn parse(message: &'a [u8]) -> Option<Self> {
         let message = std::str::from_utf8(message).ok()?;
         let (identity, pairs) = message.strip_prefix("n,")?.split_once(',')?;

@@ -50,12 +50,12 @@ options! {
 pub struct InvalidOption {
     /// Its name.
     pub name: &'static str,
-    /// What it should be.
+    /// A description of a valid value.
     pub expected: String,
 }
 
 impl OAuthOptions {
-    /// Looks for what is missing, and for what would let anybody in, as Kafka does. Gives the address of the keys.
+    /// As Kafka does, rejects options that are incomplete or that would admit any client. Returns the URL of the keys.
     ///
     /// # Errors
     /// The first option that is missing or wrong.

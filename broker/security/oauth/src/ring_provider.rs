@@ -1,4 +1,4 @@
-//! Signatures of JWTs, checked by `ring`: the process has one library for cryptography.
+//! Verifies JWT signatures with `ring`, so that the process needs only one cryptography library.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{ErrorKind, Result, new_error};
@@ -14,9 +14,9 @@ const PROVIDER: &CryptoProvider = &CryptoProvider {
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Has `jsonwebtoken` use `ring`. It takes its provider from the process alone; again does no harm.
+/// Installs `ring` as the provider of `jsonwebtoken`, which supports only a process-wide provider. Repeated calls are harmless.
 pub(crate) fn install() {
-    // An error says that there is one already.
+    // An error means that a provider is already installed.
     let _ = PROVIDER.install_default();
 }
 
@@ -49,7 +49,7 @@ impl Method {
             Algorithm::ES256 => Self::Other(&signature::ECDSA_P256_SHA256_FIXED),
             Algorithm::ES384 => Self::Other(&signature::ECDSA_P384_SHA384_FIXED),
             Algorithm::EdDSA => Self::Other(&signature::ED25519),
-            // Whoever can check a shared secret can also sign with it: no cluster should have it.
+            // Shared secrets are not supported, because a broker that can verify such tokens could also forge them.
             _ => return None,
         })
     }

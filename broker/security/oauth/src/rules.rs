@@ -5,16 +5,16 @@ use serde_json::{Map, Value};
 use crate::OAuthOptions;
 use crate::keys::KeySet;
 
-/// What a token must say.
+/// The requirements on a token's claims.
 #[derive(Debug)]
 pub(crate) struct TokenRules(OAuthOptions);
 
-/// A token that was found right.
+/// A verified token.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Accepted {
-    /// Whom it names.
+    /// The user name.
     pub(crate) user: String,
-    /// When it ends, in milliseconds since 1970.
+    /// When the token expires, in milliseconds since 1970.
     pub(crate) until_ms: i64,
 }
 
@@ -49,7 +49,7 @@ impl TokenRules {
         let malformed = |error: jsonwebtoken::errors::Error| TokenError::Malformed(error.to_string());
         let header = decode_header(token).map_err(malformed)?;
         let mut validation = Validation::new(header.alg);
-        // The library reads the machine's clock itself. Its other claims are compared below too, for better errors.
+        // The library would use the system clock. The other claims are also checked below, for better error messages.
         validation.validate_exp = false;
         validation.validate_aud = false;
         validation.required_spec_claims.clear();
@@ -92,7 +92,7 @@ impl TokenRules {
                 return Err(TokenError::NotYetValid((begins_ms - now_ms) / 1000));
             }
         }
-        // Nothing here goes by scopes, but a token whose scopes cannot be read is not what the site thinks it is.
+        // Scopes are not used for authorization, but malformed scopes show that the token does not have the format that the site expects.
         if let Some(scopes) = claims.get(&options.scope_claim)
             && !matches!(scopes, Value::String(_) | Value::Array(_) | Value::Null)
         {
@@ -105,13 +105,13 @@ impl TokenRules {
     }
 }
 
-/// One name or several.
+/// The names in a claim that is a string or an array.
 fn names(value: &Value) -> impl Iterator<Item = String> {
     let several = value.as_array().map_or_else(|| vec![value.clone()], Clone::clone);
     several.into_iter().filter_map(|name| name.as_str().map(str::to_owned))
 }
 
-/// Seconds since 1970, which may have a fraction, in milliseconds.
+/// Converts a timestamp in fractional seconds to milliseconds.
 pub(crate) fn moment_ms(value: &Value) -> Option<i64> {
     let seconds = value.as_i64().or_else(|| value.as_f64().map(|seconds| seconds as i64))?;
     (seconds >= 0).then(|| seconds.saturating_mul(1000))
@@ -132,7 +132,7 @@ mod tests {
         TokenRules::new(OAuthOptions { issuer, audience, ..OAuthOptions::default() })
     }
 
-    /// Right claims, with some changed; null takes one away.
+    /// Valid claims with `changes` applied. A null removes a claim.
     fn claims(changes: &[(&str, Value)]) -> Value {
         let now = NOW_MS / 1000;
         let mut claims =

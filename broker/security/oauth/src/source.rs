@@ -8,7 +8,7 @@ use url::Url;
 use crate::InvalidOption;
 use crate::keys::{KeySet, KeySetError};
 
-/// A provider that has not answered by then is asked again later.
+/// The time limit of a request to the provider. A request that times out is retried later.
 const LIMIT: Duration = Duration::from_secs(10);
 /// Largest JWKS that is read. Those of large providers have some 10 KiB.
 const MAX_BYTES: usize = 1 << 20;
@@ -44,7 +44,7 @@ impl From<reqwest::Error> for ReadError {
     }
 }
 
-/// An error with what caused it: the reason why a connection failed stands last.
+/// Formats an error with its chain of causes, which ends with the reason why the connection failed.
 fn causes(error: &reqwest::Error) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);
@@ -56,7 +56,6 @@ fn causes(error: &reqwest::Error) -> String {
 }
 
 impl KeySource {
-    /// Reads the address.
     pub(crate) fn parse(url: Option<&str>) -> Result<Url, InvalidOption> {
         let url = url.and_then(|url| Url::parse(url).ok());
         let is_known = |url: &Url| match url.scheme() {
@@ -69,7 +68,7 @@ impl KeySource {
         })
     }
 
-    /// Opens what is at that address. `trust` may name a truststore; without one the system's certificates are trusted.
+    /// Opens the key source at `url`. Without a truststore in `trust`, the system's certificates are trusted.
     pub(crate) fn open(url: Url, trust: &TlsOptions) -> Result<Self, String> {
         if let Ok(path) = url.to_file_path() {
             return Ok(Self::File(path));
@@ -85,7 +84,7 @@ impl KeySource {
         Ok(Self::Http { url, client: client.map_err(|error| error.to_string())? })
     }
 
-    /// Its address, for people.
+    /// The source's location, for messages.
     pub(crate) fn place(&self) -> String {
         match self {
             Self::File(path) => path.display().to_string(),
@@ -93,7 +92,6 @@ impl KeySource {
         }
     }
 
-    /// Reads the keys.
     pub(crate) async fn read(&self) -> Result<KeySet, ReadError> {
         let text = match self {
             Self::File(path) => {

@@ -1,4 +1,4 @@
-//! An identity provider for tests: it has a key and signs what it is told.
+//! An identity provider for tests, which signs arbitrary claims.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -23,7 +23,7 @@ impl Provider {
         let (x, y) = self.key.public_key().as_ref()[1..].split_at(32);
         let (x, y) = (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y));
         let key = json!({"kty": "EC", "crv": "P-256", "kid": self.id, "use": "sig", "x": x, "y": y});
-        // What is not known here stands beside it, as providers have it.
+        // Includes unsupported keys, as real providers do.
         json!({"keys": [{"kty": "new"}, {"kty": "oct", "k": "c2VjcmV0"}, key]}).to_string()
     }
 

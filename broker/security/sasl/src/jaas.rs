@@ -1,4 +1,4 @@
-//! Login modules as Kafka's options name them: `org.apache…ScramLoginModule required username="a" password="b";`
+//! Parses the login modules in Kafka's JAAS options: `org.apache…ScramLoginModule required username="a" password="b";`
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +20,7 @@ impl fmt::Debug for LoginModule {
     }
 }
 
-/// What is wrong with a `sasl.jaas.config`. It says where and shows no text, as any of it may be a secret.
+/// A syntax error in a `sasl.jaas.config`. It has a position but quotes no input, because any part may be a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JaasError {
     /// There is no login module.
@@ -31,7 +31,7 @@ pub enum JaasError {
         "the value is a whole section of a JAAS file; specify only the login module between the section's braces"
     )]
     Section,
-    /// A quoted text does not end.
+    /// A closing quote is missing.
     #[error("a quoted value has no closing quote")]
     OpenQuote,
     /// A module lacks its control flag, or has an unknown one.
@@ -39,21 +39,21 @@ pub enum JaasError {
         "the class name of login module {module} must be followed by required, requisite, sufficient or optional"
     )]
     Flag {
-        /// Which one, from 1.
+        /// The position of the module, starting at 1.
         module: usize,
     },
     /// An option has no value.
     #[error("option {option} of login module {module} has no value: write name=\"value\"")]
     Value {
-        /// Which module, from 1.
+        /// The position of the module, starting at 1.
         module: usize,
-        /// Which of its options, from 1.
+        /// The position of the option, starting at 1.
         option: usize,
     },
-    /// A module does not end.
+    /// A module lacks its final semicolon.
     #[error("login module {module} does not end with a semicolon")]
     Open {
-        /// Which one, from 1.
+        /// The position of the module, starting at 1.
         module: usize,
     },
 }
@@ -68,7 +68,7 @@ enum Token {
 /// Reads a `sasl.jaas.config`: one module or several, each with a semicolon at its end.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The text has a syntax error.
 pub fn parse_jaas(text: &str) -> Result<Vec<LoginModule>, JaasError> {
     let mut tokens = tokens(text)?.into_iter();
     let mut modules = Vec::new();

@@ -1,11 +1,11 @@
-//! Who a Kerberos client is: rules that make a short name of its principal (`sasl.kerberos.principal.to.local.rules`).
+//! Maps Kerberos principals to user names (`sasl.kerberos.principal.to.local.rules`).
 
 use fancy_regex::{Captures, Regex};
 
 use crate::java_regex::{anywhere, whole};
 use crate::tls_names::{Case, RuleError, fill};
 
-/// Rules that are tried in turn; the first one that fits decides.
+/// Mapping rules. The first matching rule applies.
 #[derive(Clone, Debug)]
 pub struct KerberosNames {
     realm: String,
@@ -14,7 +14,7 @@ pub struct KerberosNames {
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The first component, of principals of the default realm.
+    /// Maps a principal of the default realm to its first component.
     Default,
     Build {
         components: usize,
@@ -45,7 +45,7 @@ impl KerberosNames {
         Ok(Self { realm: realm.to_owned(), rules })
     }
 
-    /// The short name of `service/host@REALM` or `user@REALM`; `None` if no rule fits, or what it makes is no short name.
+    /// The short name of `service/host@REALM` or `user@REALM`; `None` if no rule matches, or if the result is not a valid short name.
     pub fn short_name(&self, principal: &str) -> Option<String> {
         let Some((name, realm)) = principal.rsplit_once('@') else { return Some(principal.to_owned()) };
         let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
@@ -84,7 +84,7 @@ impl Rule {
 /// A match reached the backtracking limit.
 struct Abandoned;
 
-/// Puts realm and components in for `$0`, `$1` and so on; `None` if there is no such part.
+/// Substitutes the realm and the components for `$0`, `$1` and so on; `None` if a part does not exist.
 fn build(format: &str, parts: &[&str]) -> Option<String> {
     let mut pieces = format.split('$');
     let mut text = pieces.next()?.to_owned();

@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802 and 7677), the server's side: what is kept of a password, and one exchange that proves it.
+//! The server side of SCRAM (RFC 5802 and 7677): stored credentials, and the exchange that verifies a password.
 //!
 //! ```text
 //!   client-first ──> ClientFirst ──┐
@@ -24,11 +24,11 @@ pub enum ScramMechanism {
 }
 
 impl ScramMechanism {
-    /// Both.
+    /// All mechanisms.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
     /// Fewer iterations make a stolen credential cheap to guess.
     pub const MIN_ITERATIONS: u32 = 4096;
-    /// More would let clients keep a processor busy.
+    /// More iterations would let clients keep a CPU busy.
     pub const MAX_ITERATIONS: u32 = 16384;
 
     /// Its name in SASL.
@@ -49,7 +49,7 @@ impl ScramMechanism {
         Self::ALL.into_iter().find(|mechanism| *mechanism as i8 == number)
     }
 
-    /// The password as clients send it to be kept, with AlterUserScramCredentials. It takes milliseconds.
+    /// Derives the salted password that clients send in AlterUserScramCredentials. This takes milliseconds.
     pub fn salted_password(self, salt: &[u8], iterations: NonZeroU32, password: &str) -> Vec<u8> {
         let (algorithm, length) = match self {
             Self::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, digest::SHA256_OUTPUT_LEN),
@@ -76,15 +76,14 @@ impl ScramMechanism {
     }
 }
 
-/// What is kept of a password. It proves the password and cannot be turned back into it, yet who has it can play the server: never
-/// show it.
+/// The stored form of a password. It does not reveal the password, but it suffices to impersonate the server, so it must never be shown.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     /// Makes equal passwords look different.
     pub salt: Vec<u8>,
     /// Verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Proves to the client that the server knows it.
+    /// Authenticates the server to the client.
     pub server_key: Vec<u8>,
     /// How often the password was hashed.
     pub iterations: u32,
@@ -97,7 +96,7 @@ impl fmt::Debug for ScramCredential {
 }
 
 impl ScramCredential {
-    /// From what a client made of the password, as AlterUserScramCredentials carries it.
+    /// Derives the credential from the salted password of an AlterUserScramCredentials request.
     pub fn from_salted_password(
         mechanism: ScramMechanism,
         salt: Vec<u8>,
@@ -113,7 +112,7 @@ impl ScramCredential {
         }
     }
 
-    /// From the password itself. It takes milliseconds.
+    /// Derives the credential from a plaintext password. This takes milliseconds.
     pub fn from_password(
         mechanism: ScramMechanism,
         salt: Vec<u8>,
@@ -125,13 +124,13 @@ impl ScramCredential {
     }
 }
 
-/// Why an exchange failed. It says nothing that a stranger could use.
+/// Why an exchange failed. The message is safe to send to an unauthenticated client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScramError {
     /// The client does not follow the protocol.
     #[error("the client's SCRAM message is malformed")]
     Malformed,
-    /// The client wants to act for somebody else.
+    /// The authorization id differs from the user name.
     #[error("the client requested an authorization id that is different from its user name")]
     OtherIdentity,
     /// The password is wrong.
@@ -142,22 +141,22 @@ pub enum ScramError {
 /// The client's first message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClientFirst {
-    /// Who wants to log in, or the id of a delegation token.
+    /// The user name, or the id of a delegation token.
     pub(crate) username: String,
-    /// It is a token.
+    /// Whether `username` is the id of a delegation token.
     pub(crate) by_token: bool,
-    /// The header for channel binding, which comes again in the last message.
+    /// The channel binding header, which the client repeats in its final message.
     header: String,
-    /// The message without it.
+    /// The message without the header.
     bare: String,
     nonce: String,
 }
 
 impl ClientFirst {
-    /// Reads it.
+    /// Parses the message.
     ///
     /// # Errors
-    /// If it is malformed, asks for channel binding, or names another identity.
+    /// The message is malformed, requests channel binding, or names another identity.
     pub(crate) fn parse(message: &[u8]) -> Result<Self, ScramError> {
         let message = std::str::from_utf8(message).map_err(|_| ScramError::Malformed)?;
         let rest = message.strip_prefix("n,").ok_or(ScramError::Malformed)?;
@@ -243,7 +242,8 @@ impl Exchange {
         let mut fields = without_proof.split(',');
         let header = fields.next().and_then(|field| field.strip_prefix("c=")).unwrap_or_default();
         let nonce = fields.next().and_then(|field| field.strip_prefix("r=")).unwrap_or_default();
-        // librdkafka up to 2.1 sends its own part twice, and Kafka takes that. The proof covers what is sent, and our part is in it.
+        // librdkafka up to 2.1 repeats its part of the nonce, and Kafka accepts that. It is safe, because the proof covers the
+        // nonce as sent, which includes the server's part.
         let is_ours = nonce.ends_with(&self.nonce);
         if STANDARD.decode(header).ok().as_deref() != Some(self.header.as_bytes()) || !is_ours {
             return Err(ScramError::Malformed);

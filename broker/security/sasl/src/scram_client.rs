@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802 and 7677), the client's side: proves a password without sending it, and has the server prove that it knows it too.
+//! The client side of SCRAM (RFC 5802 and 7677): proves the password without sending it, and authenticates the server.
 //!
 //! ```text
 //!   ScramClient::begin ──> client-first
@@ -16,7 +16,7 @@ use crate::ScramMechanism;
 
 /// More iterations would let a server keep a client busy.
 const MOST_ITERATIONS: u32 = 10_000_000;
-/// No channel is bound.
+/// The header for no channel binding.
 const HEADER: &str = "n,,";
 
 /// Why a SCRAM login failed on the client side.
@@ -28,7 +28,7 @@ pub enum ScramClientError {
     /// The server refuses, with its reason.
     #[error("the server rejected the login: {0}")]
     Refused(String),
-    /// The server does not know the password either: it may not be the one that it claims to be.
+    /// The server's signature is wrong, so the server may be an impostor.
     #[error("the server cannot prove that it knows the password")]
     Impostor,
 }
@@ -42,7 +42,7 @@ pub struct ScramClient {
     bare: String,
 }
 
-/// What the server must prove.
+/// The expected server signature.
 #[derive(Debug)]
 pub struct ScramProof(Vec<u8>);
 
@@ -99,7 +99,7 @@ impl ScramClient {
 }
 
 impl ScramProof {
-    /// Looks at the server's last message.
+    /// Verifies the server's final message.
     ///
     /// # Errors
     /// If the server refuses, or does not know the password.

@@ -1,10 +1,10 @@
-//! Who a TLS client is: rules that make a short name of its certificate's (`ssl.principal.mapping.rules`).
+//! Maps the subject of a client certificate to a user name (`ssl.principal.mapping.rules`).
 
 use fancy_regex::{Captures, Regex};
 
 use crate::java_regex::whole;
 
-/// Rules that are tried in turn; the first one that fits the whole name decides.
+/// Mapping rules. The first rule that matches the whole subject applies.
 #[derive(Clone, Debug)]
 pub struct TlsNames {
     rules: Vec<Rule>,
@@ -12,7 +12,7 @@ pub struct TlsNames {
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The name as it is.
+    /// Keeps the subject unchanged.
     Default,
     Replace {
         pattern: Regex,
@@ -21,7 +21,7 @@ enum Rule {
     },
 }
 
-/// What becomes of a name's letters.
+/// The case conversion of a mapped name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Case {
     Kept,
@@ -39,15 +39,15 @@ impl Case {
     }
 }
 
-/// What is wrong with rules for names.
+/// An invalid mapping rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// It is no rule.
+    /// The rule has a syntax error.
     #[error("'{rule}' is not a valid rule: expected {form}")]
     Malformed {
-        /// From where on it makes no sense.
+        /// The text from the position of the error on.
         rule: String,
-        /// What a rule looks like.
+        /// The expected syntax.
         form: &'static str,
     },
     /// Its regular expression cannot be used.
@@ -55,7 +55,7 @@ pub enum RuleError {
     Pattern {
         /// The expression.
         pattern: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
@@ -110,7 +110,7 @@ impl TlsNames {
     }
 }
 
-/// What stands before the next slash that has no backslash before it, and what behind.
+/// Splits the text at the next unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
     for (at, letter) in text.char_indices() {
@@ -124,7 +124,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// Puts groups in for `$1`, `${name}` and so on. As in Kafka, of a number without such a group fewer digits count, and without any group it is text.
+/// Substitutes captured groups for `$1`, `${name}` and so on. As in Kafka, trailing digits are literal if the whole number names
+/// no group, and a reference that matches no group is literal.
 pub(crate) fn fill(replacement: &str, found: &Captures<'_, str>) -> String {
     let mut text = String::new();
     let mut rest = replacement;

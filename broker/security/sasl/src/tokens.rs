@@ -1,4 +1,4 @@
-//! Delegation tokens: what proves one, and how it logs in by SCRAM.
+//! Derives the HMACs and the SCRAM credentials of delegation tokens.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -9,7 +9,7 @@ use ring::hmac;
 
 use crate::{ScramCredential, ScramMechanism};
 
-/// The secret that all brokers share. Every token's own secret follows from it and the token's id, so that none is stored.
+/// The secret that all brokers share. Each token's HMAC is derived from it and the token's id, so no HMAC is stored.
 pub struct TokenSecret(hmac::Key);
 
 impl fmt::Debug for TokenSecret {
@@ -24,19 +24,19 @@ impl TokenSecret {
         Self(hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes()))
     }
 
-    /// What the owner of a token is given, and shows to log in.
+    /// The token's HMAC, which its owner uses to log in.
     pub fn hmac(&self, id: &str) -> Vec<u8> {
         hmac::sign(&self.0, id.as_bytes()).as_ref().to_vec()
     }
 
-    /// Whether that is the secret of the token `id`.
+    /// Whether `hmac` belongs to the token `id`.
     pub fn is_of(&self, id: &str, hmac: &[u8]) -> bool {
         hmac::verify(&self.0, id.as_bytes(), hmac).is_ok()
     }
 
-    /// What a login with the token is compared with: its password is the secret in base64. It takes milliseconds.
+    /// Derives the token's SCRAM credential, which takes milliseconds. The password is the HMAC in base64.
     pub fn credential(&self, mechanism: ScramMechanism, id: &str) -> ScramCredential {
-        // Each broker and each login must come to the same, and the salt tells nothing.
+        // The salt must be the same for every broker and every login, and must not reveal the token's HMAC.
         let salt = hmac::sign(&self.0, format!("salt {id}").as_bytes()).as_ref()[..16].to_vec();
         let iterations = const { NonZeroU32::new(ScramMechanism::MIN_ITERATIONS).expect("it is not zero") };
         ScramCredential::from_password(mechanism, salt, iterations, &STANDARD.encode(self.hmac(id)))

@@ -25,10 +25,10 @@ impl std::fmt::Debug for ClientTls {
 impl ClientTls {
     /// Reads keys and certificates. Without a truststore the CAs of the operating system are trusted.
     ///
-    /// With `verify_name`, as Java's clients do by default, the server's certificate must be for the address that is connected to.
+    /// With `verify_name`, the server's certificate must match the host name, as Java clients require by default.
     ///
     /// # Errors
-    /// What is missing or wrong.
+    /// An option, a key or a certificate is missing or invalid.
     pub fn load(options: &TlsOptions, verify_name: bool) -> Result<Self, TlsError> {
         let Protocols { provider, versions, .. } = Protocols::of(options)?;
         let own = truststore(options)?;
@@ -53,10 +53,10 @@ impl ClientTls {
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
-    /// Speaks TLS on a new connection to `host`.
+    /// Performs the TLS handshake on a new connection to `host`.
     ///
     /// # Errors
-    /// If the handshake fails, or `host` is no name that a certificate can have.
+    /// The handshake fails, or `host` is not a valid server name.
     pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;

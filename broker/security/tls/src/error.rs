@@ -7,15 +7,15 @@ use aquifer_sasl::RuleError;
 use crate::store::StoreError;
 
 const DAY: i64 = 24 * 3600;
-/// From when on a certificate's end is told, in seconds.
+/// How many seconds before its expiry a certificate causes warnings.
 const END_IS_NEAR: i64 = 30 * DAY;
 
 /// The source of keys or certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreSource {
-    /// The option that names or has them.
+    /// The option that names the file or contains the PEM text.
     pub option: &'static str,
-    /// The file, if it is one.
+    /// The path, if the source is a file.
     pub path: Option<PathBuf>,
 }
 
@@ -28,26 +28,26 @@ impl fmt::Display for StoreSource {
     }
 }
 
-/// Why a listener cannot speak TLS.
+/// Why a TLS configuration is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file or text with keys or certificates.
+    /// A keystore or truststore cannot be used.
     #[error("{place}: {error}")]
     Store {
-        /// Where it is named.
+        /// The source of the store.
         place: StoreSource,
-        /// What is wrong with it.
+        /// The cause.
         error: StoreError,
     },
-    /// Nothing says which certificate to show.
+    /// No keystore is configured.
     #[error("ssl.keystore.location is missing: a TLS listener requires a private key and its certificate")]
     NoKeystore,
-    /// Clients must have certificates, and nothing says whose.
+    /// Client certificates are enabled, but no truststore is configured.
     #[error(
         "ssl.truststore.location is missing: ssl.client.auth={0} requires the CA certificates that sign client certificates"
     )]
     NoTruststore(String),
-    /// A client trusts nobody.
+    /// A client has no trusted certificates.
     #[error(
         "ssl.truststore.location is missing, and the operating system has no CA certificates: configure a truststore with the brokers' CA"
     )]
@@ -57,23 +57,23 @@ pub enum TlsError {
     Unknown {
         /// The option.
         option: &'static str,
-        /// What it names.
+        /// The unsupported value.
         name: String,
-        /// What there is.
+        /// The supported values.
         known: String,
     },
-    /// Protocols and cipher suites leave nothing to speak.
+    /// No combination of the enabled protocols and cipher suites is usable.
     #[error("ssl.enabled.protocols and ssl.cipher.suites are incompatible: {0}")]
     Protocols(rustls::Error),
-    /// Rules for names.
+    /// A principal mapping rule is invalid.
     #[error("ssl.principal.mapping.rules: {0}")]
     Rules(#[from] RuleError),
     /// The key cannot be used with its certificate.
     #[error("{place}: {error}")]
     Key {
-        /// Where it is named.
+        /// The source of the store.
         place: StoreSource,
-        /// What is wrong, and what to do.
+        /// The cause and the remedy.
         error: KeyError,
     },
     /// A replacement certificate is outside its validity period.
@@ -85,30 +85,30 @@ pub enum TlsError {
 /// certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValidityProblem {
-    /// It ends soon.
+    /// The certificate expires soon.
     #[error("{place}: the certificate expires in {days} days: replace it; no restart is needed")]
     ExpiresSoon {
-        /// Where it comes from.
+        /// The source of the store.
         place: StoreSource,
         /// Whole days that are left.
         days: i64,
     },
-    /// It has ended.
+    /// The certificate has expired.
     #[error(
         "{place}: the certificate expired {days} days ago, and clients reject it: replace it; no restart is needed"
     )]
     Expired {
-        /// Where it comes from.
+        /// The source of the store.
         place: StoreSource,
-        /// Whole days since.
+        /// Whole days since the expiry.
         days: i64,
     },
-    /// It is not good yet.
+    /// The certificate is not valid yet.
     #[error(
         "{place}: the certificate is not valid for another {days} days, and clients reject it: replace it, or correct this host's clock"
     )]
     NotYetValid {
-        /// Where it comes from.
+        /// The source of the store.
         place: StoreSource,
         /// Whole days until then.
         days: i64,
@@ -116,7 +116,7 @@ pub enum ValidityProblem {
 }
 
 impl ValidityProblem {
-    /// Of a certificate that is good between two times, at another one; all in seconds since 1970.
+    /// Checks a validity period against the current time. All times are seconds since 1970.
     pub fn of(place: &StoreSource, (from, until): (i64, i64), now: i64) -> Option<Self> {
         let place = place.clone();
         if now > until {

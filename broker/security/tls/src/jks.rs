@@ -5,8 +5,8 @@
 //!                                                   └ 2: one certificate            ┘
 //! ```
 //!
-//! The digest is over the password, a constant and all that stands before. A key is XORed with a stream of SHA-1 digests that begins
-//! with the password and 20 random bytes.
+//! The digest covers the password, a constant and all preceding bytes. A key is XORed with a stream of SHA-1 digests that is
+//! seeded with the password and 20 random bytes.
 
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, digest};
 

@@ -1,4 +1,4 @@
-//! From options to the key that a port presents and the certificates that it trusts.
+//! Loads the key that a port presents and the certificates that it trusts, as the options specify.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::{StoreSource, TlsError, TlsOptions, pem};
 pub(crate) struct Identity {
     pub(crate) place: StoreSource,
     pub(crate) key: Arc<SingleCertAndKey>,
-    /// Start and end of the own certificate, in seconds since 1970.
+    /// The validity period of the leaf certificate, in seconds since 1970.
     pub(crate) validity: (i64, i64),
 }
 
@@ -63,10 +63,10 @@ pub(crate) fn truststore(options: &TlsOptions) -> Result<Option<Arc<Truststore>>
     store.map(|store| Some(Arc::new(store))).map_err(|error| TlsError::Store { place, error })
 }
 
-/// What a certificate says of itself.
+/// The expiry time and the names of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// When it ends, in seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     pub ends_at: i64,
     /// The host names and addresses that it is for.
     pub names: BTreeSet<String>,

@@ -13,7 +13,7 @@ const OBSOLETE: [&str; 4] = ["TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello"];
 pub(crate) struct Protocols {
     pub(crate) provider: CryptoProvider,
     pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
-    /// What was left out, for the operator.
+    /// Notices about the ignored names, for the operator.
     pub(crate) notices: Vec<String>,
 }
 

@@ -2,7 +2,7 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
-/// What a client may do about a connection that TLS ended; `None` if it was ended by something else, or nothing is known to help.
+/// Advice for a client whose connection failed with a TLS error; `None` for other errors, or if no remedy is known.
 ///
 /// A [`RejectedCertificate`](crate::RejectedCertificate) states its own remedy.
 pub fn remedy(error: &io::Error) -> Option<&'static str> {

@@ -19,7 +19,7 @@ pub trait Renewable: Send + Sync + 'static {
     /// Reloads them if their source has changed, logs the outcome, and returns whether new ones are in use. Blocks.
     fn renew(&self) -> bool;
 
-    /// What is wrong with the validity period of the port's own certificate, now or soon.
+    /// A current or imminent problem with the validity period of the port's certificate.
     fn expiry_concern(&self) -> Option<ValidityProblem>;
 }
 

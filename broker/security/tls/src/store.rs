@@ -1,4 +1,4 @@
-//! Keystores and truststores, in each format that operators have.
+//! Reads keystores and truststores in the PEM, JKS and PKCS #12 formats.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -14,7 +14,7 @@ use crate::{TlsError, jks, pem};
 /// Largest store that is read. A bundle of all public CAs has a few hundred KiB.
 const MAX_BYTES: u64 = 64 << 20;
 
-/// What `ssl.keystore.type` or `ssl.truststore.type` names.
+/// The value of `ssl.keystore.type` or `ssl.truststore.type`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Format {
     Pem,
@@ -36,7 +36,7 @@ impl Format {
     }
 }
 
-/// A private key with its certificates, the own one first.
+/// A private key with its certificate chain, leaf first.
 pub(crate) struct KeyChain {
     pub(crate) key: PrivateKeyDer<'static>,
     pub(crate) chain: Vec<Vec<u8>>,
@@ -54,22 +54,22 @@ pub enum StoreError {
     /// It cannot be read.
     #[error("cannot be read: {0}{remedy}", remedy = unreadable(.0))]
     Io(#[from] std::io::Error),
-    /// It is not what the options say.
+    /// The store does not have the configured format.
     #[error("is not a {expected} file: set ssl.keystore.type or ssl.truststore.type to the file's format")]
     OtherFormat {
-        /// The format in force.
+        /// The configured format.
         expected: &'static str,
     },
     /// It is damaged.
     #[error("is corrupt: create the file again, or copy it again from its source")]
     Malformed,
-    /// The password does not open it.
+    /// The store password is wrong.
     #[error(
         "has a different password than configured (ssl.keystore.password, ssl.truststore.password), or is corrupt; check with \
          `keytool -list -keystore FILE`"
     )]
     Password,
-    /// The password does not open the key.
+    /// The key password is wrong.
     #[error("has a private key that the configured password does not decrypt: set ssl.key.password")]
     KeyPassword,
     /// The key is in a form that cannot be read.
@@ -143,7 +143,7 @@ pub(crate) fn key_chain(
     Ok(KeyChain { key: PrivateKeyDer::Pkcs8(key.into()), chain })
 }
 
-/// The certificates that a file says to trust. As in Java, a key entry contributes its own certificate and not the rest of its chain.
+/// The trusted certificates in a file. As in Java, a key entry contributes its leaf certificate, but not the rest of its chain.
 pub(crate) fn trusted(
     path: &Path,
     format: Format,
@@ -190,7 +190,7 @@ fn is_jks(bytes: &[u8]) -> bool {
 }
 
 fn pkcs12(bytes: &[u8], password: &str) -> Result<KeyStore, StoreError> {
-    // Everything in PKCS #12 is a sequence.
+    // A PKCS #12 file begins with an ASN.1 sequence.
     if bytes.first() != Some(&0x30) {
         return Err(StoreError::OtherFormat { expected: "JKS or PKCS12" });
     }

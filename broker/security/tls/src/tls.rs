@@ -22,7 +22,7 @@ use crate::{StoreOverrides, TlsOptions};
 
 type OverrideSource = Box<dyn Fn() -> StoreOverrides + Send + Sync>;
 
-/// TLS of one listener. New files are taken when they change, for connections that come after.
+/// The TLS state of one listener. Changed files are reloaded, and apply to new connections.
 pub struct Tls {
     options: TlsOptions,
     names: TlsNames,
@@ -36,7 +36,7 @@ pub struct Tls {
 struct Loaded {
     config: Arc<ServerConfig>,
     place: StoreSource,
-    /// From when until when the listener's own certificate is good, in seconds since 1970.
+    /// The validity period of the leaf certificate, in seconds since 1970.
     validity: (i64, i64),
     /// `None` while only the truststore of the overrides is applied, so that every check tries them again.
     overrides: Option<StoreOverrides>,
@@ -54,18 +54,18 @@ impl Tls {
     /// Reads keys and certificates. Blocks.
     ///
     /// # Errors
-    /// What is missing or wrong.
+    /// An option, a key or a certificate is missing or invalid.
     pub fn load(options: TlsOptions, clock: Clock) -> Result<Self, TlsError> {
         let names = TlsNames::parse(&options.names)?;
         let loaded = Mutex::new(Arc::new(load(&options, StoreOverrides::default())?));
         Ok(Self { options, names, clock, overrides: OnceLock::new(), loaded, reloading: Mutex::new(()) })
     }
 
-    /// Speaks TLS on a new connection; gives whom the client's certificate names, if it has one.
+    /// Performs the TLS handshake on a new connection. Also returns the principal of the client's certificate, if there is one.
     ///
     /// # Errors
-    /// If the handshake fails, or no rule makes a name of the certificate. [`RejectedCertificate::of`] returns subject and reason if
-    /// the certificate is the cause.
+    /// The handshake fails, or no rule maps the certificate to a name. [`RejectedCertificate::of`] returns the subject and the
+    /// reason if the certificate is the cause.
     pub async fn accept<S>(&self, socket: S) -> io::Result<(TlsStream<ReadAhead<S>>, Option<Principal>)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -83,12 +83,12 @@ impl Tls {
         Ok((stream, Some(Principal::user(name))))
     }
 
-    /// When the listener's certificate ends, in seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     pub fn ends_at(&self) -> i64 {
         self.loaded().validity.1
     }
 
-    /// What is wrong with the time of the listener's certificate, now or soon.
+    /// A current or imminent problem with the validity period of the port's certificate.
     pub fn concern(&self) -> Option<ValidityProblem> {
         self.concern_of(&self.loaded())
     }
@@ -103,13 +103,13 @@ impl Tls {
         &self.options
     }
 
-    /// Takes new certificates whenever files change, and says each day of one that ends soon. Until it is dropped.
+    /// Reloads changed certificates, and warns daily of a certificate that expires soon. Runs until the future is dropped.
     pub async fn keep_current(self: Arc<Self>) {
         self.notices().iter().for_each(|notice| warn!("{notice}"));
         keep_current(self).await;
     }
 
-    /// Has every later [`reload`](Self::reload) apply the overrides that `source` returns then. A listener has one source; the first stays.
+    /// Sets the source from which every later [`reload`](Self::reload) reads its overrides. Only the first call has an effect.
     pub fn follow(&self, source: impl Fn() -> StoreOverrides + Send + Sync + 'static) {
         self.overrides.get_or_init(|| Box::new(source));
     }
@@ -117,7 +117,7 @@ impl Tls {
     /// Checks that the listener could serve with these overrides, and changes nothing. Blocks.
     ///
     /// # Errors
-    /// What is wrong with the stores that they name.
+    /// A store that the overrides name is unusable.
     pub fn check_overrides(&self, overrides: StoreOverrides) -> Result<(), TlsError> {
         // Opening a pipe or a device could block for ever.
         for (option, path) in overrides.paths() {
@@ -138,7 +138,7 @@ impl Tls {
         }
     }
 
-    /// Takes new certificates if files or overrides have changed, and says whether it did. Blocks.
+    /// Reloads the certificates if the files or the overrides have changed, and returns whether it did. Blocks.
     pub fn reload(&self) -> bool {
         let _reloading = self.reloading.lock();
         let overrides = self.overrides.get().map(|source| source()).unwrap_or_default();
@@ -195,7 +195,7 @@ impl Tls {
         ValidityProblem::of(&loaded.place, loaded.validity, self.clock.wall_ms() / 1000)
     }
 
-    /// Held no longer than a copy takes: who reads files does so before.
+    /// The lock is held only to copy the pointer. A reload reads its files before it takes this lock.
     fn loaded(&self) -> Arc<Loaded> {
         self.loaded.lock().clone()
     }

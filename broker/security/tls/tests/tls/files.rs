@@ -1,4 +1,4 @@
-//! Keystores as operators leave them: what is wrong is told with its remedy, and new ones are taken while the listener serves.
+//! Keystore files: errors include their remedy, and changed files are reloaded while the listener runs.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 const DAY: u64 = 24 * 3600;
 
-/// A key and its certificate, good from and until so many days from now.
+/// A key and a certificate that is valid between these numbers of days from now.
 fn keystore(from: i64, until: i64) -> (String, String) {
     let key = KeyPair::generate().expect("a key");
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
