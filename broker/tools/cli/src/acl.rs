@@ -118,7 +118,7 @@ pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
             }
             let mut deleted = Vec::new();
             for mut filter in rules.filters() {
-                // Only a rule of the kind that was named goes.
+                // A name without an explicit pattern type deletes only literal ACLs.
                 filter.pattern = filter.pattern.or(filter.name.as_ref().map(|_| AclPattern::Literal));
                 filter.permission = Some(if *deny { AclPermission::Deny } else { AclPermission::Allow });
                 deleted.extend(client.delete_acls(&filter).await?);
@@ -159,7 +159,7 @@ impl AclArgs {
         named.chain(self.cluster.then_some((AclResource::Cluster, CLUSTER))).collect()
     }
 
-    /// One filter for each combination; what was not said matches everything.
+    /// One filter for each combination of the arguments. An omitted argument matches everything.
     fn filters(&self) -> Vec<AclFilter> {
         let or_any = |count: usize| count.max(1);
         let resources = self.resources();
@@ -183,7 +183,7 @@ impl AclArgs {
         filters
     }
 
-    /// One rule for each combination, all of which must be said.
+    /// One ACL for each combination of the arguments, which must specify the ACL completely.
     fn acls(&self, permission: AclPermission) -> Result<Vec<Acl>, &'static str> {
         let complete = self.filters().into_iter().map(|filter| {
             Some(Acl {

@@ -1,6 +1,6 @@
 use std::str::FromStr;
 
-/// `NAME=VALUE`, as somebody typed it.
+/// A `NAME=VALUE` argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub(crate) name: String,

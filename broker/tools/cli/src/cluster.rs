@@ -49,7 +49,7 @@ enum ClusterCommand {
     },
 }
 
-/// All that is known of a cluster at one moment.
+/// A snapshot of a cluster's state.
 #[derive(Debug, Default, Serialize)]
 struct Status {
     well: bool,
@@ -60,7 +60,7 @@ struct Status {
     checked: Vec<String>,
     /// What they do not cover, each with the reason.
     not_checked: Vec<String>,
-    /// What somebody wanted to be so, such as a drained node.
+    /// States that an operator has requested, such as a drained node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
     #[serde(flatten)]
@@ -71,10 +71,10 @@ struct Status {
     partitions: usize,
     without_leader: Vec<String>,
     incomplete: Vec<String>,
-    /// What the user lacks the right to see.
+    /// The information that the user has no permission to see.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     hidden: Vec<&'static str>,
-    /// Absent if it may not be seen.
+    /// Absent if the user has no permission to see sizes.
     bytes: Option<i64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pages: Vec<NodePage>,
@@ -89,16 +89,16 @@ struct NodeStatus {
     address: Option<String>,
     rack: Option<String>,
     serves: bool,
-    /// How it is on its way out of service, as in `drained`.
+    /// The state of a node that is leaving service, such as `drained`.
     #[serde(skip_serializing_if = "Option::is_none")]
     leaving: Option<&'static str>,
     /// The symptom for which it is marked as degraded.
     #[serde(skip_serializing_if = "Option::is_none")]
     degraded: Option<String>,
     leads: usize,
-    /// Its part in the metadata quorum: leader, voter, or none.
+    /// The node's role in the metadata quorum: leader, voter, or none.
     quorum: Option<&'static str>,
-    /// Whether it lacked entries of the quorum's log for long.
+    /// Whether the node has lagged behind the metadata log for a long time.
     lags: bool,
     /// The outcome of its health check: `ready`, `not ready` or `no answer`; absent if it was not checked.
     health: Option<&'static str>,
@@ -239,7 +239,7 @@ impl Status {
     }
 }
 
-/// What was answered. If a right is missing, that is noted.
+/// The result of a query; `None` if it failed. If the user lacks the permission, `what` is added to `hidden`.
 fn seen<T>(answer: Result<T, ClientError>, what: &'static str, hidden: &mut Vec<&'static str>) -> Option<T> {
     if answer.as_ref().is_err_and(|error| error.code() == Some(ResponseError::ClusterAuthorizationFailed)) {
         hidden.push(what);

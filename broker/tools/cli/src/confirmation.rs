@@ -1,4 +1,4 @@
-//! The question before a change that cannot be undone.
+//! The confirmation prompt before a change that cannot be undone.
 
 use std::io::{IsTerminal as _, Write as _, stderr, stdin};
 

@@ -83,7 +83,7 @@ impl ConnectionArgs {
         Client::new(&config)
     }
 
-    /// Answers as text or as one line of JSON.
+    /// Prints a result as text or as one line of JSON.
     pub(crate) fn say(&self, answer: &impl Serialize, text: impl ToString) {
         match self.format {
             OutputFormat::Text => show(&text.to_string()),
@@ -93,7 +93,7 @@ impl ConnectionArgs {
         }
     }
 
-    /// Says what became of each thing that was to be changed; the first failure is the command's.
+    /// Prints the outcome of each change. The first failure becomes the command's error.
     pub(crate) fn say_changes(
         &self,
         results: impl IntoIterator<Item = Result<Change, ClientError>>,
@@ -128,14 +128,14 @@ pub(crate) fn environment() -> BTreeMap<String, String> {
     env::vars_os().filter_map(text).collect()
 }
 
-/// What became of one thing that was to be changed.
+/// The outcome of one requested change.
 #[derive(Debug, Serialize)]
 pub(crate) struct Change {
-    /// Its name.
+    /// The name of the resource.
     pub(crate) name: String,
-    /// False if it was as wanted already.
+    /// False if the resource was already in the requested state.
     pub(crate) changed: bool,
-    /// The same for people.
+    /// A human-readable description of the outcome.
     pub(crate) message: String,
 }
 
@@ -145,7 +145,7 @@ impl Change {
     }
 }
 
-/// Tools such as Ansible look at `changed`.
+/// The JSON output of changes. Tools such as Ansible read `changed`.
 #[derive(Debug, Serialize)]
 pub(crate) struct Changes<'a> {
     pub(crate) changed: bool,

@@ -163,7 +163,7 @@ async fn read(client: &Client, consume: &Consume) -> Result<(), Box<dyn Error>> 
         records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
         left -= records.len() as u64;
         if consume.print(&records).is_err() {
-            // A reader that has gone, as `head` does, wants no more.
+            // The reader may close the pipe early, as `head` does.
             break;
         }
         progress.advance(records.len() as u64);
@@ -180,7 +180,7 @@ async fn read(client: &Client, consume: &Consume) -> Result<(), Box<dyn Error>> 
     Ok(())
 }
 
-/// Stops reading partitions whose end, as it was at the beginning, is reached.
+/// Stops reading the partitions that have reached their end offset as of the command's start.
 pub(crate) fn leave_finished(consumer: &mut Consumer<'_>, ends: &BTreeMap<TopicPartition, i64>) {
     let finished = consumer.positions().iter().filter(|(place, next)| **next >= ends[*place]);
     let finished: Vec<_> = finished.map(|(place, _)| place.clone()).collect();

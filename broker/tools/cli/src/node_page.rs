@@ -1,4 +1,4 @@
-//! What a node's HTTP port tells of it.
+//! Reads a node's readiness and metrics from its HTTP port.
 
 use std::error::Error;
 use std::path::Path;
@@ -16,22 +16,22 @@ use crate::user::read_password;
 /// How long one answer may take.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// A node by its own word.
+/// The state that a node reports about itself.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct NodePage {
-    /// The port that was asked.
+    /// The address of the HTTP port.
     pub(crate) address: String,
     /// Why it is not ready; absent if it is.
     pub(crate) not_ready: Option<String>,
-    /// Bytes that are in its log and not in the object store yet.
+    /// Bytes that are in the WAL and not in the object store yet.
     pub(crate) waiting_bytes: Option<u64>,
-    /// The most that may wait before producers do.
+    /// The limit of the upload backlog, `wal.unoffloaded.max.bytes`.
     pub(crate) waiting_limit_bytes: Option<u64>,
-    /// Synced copies of its log.
+    /// The number of synced copies of the WAL.
     pub(crate) log_copies: Option<u64>,
-    /// For how long it has found the object store away; 0 if it is there.
+    /// How long the object store has been unavailable; 0 if it is available.
     pub(crate) store_away_s: Option<u64>,
-    /// How much more its spool can take.
+    /// The free space in the spool.
     pub(crate) spool_room_bytes: Option<u64>,
     /// Objects that neither the store nor a live broker has.
     pub(crate) unreadable_objects: Option<u64>,
@@ -43,7 +43,7 @@ pub(super) struct NodeHttpClient(HttpClient);
 const TLS: &str = "https://";
 
 impl NodeHttpClient {
-    /// `addresses` are those that will be asked.
+    /// `addresses` are the ports that will be queried.
     pub(super) fn new(
         connect: &ConnectionArgs,
         addresses: &[String],
@@ -57,7 +57,7 @@ impl NodeHttpClient {
         Ok(Self(HttpClient::new(tls.as_ref(), password, LIMIT)))
     }
 
-    /// Asks the port at `address`, `host:port`. A port that cannot be asked is a node that is not ready.
+    /// Queries the port at `address`, which is `host:port`. If the query fails, the node is reported as not ready.
     pub(super) async fn read(&self, address: &str) -> NodePage {
         let asked = async {
             let (status, reason) = self.0.get(address, "/readyz").await?;

@@ -41,6 +41,6 @@ pub(crate) fn warn(text: &str) {
 
 /// Prints a line to standard output.
 pub fn show(text: &str) {
-    // A reader that has gone, as `head` does, wants no more.
+    // The reader may close the pipe early, as `head` does.
     let _ = writeln!(std::io::stdout(), "{}", printable(text.trim_end()));
 }

@@ -27,11 +27,11 @@ use crate::record::JsonRecord;
 use crate::suggestion::hint_for;
 use crate::text_input::without_bom;
 
-/// Records of one request.
+/// The maximum number of records in one request.
 const MOST_RECORDS: usize = 5_000;
-/// Bytes of one request: far below what brokers take (`max.message.bytes`).
+/// The size limit of one request, well below the brokers' default `max.message.bytes`.
 const MOST_BYTES: usize = 512 << 10;
-/// How long a line waits for others to go with it.
+/// How long a batch waits for further lines.
 const LINGER: Duration = Duration::from_millis(5);
 
 /// The arguments of `aquifer produce`.
@@ -92,7 +92,7 @@ struct ProduceSummary {
     partitions: Vec<PartitionSummary>,
 }
 
-/// What went to a partition.
+/// The records that were written to one partition.
 #[derive(Debug, Serialize)]
 struct PartitionSummary {
     partition: i32,
@@ -144,7 +144,7 @@ pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     let input = produce.input()?;
     let size = input.metadata().ok().filter(Metadata::is_file).map(|file| file.len());
     let input = BufReader::new(File::from_std(input));
-    // Somebody who types sees what was typed.
+    // Interactive input needs no progress bar.
     let typed = produce.file.is_none() && std::io::stdin().is_terminal();
     let progress = if typed { Progress::none() } else { Progress::bytes("writing", size) };
     let mut parts = BTreeMap::<i32, PartitionSummary>::new();
@@ -244,7 +244,7 @@ impl Produce {
 /// The lines of an input, in batches.
 struct Lines<R> {
     input: R,
-    /// What has arrived of the next line.
+    /// The incomplete next line.
     begun: Vec<u8>,
     number: usize,
 }
@@ -254,7 +254,7 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         Self { input, begun: Vec::new(), number: 0 }
     }
 
-    /// Waits for a line, and takes those that come right behind it; each with its number. None at the end.
+    /// Waits for a line, and adds the lines that follow immediately, each with its number. Returns no lines at the end of the input.
     async fn next_batch(&mut self) -> std::io::Result<Vec<(usize, Bytes)>> {
         let mut batch = Vec::new();
         let mut bytes = 0;
@@ -273,7 +273,7 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         Ok(batch)
     }
 
-    /// The next line without its end. What a call that is given up has read is kept for the next one.
+    /// The next line, without its line break. Cancel-safe.
     async fn next(&mut self) -> std::io::Result<Option<(usize, Bytes)>> {
         self.input.read_until(b'\n', &mut self.begun).await?;
         if self.begun.is_empty() {

@@ -1,6 +1,6 @@
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// A bar on standard error for what takes long. Nothing is drawn unless a person looks.
+/// A progress bar on standard error. It is drawn only on a terminal.
 pub struct Progress(ProgressBar);
 
 impl Progress {
@@ -9,13 +9,13 @@ impl Progress {
         Self(ProgressBar::hidden())
     }
 
-    /// Counts bytes, of which there may be a known number.
+    /// Counts bytes, with an optional total.
     pub fn bytes(what: &'static str, total: Option<u64>) -> Self {
         let counted = "{bytes}  {bytes_per_sec}";
         Self::with(what, total, &format!("  {{msg}}  {{bar:40}}  {counted}  {{eta}} left"), counted)
     }
 
-    /// Counts records, of which there may be a known number.
+    /// Counts records, with an optional total.
     pub(crate) fn records(what: &'static str, total: Option<u64>) -> Self {
         let counted = "{human_pos} records  {per_sec}";
         Self::with(what, total, &format!("  {{msg}}  {{bar:40}}  {counted}  {{eta}} left"), counted)
@@ -60,7 +60,7 @@ impl Progress {
         self.0.suspend(print);
     }
 
-    /// Takes the bar away.
+    /// Removes the bar.
     pub fn end(&self) {
         self.0.finish_and_clear();
     }

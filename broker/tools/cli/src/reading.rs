@@ -1,17 +1,17 @@
-//! How far `aquifer consume --group` has read, kept where groups keep it.
+//! Commits the offsets of `aquifer consume --group`.
 
 use std::collections::BTreeMap;
 
 use aquifer_kafka_client::{Client, ClientError, ConsumedRecord, TopicPartition};
 use tokio::time::{Duration, Instant};
 
-/// What an interrupt may repeat.
+/// The commit interval. After an interruption, the records of this period may be read again.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
 
-/// A group's place in each partition that is read.
+/// A group's position in each consumed partition.
 pub(super) struct OffsetTracker<'a> {
     client: &'a Client,
-    /// Without one nothing is kept.
+    /// Without a group, no offsets are committed.
     group: Option<&'a str>,
     next: BTreeMap<TopicPartition, i64>,
     kept: BTreeMap<TopicPartition, i64>,
@@ -22,7 +22,7 @@ impl<'a> OffsetTracker<'a> {
     /// Begins at `starts`.
     ///
     /// # Errors
-    /// The group has members, or may not be used.
+    /// The group has members, or the user has no permission for it.
     pub(super) async fn begin(
         client: &'a Client,
         group: Option<&'a str>,
@@ -34,7 +34,8 @@ impl<'a> OffsetTracker<'a> {
         Ok(reading)
     }
 
-    /// These records were printed. Behind them the group has come to `positions`, unless some that were read were left out.
+    /// Advances past the printed `records`, and then to `positions`. The caller omits the positions if it has not printed all
+    /// fetched records.
     pub(super) fn advance<'p>(
         &mut self,
         topic: &str,
@@ -47,12 +48,12 @@ impl<'a> OffsetTracker<'a> {
         self.next.extend(positions.map(|(place, next)| (place.clone(), next)));
     }
 
-    /// Keeps the place now and then.
+    /// Commits the offsets if the interval has elapsed.
     pub(super) async fn keep_if_due(&mut self) -> Result<(), ClientError> {
         if self.kept_at.elapsed() >= COMMIT_EVERY { self.keep().await } else { Ok(()) }
     }
 
-    /// Keeps the place.
+    /// Commits the offsets.
     pub(super) async fn keep(&mut self) -> Result<(), ClientError> {
         if let Some(group) = self.group
             && self.next != self.kept

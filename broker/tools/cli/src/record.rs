@@ -1,4 +1,4 @@
-//! Records as lines of JSON: what `aquifer consume --format json` prints and `aquifer produce --json` reads.
+//! The JSON lines format of records, for `aquifer consume --format json` and `aquifer produce --json`.
 
 use aquifer_kafka_client::{ConsumedRecord, ProducedRecord};
 use aquifer_kafka_client::{When, time_text};
@@ -42,9 +42,9 @@ pub(crate) struct JsonHeader {
     expecting = "a key or value must be a string, null, or an object with the field base64; to write JSON as a value, make it a string (jq: .value |= tojson)"
 )]
 pub(crate) enum Field {
-    /// If they are text.
+    /// Bytes that are valid text.
     Text(String),
-    /// If not.
+    /// Any other bytes.
     Binary {
         /// In base64.
         base64: String,

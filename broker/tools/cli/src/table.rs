@@ -7,7 +7,7 @@ const MAX_CELL_BYTES: usize = 2048;
 /// A cell that is wider than the longest topic name does not widen its column.
 const MAX_COLUMN_WIDTH: usize = 256;
 
-/// Rows under headings, for people. Columns of numbers are aligned to the right.
+/// A text table with headings. Columns of numbers are aligned to the right.
 pub struct Table<const N: usize> {
     heads: [&'static str; N],
     rows: Vec<[String; N]>,
@@ -36,7 +36,7 @@ impl<const N: usize> Table<N> {
     }
 }
 
-/// What stands for a value that there is not.
+/// The placeholder for an absent value.
 pub(crate) const NONE: &str = "-";
 
 /// The text of a value that may be absent.

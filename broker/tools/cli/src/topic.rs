@@ -21,7 +21,7 @@ use crate::suggestion::with_hints;
 use crate::table::{Table, cell};
 use crate::{config, units};
 
-/// How often, and after which pause, brokers are asked again for what all of them will know soon.
+/// The number of polls, and the pause between them, while a change propagates to all brokers.
 const LOOKS: usize = 10;
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
@@ -243,7 +243,7 @@ async fn grow(client: &Client, name: &str, partitions: i32) -> Result<Change, Cl
         ));
     }
     match client.grow_topic(name, partitions).await {
-        // Who told of the partitions may have been behind.
+        // The partition count may have come from a broker with stale metadata.
         Err(error)
             if is(&error, ResponseError::InvalidPartitions) && has(client, name, partitions).await? =>
         {
@@ -262,7 +262,7 @@ async fn grow(client: &Client, name: &str, partitions: i32) -> Result<Change, Cl
     ))
 }
 
-/// Whether the topic turns out to have so many partitions.
+/// Polls whether the topic has this number of partitions.
 async fn has(client: &Client, name: &str, partitions: i32) -> Result<bool, ClientError> {
     for _ in 0..LOOKS {
         let topics = client.metadata(Some(&[name])).await?.topics;

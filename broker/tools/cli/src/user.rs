@@ -120,7 +120,7 @@ async fn delete(client: &Client, name: &str, if_exists: bool) -> Result<Change, 
     let mechanisms: Vec<_> = match users.iter().find(|user| user.name == name) {
         Some(user) => user.mechanisms.iter().map(|(mechanism, _)| *mechanism).collect(),
         None if if_exists => return Ok(Change::new(name, false, format!("user '{name}' does not exist"))),
-        // The broker says what is wrong.
+        // Lets the broker report that the user does not exist.
         None => ScramMechanism::ALL.to_vec(),
     };
     client.delete_password(name, &mechanisms).await?;

@@ -110,7 +110,7 @@ impl AccessDenied {
 }
 
 impl HttpPeer {
-    /// Whether it comes from this machine.
+    /// Whether the request comes from this machine.
     fn is_local(self) -> bool {
         self.address.to_canonical().is_loopback()
     }
@@ -135,7 +135,7 @@ impl HttpPeer {
     }
 }
 
-/// Whether a `Host` header names this machine in a way that no other site can: names can be made to lead here, addresses can't.
+/// Whether a `Host` header identifies this machine safely. Another site can point its DNS name here, but cannot claim an address.
 fn is_local_name(host: &str) -> bool {
     let without_port = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,

@@ -1,4 +1,4 @@
-//! Lines over time, drawn here as SVG.
+//! Renders time series as SVG line charts.
 
 pub(crate) mod axes;
 
@@ -8,10 +8,10 @@ use maud::{Markup, html};
 
 use crate::format::Unit;
 
-/// The drawing's own units; the page stretches it.
+/// The size in SVG units. The page scales the drawing.
 const WIDTH: f64 = 1000.0;
 const HEIGHT: f64 = 200.0;
-/// A line has a gap where nothing is known for so many times as long as the next value holds.
+/// A line is interrupted if data is missing for more than this multiple of the next value's duration.
 const GAP: i64 = 2;
 
 /// The number of line colors in the style sheet.
@@ -20,16 +20,16 @@ pub(crate) const COLORS: usize = 8;
 /// A value over time.
 pub(crate) struct Line {
     pub(crate) name: String,
-    /// When each begins and ends, in milliseconds since 1970, and what it is; oldest first.
+    /// The start and the end of each interval in milliseconds since 1970, and its value; oldest first.
     pub(crate) values: Vec<(i64, i64, Option<f64>)>,
 }
 
-/// Some lines with one scale.
+/// Lines that share one scale.
 pub(crate) struct Chart {
     pub(crate) title: &'static str,
     pub(crate) unit: Unit,
     pub(crate) lines: Vec<Line>,
-    /// From when until when, in milliseconds since 1970.
+    /// The time range, in milliseconds since 1970.
     pub(crate) time: (i64, i64),
 }
 
@@ -91,7 +91,7 @@ impl Chart {
         last.map_or_else(|| "–".to_owned(), |value| self.unit.text(value))
     }
 
-    /// For who does not see the drawing.
+    /// A text alternative for screen readers.
     fn summary(&self) -> String {
         let mut text = self.title.to_owned();
         for line in &self.lines {
@@ -102,8 +102,7 @@ impl Chart {
         text
     }
 
-    /// Where the line goes, in parts with gaps between them. A value holds from the beginning of its time to the end, so that one alone is
-    /// a line too.
+    /// The continuous parts of a line. A value spans its whole interval, so that even a single value is visible.
     fn runs(&self, line: &Line, most: f64) -> Vec<Run> {
         let x = |at: i64| self.x(at);
         let mut runs: Vec<Run> = Vec::new();
@@ -138,7 +137,7 @@ fn path(runs: &[Run]) -> String {
     path
 }
 
-/// What is between the line and the ground.
+/// The path of the area below a line.
 fn area(runs: &[Run]) -> String {
     let mut path = String::new();
     for run in runs {
@@ -152,7 +151,7 @@ fn area(runs: &[Run]) -> String {
     path
 }
 
-/// A number that no value exceeds, round in its unit.
+/// The top of the value axis: a round number in this unit that no value exceeds.
 fn scale(unit: Unit, values: impl Iterator<Item = f64>) -> f64 {
     let most = values.fold(0.0, f64::max);
     if most <= 0.0 {

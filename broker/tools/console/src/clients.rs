@@ -1,4 +1,4 @@
-//! Clients of the cluster by the browser's address, which brokers check against the hosts of ACLs.
+//! Keeps one Kafka client for each browser address, because brokers check that address against the hosts of ACLs.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use aquifer_kafka_client::{Client, ClientConfig, ClientError, console_client_id};
 use parking_lot::Mutex;
 
-/// Clients that are kept; the one that was used longest ago makes way.
+/// The maximum number of cached clients. The least recently used one is evicted.
 const MOST_CLIENTS: usize = 16;
 
 /// The clients of one session, or of all visitors of an open cluster. A session's cookie can arrive from several addresses.

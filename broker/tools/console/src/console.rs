@@ -26,15 +26,15 @@ use crate::reply::{self, Reply};
 use crate::sessions::Sessions;
 use crate::sign_in_limiter::SignInLimiter;
 
-/// Below which all its addresses are.
+/// The path prefix of all console URLs.
 pub const PATH: &str = "/console";
 
 /// Sign-ins that the brokers check at the same moment. Further ones wait in order.
 const MOST_SIGNING_IN: usize = 8;
-/// Comes with what a page asks for to keep itself up to date.
+/// The header that marks a page's automatic refresh.
 const REFRESH: HeaderName = HeaderName::from_static("x-refresh");
 
-/// What proxies add to a request that they send on.
+/// The headers that proxies add to forwarded requests.
 const PROXIES: [HeaderName; 4] = [
     header::FORWARDED,
     header::VIA,
@@ -42,12 +42,12 @@ const PROXIES: [HeaderName; 4] = [
     HeaderName::from_static("x-real-ip"),
 ];
 
-/// Answers browsers.
+/// The web console's request handler.
 pub struct Console {
     access: AccessMode,
     host: Arc<dyn Host>,
     clock: Clock,
-    /// Of an open cluster, for all who look.
+    /// The clients that all visitors share if the cluster has no authentication.
     open: Option<Clients>,
     sessions: Mutex<Sessions<Session>>,
     attempts: SignInLimiter,
@@ -55,11 +55,11 @@ pub struct Console {
     kdc_threads: Arc<Semaphore>,
     readers: Semaphore,
     decoders: Arc<Semaphore>,
-    /// Where script and style are; it changes with them.
+    /// The URL of the script and the style sheet. It changes with their content.
     assets: String,
 }
 
-/// Somebody who has signed in.
+/// The session of a signed-in user.
 #[derive(Clone)]
 struct Session {
     clients: Arc<Clients>,
@@ -110,7 +110,7 @@ impl Console {
         path == "/" || path.strip_prefix(PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// Answers a request that came whole.
+    /// Handles a request whose body has been received completely.
     #[boxed]
     pub async fn answer(&self, request: &Request<Bytes>, peer: HttpPeer) -> Response<Bytes> {
         let Some(page) = request.uri().path().strip_prefix(PATH).and_then(|rest| rest.strip_prefix('/'))
@@ -195,7 +195,7 @@ impl Console {
             true => (Method::GET, Fields::default()),
             false => (request.method().clone(), Fields::parse(request.body())),
         };
-        // Another site can send a form, but not with what only our pages know.
+        // Prevents cross-site request forgery: another site can submit a form, but does not know the token.
         if method != Method::GET && !same(form.text("token"), &user.form_token) {
             let text = "The form does not belong to this session. Reload the page and try again.";
             return self.say(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
@@ -218,7 +218,7 @@ impl Console {
             Ok(Outcome::Page(page)) => shown(StatusCode::OK, &page),
             Ok(Outcome::Done { text, to }) => self.go_on(&token, Notice { done: true, text }, &to),
             Ok(Outcome::Failed { text, to }) => self.go_on(&token, Notice { done: false, text }, &to),
-            // The user is gone, or has another password.
+            // The user was deleted, or the password has changed.
             Err(PageError::Cluster(ClientError::Login { .. })) => {
                 self.lock().end(&token);
                 self.ask_to_sign_in(request, is_refresh)
@@ -246,7 +246,7 @@ impl Console {
         }
     }
 
-    /// Goes on with another page, which says what became of a change.
+    /// Redirects to a page that shows the outcome of a change.
     fn go_on(&self, token: &str, notice: Notice, to: &str) -> Reply {
         if let Some(session) = self.lock().find(token, true, Instant::now()) {
             session.notice = Some(notice);
@@ -264,12 +264,12 @@ impl Console {
         reply::redirect(&link("sign-in", &[("to", to)]))
     }
 
-    /// Nodes on one machine share their browser's cookies, whatever their ports are.
+    /// The name is specific to the node, because browsers share cookies between all ports of a host.
     fn cookie_name(&self) -> String {
         format!("aquifer-console-{}", self.host.node())
     }
 
-    /// The session of a token. What it has to say is said once.
+    /// Looks up a session by its token. A pending notice is returned only once.
     fn session(&self, token: &str, is_refresh: bool) -> Option<Session> {
         let mut sessions = self.lock();
         let session = sessions.find(token, !is_refresh, Instant::now())?;
@@ -305,10 +305,10 @@ fn text_of(headers: &HeaderMap, name: HeaderName) -> &str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Whether a browser sent a form from one of our pages, as far as it tells. Before somebody signs in there is no token that could.
+/// Whether the headers show that a form comes from a console page. Before the sign-in, there is no form token to prove that.
 fn is_own_form(headers: &HeaderMap) -> bool {
     match text_of(headers, HeaderName::from_static("sec-fetch-site")) {
-        // Only said over TLS, or to the machine itself.
+        // Browsers send this header only over TLS or to the local host.
         "" => {
             let origin = text_of(headers, header::ORIGIN);
             let host = origin.split_once("://").map_or(origin, |(_, host)| host);

@@ -2,7 +2,7 @@ use std::str::FromStr;
 
 use url::form_urlencoded;
 
-/// What a query or a form says, by name.
+/// The fields of a query string or a form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fields(Vec<(String, String)>);
 
@@ -21,18 +21,18 @@ impl Fields {
         self.0.iter().filter(|(known, _)| known == name).map(|(_, value)| value.as_str()).collect()
     }
 
-    /// A value that was filled in, without spaces around it.
+    /// A trimmed value; `None` if it is empty.
     pub(crate) fn given(&self, name: &str) -> Option<&str> {
         Some(self.text(name).trim()).filter(|value| !value.is_empty())
     }
 
-    /// A value of another type; `None` if it is absent or is none.
+    /// Parses a value; `None` if it is absent or invalid.
     pub(crate) fn read<T: FromStr>(&self, name: &str) -> Option<T> {
         self.given(name)?.parse().ok()
     }
 }
 
-/// An address below the console's path, with what it asks for.
+/// The URL of a console page with these query fields.
 pub(crate) fn link(page: &str, fields: &[(&str, &str)]) -> String {
     let mut address = format!("{}/{page}", crate::PATH);
     if !fields.is_empty() {

@@ -1,8 +1,8 @@
-//! Numbers as people read them.
+//! Human-readable formatting of numbers.
 
 const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
-/// What a number counts.
+/// The unit of a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {
     Bytes,
@@ -13,7 +13,7 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    /// As `console.js` knows it, which writes numbers in the same way.
+    /// The unit's name in `console.js`, which formats numbers in the same way.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Bytes => "bytes",
@@ -52,20 +52,20 @@ pub(crate) fn bytes(value: f64) -> String {
     format!("{} {}", short(value), UNITS[unit])
 }
 
-/// Three digits at least, and one behind the point at most.
+/// Formats a number with one decimal place, or with none if the number is whole or at least 100.
 fn short(value: f64) -> String {
     let tenths = (value * 10.0).round();
     if value >= 100.0 || tenths % 10.0 == 0.0 { format!("{value:.0}") } else { format!("{value:.1}") }
 }
 
-/// A whole number with its thousands apart.
+/// Formats a whole number with thousands separators.
 pub(crate) fn count(number: impl TryInto<i64>) -> String {
     let Ok(number) = number.try_into() else { return "?".to_owned() };
     let digits = number.unsigned_abs().to_string();
     let mut text = String::new();
     for (at, digit) in digits.char_indices() {
         if at > 0 && (digits.len() - at) % 3 == 0 {
-            // A narrow space that no line breaks at.
+            // A narrow no-break space.
             text.push('\u{202f}');
         }
         text.push(digit);
@@ -73,7 +73,7 @@ pub(crate) fn count(number: impl TryInto<i64>) -> String {
     if number < 0 { format!("-{text}") } else { text }
 }
 
-/// How long something takes or took, in its largest unit.
+/// Formats a duration in its largest unit.
 pub(crate) fn span(ms: i64) -> String {
     let seconds = ms.max(0) / 1000;
     match seconds {

@@ -7,11 +7,11 @@ use std::time::Duration;
 use aquifer_runtime::Histogram;
 use serde::{Deserialize, Serialize};
 
-/// How often a node's numbers are taken.
+/// The sampling interval of a node's metrics.
 pub const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 /// Points that are kept: six hours.
 const MOST_POINTS: usize = 2160;
-/// Points of one chart. It has no room for more.
+/// The maximum number of points that fit into one chart.
 const MOST_SHOWN: usize = 240;
 /// Another node receives the points of the last hour one by one, and one point for each minute before that.
 const RECENT_POINTS: usize = 360;
@@ -19,7 +19,7 @@ const MINUTE_MS: i64 = 60_000;
 /// The lengths of the points of a chart. Each divides the next, and all nodes align them to the clock, so that their points can be added.
 const STEPS_MS: [i64; 4] = [10_000, 20_000, MINUTE_MS, 2 * MINUTE_MS];
 
-/// What a node has counted since its start, and how it stands.
+/// A node's counters since its start, and its current gauges.
 #[derive(Clone, Debug, Default)]
 pub struct Counters {
     /// Bytes of records appended.
@@ -30,23 +30,23 @@ pub struct Counters {
     pub requests: u64,
     /// How long produce requests took.
     pub produce_times: Option<Histogram>,
-    /// How long it took until a write of the log was durable on all copies that it needs.
+    /// The time until a WAL write was durable on all required copies.
     pub log_times: Option<Histogram>,
     /// Bytes that wait for upload.
     pub waiting_bytes: u64,
-    /// How many may wait before producers do.
+    /// The limit of the upload backlog, `wal.unoffloaded.max.bytes`.
     pub waiting_limit_bytes: u64,
     /// Bytes written to the object store.
     pub uploaded_bytes: u64,
-    /// Bytes read from it.
+    /// Bytes read from the object store.
     pub downloaded_bytes: u64,
-    /// Requests to it that failed.
+    /// Failed requests to the object store.
     pub store_failures: u64,
-    /// How long writes to it took.
+    /// The latency of writes to the object store.
     pub upload_times: Option<Histogram>,
 }
 
-/// A node's numbers over some seconds: rates in units a second, times in seconds.
+/// A node's metrics over one interval. Rates are per second, and latencies are in seconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names are those of the counters")]
 pub struct Point {
@@ -56,7 +56,7 @@ pub struct Point {
     pub produced: f64,
     pub fetched: f64,
     pub requests: f64,
-    /// Absent without requests, as are the other times.
+    /// Absent if there were no requests, like the other latencies.
     pub produce_median: Option<f64>,
     pub produce_p99: Option<f64>,
     pub log_p99: Option<f64>,
@@ -68,7 +68,7 @@ pub struct Point {
     pub upload_p99: Option<f64>,
 }
 
-/// The last hours of a node.
+/// A node's metrics over the last hours.
 #[derive(Debug, Default)]
 pub struct History {
     last: Option<(i64, Counters)>,
@@ -76,7 +76,7 @@ pub struct History {
 }
 
 impl History {
-    /// Takes what is counted at `now_ms`.
+    /// Adds a sample of the counters at `now_ms`.
     pub fn add(&mut self, now_ms: i64, now: Counters) {
         if let Some((then_ms, then)) = &self.last
             && now_ms > *then_ms
@@ -89,7 +89,7 @@ impl History {
         self.last = Some((now_ms, now));
     }
 
-    /// The points since a moment, as many as a chart shows.
+    /// The points since `since_ms`, downsampled to fit a chart.
     pub fn since(&self, since_ms: i64) -> Vec<Point> {
         shown(&self.points, since_ms)
     }
@@ -102,7 +102,7 @@ impl History {
     }
 }
 
-/// The points since a moment, as many as a chart shows: where they are more, neighbours become one.
+/// Selects the points since a given time, and merges adjacent points if they do not fit into a chart.
 pub fn shown<'a>(points: impl IntoIterator<Item = &'a Point>, since_ms: i64) -> Vec<Point> {
     let points: Vec<&Point> = points.into_iter().filter(|point| point.at_ms >= since_ms).collect();
     let span_ms = points.first().zip(points.last()).map_or(0, |(first, last)| last.at_ms - first.at_ms);
@@ -145,7 +145,7 @@ fn between(then: &Counters, now: &Counters, (begin_ms, at_ms): (i64, i64)) -> Po
     }
 }
 
-/// The time that `share` of what was added between two histograms did not exceed, as far as the buckets tell.
+/// Estimates the quantile `share` of the observations between two snapshots of a histogram.
 fn quantile(then: Option<&Histogram>, now: &Histogram, share: f64) -> Option<f64> {
     let before =
         |bucket: usize| then.and_then(|then| then.buckets.get(bucket)).map_or(0, |&(_, count)| count);
@@ -158,7 +158,7 @@ fn quantile(then: Option<&Histogram>, now: &Histogram, share: f64) -> Option<f64
     for (bucket, &(next_bound, _)) in now.buckets.iter().enumerate() {
         let up_to = added(bucket);
         if up_to >= all * share {
-            // Nothing is known of what is above the last bound.
+            // The last bucket has no upper bound.
             let width = if next_bound.is_finite() { next_bound - bound } else { 0.0 };
             return Some(bound + width * (all * share - below) / (up_to - below).max(1.0));
         }
@@ -167,7 +167,7 @@ fn quantile(then: Option<&Histogram>, now: &Histogram, share: f64) -> Option<f64
     None
 }
 
-/// One point for several: the mean of rates, the worst of what is a trouble when it is large.
+/// Merges points: the mean of rates, and the maximum of latencies and backlogs.
 fn merged(points: &[&Point]) -> Point {
     let mean =
         |of: fn(&Point) -> f64| points.iter().map(|point| of(point)).sum::<f64>() / points.len() as f64;

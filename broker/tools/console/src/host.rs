@@ -10,28 +10,28 @@ use self::consumers::{GroupActivity, ReadConditions, ReadQuery};
 use crate::history::Point;
 use crate::history::topics::TopicPoint;
 
-/// What the console needs of the node that it runs in.
+/// The console's interface to the node that it runs in.
 #[async_trait]
 pub trait Host: Send + Sync + 'static {
     /// Its `node.id`.
     fn node(&self) -> u32;
 
-    /// Whether it serves clients; the text says what is missing.
+    /// Whether the node serves clients. The error states why it does not.
     fn ready(&self) -> Result<(), String>;
 
-    /// What else needs attention by its own word, a sentence each.
+    /// Other problems that the node reports, one sentence each.
     fn concerns(&self) -> Vec<String>;
 
     /// Why the node cannot reach a majority of the metadata quorum; `None` if it just did. Returns within a few seconds.
     async fn quorum_lost(&self) -> Option<String>;
 
-    /// How it stands with a node of the cluster, or why that is not known.
+    /// The state of a node of the cluster.
     async fn describe(&self, node: u32) -> Result<NodeReport, String>;
 
-    /// What speaks against stopping a node now, a sentence each.
+    /// The reasons why stopping a node is unsafe now, one sentence each.
     async fn hazards(&self, node: u32) -> Result<Vec<String>, String>;
 
-    /// Takes a node out of service or back, for `user`, who asks from `address`.
+    /// Drains or resumes a node for `user`, whose browser is at `address`.
     async fn change(&self, node: u32, change: NodeChange, user: &str, address: &str) -> Result<(), String>;
 
     /// The status of the active controller's balancer. It names topics regardless of any user's permissions.
@@ -40,10 +40,10 @@ pub trait Host: Send + Sync + 'static {
     /// Pauses or resumes balancing for `user`, whose browser is at `address`.
     async fn pause_balancing(&self, paused: bool, user: &str, address: &str) -> Result<(), String>;
 
-    /// The numbers of a node since `since_ms`, in milliseconds since 1970.
+    /// The metrics history of a node since `since_ms`, in milliseconds since 1970.
     async fn history(&self, node: u32, since_ms: i64) -> Result<Vec<Point>, String>;
 
-    /// Records that a consumer group had not read, by milliseconds since 1970. Empty if nobody has kept it.
+    /// The history of a group's lag, with times in milliseconds since 1970. Empty if no node has recorded it.
     async fn lags(&self, group: &str) -> Vec<(i64, i64)>;
 
     /// The current rates of all topics, summed over the brokers. It names topics regardless of any user's permissions.
@@ -66,7 +66,7 @@ pub trait Host: Send + Sync + 'static {
         None
     }
 
-    /// Somebody wanted to sign in as `user` and was refused.
+    /// Records a rejected sign-in as `user`.
     fn refused(&self, user: &str, address: &str, reason: &str);
 }
 
@@ -112,27 +112,27 @@ pub struct TopicRate {
     pub bytes_out: f64,
 }
 
-/// What can be asked for a node.
+/// An operation on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeChange {
-    /// Others shall lead its partitions, and it shall get nothing new.
+    /// Moves the node's partitions to other brokers, and assigns it no new ones.
     Drain,
-    /// It may lead again.
+    /// Lets the node lead partitions again.
     Resume,
 }
 
-/// How it stands with a node.
+/// The state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {
-    /// Where it is on its way out of service, in a word or two.
+    /// The node's service state, in one or two words.
     pub state: String,
     /// Whether it may lead partitions and get new ones.
     pub in_service: bool,
-    /// Partitions that it leads.
+    /// The number of partitions that the node leads.
     pub leads: usize,
-    /// Those of them that are on their way to others.
+    /// The number of its partitions that are moving to other brokers.
     pub moving: usize,
-    /// What a decommission waits for, a sentence each.
+    /// The conditions that a decommission still waits for, one sentence each.
     pub left: Vec<String>,
     /// The symptom for which it is marked as degraded.
     pub degraded: Option<String>,

@@ -1,18 +1,18 @@
 use std::collections::{HashMap, VecDeque};
 
-/// How often a group's lag is kept.
+/// The sampling interval of a group's lag.
 pub(crate) const KEPT_EVERY_MS: i64 = 60_000;
-/// Moments that are kept of each group: six hours.
+/// The number of samples for each group: six hours.
 const MOST_MOMENTS: usize = 360;
-/// Groups whose lag is kept. Those that come when there are as many are left out.
+/// The maximum number of tracked groups. Further groups are omitted.
 const MOST_GROUPS: usize = 1000;
 
-/// How far groups were behind over the last hours, by milliseconds since 1970.
+/// The lag of each group over the last hours, with times in milliseconds since 1970.
 #[derive(Debug, Default)]
 pub struct Lags(HashMap<String, VecDeque<(i64, i64)>>);
 
 impl Lags {
-    /// Takes the records that groups have not read at `now_ms`.
+    /// Records the lag of each group at `now_ms`.
     pub fn add<'a>(&mut self, now_ms: i64, lags: impl IntoIterator<Item = (&'a str, i64)>) {
         let oldest = now_ms - KEPT_EVERY_MS * MOST_MOMENTS as i64;
         self.0.retain(|_, moments| moments.back().is_some_and(|(at, _)| *at > oldest));
@@ -30,7 +30,7 @@ impl Lags {
         }
     }
 
-    /// What is known of a group, oldest first.
+    /// The samples of a group, oldest first.
     pub fn of(&self, group: &str) -> Vec<(i64, i64)> {
         self.0.get(group).into_iter().flatten().copied().collect()
     }

@@ -1,4 +1,4 @@
-//! What all pages have in common.
+//! The layout and the components that all pages share.
 
 use maud::{DOCTYPE, Markup, html};
 
@@ -34,29 +34,29 @@ const SECTIONS: [(Section, &str, &str); 10] = [
     (Section::Quotas, "quotas", "Quotas"),
 ];
 
-/// A page's own part.
+/// The content of a page, without the shared layout.
 pub(crate) struct Page {
     pub(crate) title: String,
     pub(crate) section: Section,
     pub(crate) body: Markup,
 }
 
-/// What became of a change, told on the next page.
+/// The outcome of a change, which the next page shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Notice {
     pub(crate) done: bool,
     pub(crate) text: String,
 }
 
-/// Who looks.
+/// The signed-in user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct User {
     pub(crate) name: String,
-    /// Comes back with each form: other sites do not know it.
+    /// The token that each form includes to prevent cross-site request forgery.
     pub(crate) form_token: String,
 }
 
-/// The whole document. `assets` is the address of script and style, which changes with them.
+/// Renders the whole document. `assets` is the versioned URL of the script and the style sheet.
 pub(crate) fn document(
     page: &Page,
     user: Option<&User>,
@@ -117,14 +117,14 @@ pub(crate) fn document(
     }
 }
 
-/// The hidden field by which a form proves that it is ours.
+/// The hidden field with the form token.
 pub(crate) fn token(user: Option<&User>) -> Markup {
     html! {
         @if let Some(user) = user { input type="hidden" name="token" value=(user.form_token); }
     }
 }
 
-/// A table that scrolls by itself where it is too wide, also by keyboard.
+/// A table that can be scrolled horizontally if it is too wide, also with the keyboard.
 pub(crate) fn table(name: &str, heads: &[(&str, bool)], rows: &Markup) -> Markup {
     html! {
         div.scroll role="region" aria-label=(name) tabindex="0" {

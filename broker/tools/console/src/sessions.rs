@@ -6,14 +6,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::time::Instant;
 
-/// How long a session lasts without a click.
+/// The idle timeout of a session.
 const LONGEST_IDLE: Duration = Duration::from_secs(3600);
-/// How long a session lasts at all.
+/// The maximum lifetime of a session.
 const LONGEST: Duration = Duration::from_secs(12 * 3600);
-/// Sessions at once. One more ends the one that was idle for longest.
+/// The maximum number of sessions. A further sign-in evicts the session that has been idle longest.
 const MOST: usize = 200;
 
-/// Who has signed in, by the secret that the browser keeps.
+/// The sessions, by the token in the browser's cookie.
 #[derive(Debug)]
 pub(crate) struct Sessions<T>(HashMap<String, Entry<T>>);
 
@@ -43,7 +43,7 @@ impl<T> Sessions<T> {
         self.0.insert(token, Entry { session, began: now, used: now });
     }
 
-    /// The session of a token, if it lasts. A click makes it last longer, a page that keeps itself up to date does not.
+    /// Looks up an unexpired session. A user action resets its idle timeout, but an automatic refresh does not.
     pub(crate) fn find(&mut self, token: &str, clicked: bool, now: Instant) -> Option<&mut T> {
         if !self.0.get(token)?.lasts(now) {
             self.0.remove(token);
@@ -56,7 +56,6 @@ impl<T> Sessions<T> {
         Some(&mut entry.session)
     }
 
-    /// Ends a session.
     pub(crate) fn end(&mut self, token: &str) {
         self.0.remove(token);
     }
@@ -68,7 +67,7 @@ impl<T> Entry<T> {
     }
 }
 
-/// 256 bits that nobody guesses, as text for cookies and forms.
+/// 256 random bits, as text for cookies and forms.
 pub(crate) fn secret() -> Result<String, &'static str> {
     let mut bytes = [0; 32];
     SystemRandom::new().fill(&mut bytes).map_err(|_| "the system's random number generator failed")?;

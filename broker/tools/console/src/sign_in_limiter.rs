@@ -1,4 +1,4 @@
-//! The rate of sign-in attempts, limited for each user and address so that wrong passwords lock out nobody else.
+//! Limits the rate of sign-in attempts for each user and address, so that wrong passwords do not lock out other users.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};

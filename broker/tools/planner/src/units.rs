@@ -17,7 +17,7 @@ const LARGEST: f64 = 1e19;
 /// Parses a finite number that is not negative.
 ///
 /// # Errors
-/// The text is something else.
+/// The text does not have this format.
 pub fn parse_number(text: &str) -> Result<f64, String> {
     let number = text.trim().parse().ok().filter(|number| (0.0..LARGEST).contains(number));
     number.ok_or_else(|| "expected a number that is not negative, such as 2 or 1.5".to_owned())
@@ -26,7 +26,7 @@ pub fn parse_number(text: &str) -> Result<f64, String> {
 /// Parses a positive size such as `3.84TB` or `16KiB`. The unit is required.
 ///
 /// # Errors
-/// The text is something else.
+/// The text does not have this format.
 pub fn parse_size(text: &str) -> Result<f64, String> {
     size_of(text).ok_or_else(|| "expected a positive size with a unit, such as 3.84TB or 16KiB".to_owned())
 }
@@ -34,7 +34,7 @@ pub fn parse_size(text: &str) -> Result<f64, String> {
 /// Parses a positive rate such as `100MB/s`, `2TB/day` or `25Gbit`, into bytes per second.
 ///
 /// # Errors
-/// The text is something else.
+/// The text does not have this format.
 pub fn parse_rate(text: &str) -> Result<f64, String> {
     // Only a link speed may omit the period. `10GB` is more likely a mistake for `10Gbit` than a rate.
     let (size, period) = text.split_once('/').unwrap_or((text, if text.ends_with("bit") { "s" } else { "" }));
@@ -53,7 +53,7 @@ pub fn parse_rate(text: &str) -> Result<f64, String> {
 /// Parses `8+4` (data and parity parts) or `3` (replicas) into raw bytes per byte.
 ///
 /// # Errors
-/// The text is something else.
+/// The text does not have this format.
 pub fn parse_redundancy(text: &str) -> Result<f64, String> {
     let number = |text| parse_number(text).ok();
     let overhead = match text.split_once('+') {

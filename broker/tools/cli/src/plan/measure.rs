@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 /// The number of topics or groups that are described at the same time.
 const REQUESTS_IN_FLIGHT: usize = 16;
 
-/// What a cluster showed of its load.
+/// The measured load of a cluster.
 #[derive(Debug, Serialize)]
 pub(super) struct Measurement {
     pub(super) seconds: f64,

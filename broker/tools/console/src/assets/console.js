@@ -1,4 +1,4 @@
-// Keeps a page up to date: each part marked data-live is taken anew from the same address. Pages work without this.
+// Refreshes each part of a page that is marked data-live from the page's URL. Pages also work without this script.
 "use strict";
 
 const EVERY_MS = 5000;
@@ -16,7 +16,7 @@ function show() {
   toggle.setAttribute("aria-pressed", String(paused));
 }
 
-// Whoever reads, selects or fills in something is not disturbed.
+// A refresh must not disturb a user who is reading, selecting or typing.
 function inUse(part) {
   const selection = getSelection();
   return part.contains(document.activeElement) || part.querySelector("details[open]") !== null
@@ -34,7 +34,7 @@ async function update() {
   if (paused || document.hidden || !isLive()) return;
   const answer = await fetch(location.href, { headers: { "X-Refresh": "1" } });
   if (answer.status === 401) {
-    // The session is over; the server says where to sign in.
+    // The session has expired; the node redirects to the sign-in page.
     location.reload();
     return;
   }
@@ -58,7 +58,7 @@ async function keepUpToDate() {
   setTimeout(keepUpToDate, Math.max(EVERY_MS, pause));
 }
 
-// Numbers as the server writes them, see format.rs.
+// Formats numbers in the same way as format.rs.
 const short = (value) => value.toFixed(value >= 100 || Math.round(value * 10) % 10 === 0 ? 0 : 1);
 
 function bytes(value) {
@@ -76,7 +76,7 @@ const TEXTS = {
   "seconds": (value) => (value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`),
 };
 
-// What the lines of a chart are at a place between 0 and 1, read back from the drawing.
+// Reads the values of a chart's lines from the drawing, at a horizontal position between 0 and 1.
 function values(plot, place) {
   const { width, height } = plot.querySelector("svg").viewBox.baseVal;
   const found = [];

@@ -9,7 +9,7 @@ use crate::admission::{PasswordSignIn, SignInMethods};
 use crate::history::Point;
 use crate::host::{LegacyClients, NodeChange, NodeReport};
 
-/// A node that does what it is asked.
+/// A host that accepts every change.
 struct Fake;
 
 #[async_trait]
@@ -81,7 +81,7 @@ impl Host for Fake {
     fn refused(&self, _: &str, _: &str, _: &str) {}
 }
 
-/// The way to a broker that nobody asks.
+/// A client configuration that never needs to connect.
 fn config() -> ClientConfig {
     let texts = BTreeMap::from([("bootstrap.servers".to_owned(), "127.0.0.1:1".to_owned())]);
     ClientConfig::from_texts(&texts).expect("valid")
@@ -112,7 +112,7 @@ fn to(reply: &Reply) -> &str {
     text_of(reply.headers(), header::LOCATION)
 }
 
-/// Somebody who has signed in.
+/// Starts a session, and returns its cookie header.
 fn signed_in(console: &Console) -> (&'static str, String) {
     let clients = Arc::new(Clients::new(config()));
     let user = User { name: "ann".to_owned(), form_token: "right".to_owned() };
@@ -214,7 +214,7 @@ async fn what_became_of_a_change_is_said_once() {
     let console = with_login();
     let (name, cookie) = signed_in(&console);
     let cookie = [(name, cookie.as_str())];
-    // Nothing else was typed, so that nothing is deleted, and no broker asked.
+    // The confirmation is empty, so nothing is deleted and no broker is contacted.
     let form = "token=right&change=delete&name=%3Cb%3Ea&again=";
     let reply = asked(&console, Method::POST, "/console/topic", &cookie, form).await;
     assert_eq!(to(&reply), "/console/topic?name=%3Cb%3Ea");

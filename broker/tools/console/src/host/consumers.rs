@@ -1,4 +1,4 @@
-//! What the brokers measure about the consumers of a group. Nodes exchange these types as JSON.
+//! The brokers' measurements of a group's consumers. Nodes exchange these types as JSON.
 
 use serde::{Deserialize, Serialize};
 

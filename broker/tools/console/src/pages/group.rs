@@ -14,9 +14,9 @@ use crate::layout::{Page, Pagination, Section, table, token};
 
 /// Partitions of one page.
 const ROWS: usize = 100;
-/// The chart of the lag shows so long at least.
+/// The shortest period that the lag chart covers.
 const SHORTEST_MS: i64 = 15 * 60_000;
-/// What a broker says of a group that nobody is in.
+/// The state of a group without members.
 const EMPTY: &str = "Empty";
 
 /// The heading and the links to a group's pages.

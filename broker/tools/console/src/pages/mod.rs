@@ -1,4 +1,4 @@
-//! The pages, each with what can be changed there.
+//! The console's pages, and the handlers of their forms.
 
 mod admin;
 mod balance;
@@ -38,34 +38,34 @@ pub(crate) use sign_in::{refused, sign_in};
 pub(crate) struct PageContext<'a> {
     pub(crate) client: &'a Client,
     pub(crate) host: &'a dyn Host,
-    /// Places for those who read records.
+    /// Limits the concurrent requests that read records.
     pub(crate) readers: &'a Semaphore,
     /// Limits the blocking tasks that decode records. Such a task outlives a request that the browser abandons.
     pub(crate) decoders: &'a Arc<Semaphore>,
-    /// Absent where nobody signs in: then nothing can be changed.
+    /// Absent if the console has no sign-in. It is then read-only.
     pub(crate) user: Option<&'a User>,
-    /// Where the browser is.
+    /// The browser's address.
     pub(crate) address: String,
     pub(crate) now_ms: i64,
     pub(crate) query: Fields,
 }
 
 impl PageContext<'_> {
-    /// Whether this user may do something with the cluster as a whole. The brokers know.
+    /// Queries the brokers whether the user may perform `operation` on the cluster.
     async fn may(&self, operation: AclOperation) -> Result<bool, PageError> {
         Ok(self.client.cluster_rights().await?.contains(&operation))
     }
 }
 
-/// What a request leads to.
+/// The result of a request.
 pub(crate) enum Outcome {
     Page(Page),
-    /// Something was changed: what to say, and where to go on.
+    /// A change succeeded. Has the message and the redirect target.
     Done {
         text: String,
         to: String,
     },
-    /// It was not: why, and where to go on.
+    /// A change failed. Has the reason and the redirect target.
     Failed {
         text: String,
         to: String,
@@ -75,13 +75,13 @@ pub(crate) enum Outcome {
 /// Why a page cannot be shown.
 #[derive(Debug)]
 pub(crate) enum PageError {
-    /// The cluster's answer.
+    /// A request to the cluster failed.
     Cluster(ClientError),
-    /// What was filled in.
+    /// The form's input is invalid.
     Form(String),
-    /// Nothing has this address.
+    /// No page has this path.
     Unknown,
-    /// The page takes another method.
+    /// The page does not support the HTTP method.
     Method,
 }
 
@@ -113,7 +113,7 @@ impl PageError {
     }
 }
 
-/// A page that says one thing.
+/// A page with a single message.
 pub(crate) fn message(title: &str, text: &str) -> Page {
     let body = html! {
         h1 { (title) }
@@ -122,14 +122,14 @@ pub(crate) fn message(title: &str, text: &str) -> Page {
     Page { title: title.to_owned(), section: Section::Overview, body }
 }
 
-/// In place of what needs the right to describe the cluster.
+/// The page for a user who lacks Describe permission on the cluster.
 fn hidden(title: &str, section: Section) -> Page {
     let text = "This page requires Describe permission on the cluster.";
     let body = html! { h1 { (title) } div.sheet.notice.warn { p { (text) } } };
     Page { title: title.to_owned(), section, body }
 }
 
-/// What a changed form leads to: `done` and back to `to`, or the cluster's words.
+/// Redirects to `to`, with the message `done` or with the error.
 fn changed(result: Result<(), impl ToString>, done: String, to: String) -> Outcome {
     match result {
         Ok(()) => Outcome::Done { text: done, to },
@@ -137,7 +137,7 @@ fn changed(result: Result<(), impl ToString>, done: String, to: String) -> Outco
     }
 }
 
-/// Answers a request for `page`, the part of the path behind the console's. `form` came with POST.
+/// Handles a request for `page`, the path below the console's prefix. `form` has the fields of a POST request.
 pub(crate) async fn answer(
     context: &PageContext<'_>,
     method: &Method,

@@ -105,7 +105,7 @@ fn row(Row { node, latest }: &Row, stale: bool) -> Markup {
     }
 }
 
-/// How a node stands, in a word or two.
+/// A node's state, in one or two words.
 pub(super) fn state(node: &NodeOverview, stale: bool) -> Markup {
     html! {
         @if !node.serves { b.bad { "offline" } }
@@ -120,7 +120,7 @@ pub(super) fn state(node: &NodeOverview, stale: bool) -> Markup {
     }
 }
 
-/// Partitions on their way: of nodes that leave, and as somebody assigned them.
+/// Lists the partition moves of leaving nodes, and the reassignments in progress.
 fn moving(nodes: &[(&NodeOverview, &NodeReport)], moves: &[Reassigned]) -> Markup {
     let ids = |nodes: &[i32]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let leaving: Vec<_> = nodes
@@ -237,7 +237,7 @@ pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Result<O
     let (Some(id), Some(user)) = (form.read::<u32>("id"), context.user) else {
         return Err(PageError::Form("The node id is missing.".to_owned()));
     };
-    // The broker knows who may do what; the node itself does not ask.
+    // The host does not check permissions, so the brokers are queried first.
     let result = match context.may(AclOperation::Alter).await? {
         true => context.host.change(id, change, &user.name, &context.address).await,
         false => Err("Draining or resuming a node requires Alter permission on the cluster.".to_owned()),

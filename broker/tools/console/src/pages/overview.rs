@@ -12,12 +12,12 @@ use crate::fields::link;
 use crate::format::{bytes, count};
 use crate::layout::{Page, Section, table};
 
-/// Rows of what has a page of its own.
+/// The row limit of a list that also has its own page.
 const MOST_ROWS: usize = 5;
 
 pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
     let overview = context.client.overview(context.now_ms).await?;
-    // Who may not see sizes sees the rest.
+    // A user without permission to see sizes still gets the rest of the page.
     let sizes = if overview.is_responsive() { context.client.sizes().await.ok() } else { None };
     let size: Option<i64> = sizes.as_ref().map(|sizes| sizes.values().sum());
     let moves = context.client.reassignments().await.unwrap_or_default();
@@ -97,7 +97,7 @@ fn nodes(overview: &Overview) -> Markup {
 }
 
 fn largest(sizes: &BTreeMap<String, i64>) -> Markup {
-    // Those of the brokers themselves are nobody's worry.
+    // Internal topics are omitted.
     let mut topics: Vec<_> = sizes.iter().filter(|(name, _)| !name.starts_with("__")).collect();
     let has_topics = !topics.is_empty();
     topics.sort_unstable_by_key(|(name, size)| (Reverse(**size), *name));

@@ -1,4 +1,4 @@
-//! All topics, and making one.
+//! Lists and creates topics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

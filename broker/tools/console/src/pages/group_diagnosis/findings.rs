@@ -22,7 +22,7 @@ const BYTE_QUOTA: &str = "consumer_byte_rate";
 #[derive(Debug)]
 pub(super) struct Finding {
     pub(super) title: &'static str,
-    /// What was measured.
+    /// The measurements behind the finding.
     pub(super) facts: String,
     /// What to do.
     pub(super) advice: &'static str,

@@ -23,7 +23,7 @@ pub(crate) type Series<P> = (&'static str, fn(&P) -> Option<f64>);
 #[derive(Clone, Copy)]
 pub(crate) struct Range {
     pub(crate) minutes: i64,
-    /// From when until when, in milliseconds since 1970.
+    /// The time range, in milliseconds since 1970.
     pub(crate) time: (i64, i64),
 }
 
