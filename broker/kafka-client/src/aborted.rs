@@ -4,10 +4,10 @@ use aquifer_record::{BatchError, BatchHeader, EndMarker};
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 
-/// The aborted transactions that have records in an answer, as a broker tells who reads committed records only.
+/// The aborted transactions that a broker lists in a `read_committed` fetch response.
 #[derive(Debug, Default)]
 pub(crate) struct Aborted {
-    /// First offset and producer, by offset: those that the batches have not reached.
+    /// The first offset and the producer id of each transaction that the batches have not reached yet, sorted by offset.
     ahead: VecDeque<(i64, i64)>,
     /// Producers whose present transaction was aborted.
     open: BTreeSet<i64>,
@@ -21,7 +21,7 @@ impl Aborted {
         Self { ahead: ahead.into(), open: BTreeSet::new() }
     }
 
-    /// Whether the records of the next batch were aborted. Batches come in order, markers too.
+    /// Whether the next batch belongs to an aborted transaction. Call it for all batches in order, including markers.
     pub(crate) fn covers(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<bool, BatchError> {
         while let Some((_, producer)) = self.ahead.pop_front_if(|(first, _)| *first <= header.last_offset()) {
             self.open.insert(producer);
@@ -56,7 +56,7 @@ mod tests {
             EndMarker { producer_id, producer_epoch: 0, coordinator_epoch: 0, commit }.batch(0)
         };
         let log: [(BytesMut, bool); 8] = [
-            // Of the transaction before, which was committed.
+            // This batch belongs to the producer's previous transaction, which was committed.
             (batch(Some(ABORTED)), false),
             (end(ABORTED, true), false),
             (batch(Some(ABORTED)), true),

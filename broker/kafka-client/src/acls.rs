@@ -1,4 +1,4 @@
-//! Who may do what.
+//! Describing, creating and deleting ACLs.
 
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -14,7 +14,7 @@ use crate::error::{ClientError, accepted};
 const ANY: i8 = 1;
 
 codes! {
-    /// What an ACL protects.
+    /// The type of resource that an ACL protects.
     AclResource {
         /// Topics.
         Topic = 2 "topic",
@@ -26,100 +26,100 @@ codes! {
         TransactionalId = 5 "transactional-id",
         /// Delegation tokens.
         DelegationToken = 6 "delegation-token",
-        /// Users, for whom others ask for tokens.
+        /// Users on whose behalf others request delegation tokens.
         User = 7 "user",
     }
 }
 
 codes! {
-    /// How an ACL's name is held against a resource's.
+    /// How an ACL's name is matched against resource names.
     AclPattern {
-        /// They are equal, or the ACL's is `*`.
+        /// The names are equal, or the ACL's name is `*`.
         Literal = 3 "literal",
-        /// The resource's begins with it.
+        /// The ACL's name is a prefix of the resource name.
         Prefixed = 4 "prefixed",
     }
 }
 
 codes! {
-    /// What somebody does.
+    /// The operation that an ACL controls.
     AclOperation {
-        /// Everything.
+        /// All operations.
         All = 2 "all",
         /// Reads records, or takes part in a group.
         Read = 3 "read",
         /// Writes records.
         Write = 4 "write",
-        /// Makes topics.
+        /// Creates topics.
         Create = 5 "create",
         /// Deletes.
         Delete = 6 "delete",
-        /// Grows topics, or changes what protects the cluster.
+        /// Adds partitions to a topic, or changes the cluster's security settings.
         Alter = 7 "alter",
-        /// Sees that it is there, and how it stands.
+        /// Lists a resource and reads its state.
         Describe = 8 "describe",
-        /// What only brokers do.
+        /// Sends inter-broker requests.
         ClusterAction = 9 "cluster-action",
-        /// Sees options.
+        /// Reads configs.
         DescribeConfigs = 10 "describe-configs",
-        /// Sets options.
+        /// Changes configs.
         AlterConfigs = 11 "alter-configs",
         /// Writes without duplicates; `write` to any topic is enough since Kafka 2.8.
         IdempotentWrite = 12 "idempotent-write",
-        /// Makes tokens for others.
+        /// Creates delegation tokens for other users.
         CreateTokens = 13 "create-tokens",
-        /// Sees tokens of others.
+        /// Describes the delegation tokens of other users.
         DescribeTokens = 14 "describe-tokens",
-        /// Takes part in transactions of two phases.
+        /// Takes part in two-phase commits.
         TwoPhaseCommit = 15 "two-phase-commit",
     }
 }
 
 codes! {
-    /// What an ACL says.
+    /// Whether the ACL allows or denies the operation.
     AclPermission {
-        /// No, whatever others say.
+        /// Denies the operation, even if another ACL allows it.
         Deny = 2 "deny",
-        /// Yes.
+        /// Allows the operation.
         Allow = 3 "allow",
     }
 }
 
-/// One rule.
+/// An access control rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acl {
-    /// What it protects.
+    /// The resource type.
     pub resource: AclResource,
-    /// Its name.
+    /// The resource name.
     pub name: String,
     /// How the name is compared.
     pub pattern: AclPattern,
-    /// Whom it is about, as in `User:ann`.
+    /// The principal, such as `User:ann`.
     pub principal: String,
-    /// From where; `*` for everywhere.
+    /// The client's host; `*` matches all hosts.
     pub host: String,
-    /// What they do.
+    /// The operation.
     pub operation: AclOperation,
-    /// Whether they may.
+    /// Whether the ACL allows or denies the operation.
     pub permission: AclPermission,
 }
 
-/// Which rules are meant; what is `None` is not looked at.
+/// Selects ACLs. A field that is `None` matches any value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclFilter {
-    /// What they protect.
+    /// The resource type.
     pub resource: Option<AclResource>,
-    /// Its name.
+    /// The resource name.
     pub name: Option<String>,
     /// How the name is compared.
     pub pattern: Option<AclPattern>,
-    /// Whom they are about.
+    /// The principal, such as `User:ann`.
     pub principal: Option<String>,
-    /// From where.
+    /// The client's host.
     pub host: Option<String>,
-    /// What those do.
+    /// The operation.
     pub operation: Option<AclOperation>,
-    /// Whether they may.
+    /// Whether the ACL allows or denies the operation.
     pub permission: Option<AclPermission>,
 }
 
@@ -127,7 +127,7 @@ impl Client {
     /// The rules that a filter matches.
     ///
     /// # Errors
-    /// They may not be seen, or the cluster has no authorizer.
+    /// The user may not describe ACLs, or the cluster has no authorizer.
     #[boxed]
     pub async fn acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
         let text = |text: &Option<String>| text.clone().map(StrBytes::from_string);
@@ -157,10 +157,10 @@ impl Client {
         .await
     }
 
-    /// Adds rules. Those that are there already stay as they are.
+    /// Creates ACLs. Existing ACLs are unchanged.
     ///
     /// # Errors
-    /// One of them is refused; others may have been added.
+    /// An ACL is rejected. The others may have been created.
     #[boxed]
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), ClientError> {
         let text = |text: &String| StrBytes::from_string(text.clone());
@@ -186,7 +186,7 @@ impl Client {
         .await
     }
 
-    /// Deletes the rules that a filter matches; gives those that were deleted.
+    /// Deletes the ACLs that match a filter, and returns them.
     ///
     /// # Errors
     /// The broker refuses.
@@ -222,7 +222,7 @@ impl Client {
     }
 }
 
-/// A rule of an answer. One that this client does not understand is an error: half of it would mislead.
+/// Converts an ACL from a response. An unknown code is an error, because a partial ACL would be misleading.
 fn read(
     (resource, name, pattern): (i8, &StrBytes, i8),
     (principal, host, operation, permission): (&StrBytes, &StrBytes, i8, i8),

@@ -82,8 +82,8 @@ macro_rules! apis {
     };
 }
 
-// Upper bounds: Fetch 13 names topics by id only, DeleteTopics 6 and OffsetFetch 8 have other layouts for no gain here.
-// DescribeCluster tells of brokers that do not serve from version 2 on.
+// Upper bounds: Fetch 13 names topics only by id, and DeleteTopics 6 and OffsetFetch 8 change the layout without a benefit for
+// this client. DescribeCluster lists fenced brokers from version 2 on.
 apis! {
     MetadataRequest 1..=12, METADATA;
     ApiVersionsRequest 0..=4, API_VERSIONS;
@@ -143,7 +143,7 @@ apis! {
 mod tests {
     use super::*;
 
-    /// Nothing left over means that the layout has each field of the decoder.
+    /// If no bytes remain, the layout covers every field of the decoder.
     #[test]
     fn layouts_and_decoders_agree_on_every_version() {
         for (shape, version, bytes) in all_responses() {
@@ -153,7 +153,7 @@ mod tests {
         }
     }
 
-    /// Defaults have empty lists: this one has more than one entry to read past.
+    /// Default messages have empty lists, so this test covers a list with several entries.
     #[test]
     fn several_brokers_are_read_past() {
         use kafka_protocol::protocol::Encodable;

@@ -20,7 +20,7 @@ use crate::error::{ClientError, accepted};
 use crate::metadata::{Metadata, Node, TopicPartition, address};
 use crate::pool::Pool;
 
-/// How long a new topic may take until every broker knows it. A name that is wrong is told after that time.
+/// How long a new topic may take to reach every broker. An unknown topic is reported only after this time.
 const NEW_TOPIC_LIMIT: Duration = Duration::from_millis(500);
 
 /// Head start of each address over the next one when several are tried concurrently.
@@ -31,16 +31,16 @@ const MAX_STAGGERS: u32 = 4;
 /// The leader of each partition; `None` while there is none.
 type Leaders = BTreeMap<TopicPartition, Option<i32>>;
 
-/// A cluster, seen from outside. Calls may run side by side, and may be dropped.
+/// A client of a Kafka cluster. Calls can run concurrently, and can be cancelled.
 pub struct Client {
     config: ClientConfig,
     pool: Pool,
-    /// The brokers of the newest answer about them.
+    /// The most recently reported brokers.
     nodes: Mutex<Vec<Node>>,
-    /// Who leads the partitions that were last asked about. Forgotten after a failure.
+    /// The cached leaders of the most recently requested partitions. A failure clears the cache.
     leaders: Mutex<Arc<Leaders>>,
-    /// Who answered last, and is asked first: others may be dead, which takes long to find out. As long as nobody ever did, a wrong
-    /// address is likelier than a node that restarts.
+    /// The address that responded last. It is tried first, because detecting a dead broker is slow. Until a broker has responded,
+    /// failures are not retried: a wrong address is then more likely than a restart.
     answered: Mutex<Option<String>>,
 }
 
@@ -84,7 +84,7 @@ impl Client {
     /// The brokers, and the topics with these names; all topics for `None`.
     ///
     /// # Errors
-    /// No broker answers, or a topic is not there or may not be seen.
+    /// No broker responds, a topic does not exist, or the user may not describe it.
     #[boxed]
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<Metadata, ClientError> {
         let topics = topics.map(|names| {
@@ -107,7 +107,7 @@ impl Client {
         .await
     }
 
-    /// Repeats `attempt` while its failure may pass, until `default.api.timeout.ms` is over.
+    /// Repeats `attempt` after retriable errors, until `default.api.timeout.ms` expires.
     pub(crate) async fn with_retries<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,
@@ -219,7 +219,7 @@ impl Client {
         self.pool.send(address, request).await?.decode()
     }
 
-    /// Sends `request` to each live broker; the answers by its id.
+    /// Sends `request` to each live broker, and returns the responses by broker id.
     pub(crate) async fn each<R: Api>(
         &self,
         request: &R,
@@ -239,7 +239,7 @@ impl Client {
         Ok(join_all(asked).await)
     }
 
-    /// Where a group's coordinator listens.
+    /// The address of a group's coordinator.
     pub(crate) async fn coordinator(&self, group: &str) -> Result<String, ClientError> {
         let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_owned()));
         let answer = self.any(&request).await?;
@@ -248,7 +248,7 @@ impl Client {
         Ok(address(&answer.host, answer.port))
     }
 
-    /// Partitions by the broker that leads them. Those without a leader are an error that may pass.
+    /// Groups partitions by their leader. A partition without a leader causes a retriable error.
     pub(crate) async fn by_leader(
         &self,
         partitions: &[TopicPartition],
@@ -273,7 +273,7 @@ impl Client {
         Ok(sorted)
     }
 
-    /// Asks for the leaders of all partitions of the topics that are mentioned.
+    /// Queries the leaders of all partitions of the topics in `partitions`.
     async fn learn_leaders(&self, partitions: &[TopicPartition]) -> Result<Arc<Leaders>, ClientError> {
         let names: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
         let names: Vec<&str> = names.into_iter().collect();

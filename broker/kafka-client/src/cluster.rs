@@ -19,7 +19,7 @@ use crate::error::{ClientError, accepted};
 use crate::metadata::{Node, TopicPartition, address};
 use crate::offsets::by_topic;
 
-/// The topic as which the quorum's log is shown.
+/// The topic name of the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// A broker that the cluster knows, alive or not.
@@ -27,13 +27,14 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 pub struct Broker {
     /// Its `node.id`.
     pub id: i32,
-    /// Where it listens.
+    /// The broker's address, as `host:port`.
     pub address: String,
     /// Its `broker.rack`.
     pub rack: Option<String>,
-    /// Whether it serves. Brokers before Kafka 4.0 tell of those only.
+    /// Whether the broker serves clients. Kafka before 4.0 lists only such brokers.
     pub serves: bool,
-    /// How it is on its way out of service: one of [`LEAVING`]. Only Aquifer tells it, to who may describe the cluster.
+    /// The state of a broker that is leaving service: one of [`LEAVING`]. Only Aquifer reports it, and only with Describe
+    /// permission on the cluster.
     pub leaving: Option<&'static str>,
 }
 
@@ -42,20 +43,20 @@ pub struct Broker {
 pub struct Quorum {
     /// Its leader.
     pub leader: i32,
-    /// Who votes.
+    /// The voters.
     pub voters: Vec<QuorumMember>,
 }
 
-/// A partition on its way to other replicas.
+/// A reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassigned {
-    /// Which.
+    /// The partition.
     pub partition: TopicPartition,
     /// The replicas that it has when the move is complete.
     pub target: Vec<i32>,
-    /// Brokers that it goes to.
+    /// The replicas that are being added.
     pub adding: Vec<i32>,
-    /// Brokers that it leaves.
+    /// The replicas that are being removed.
     pub removing: Vec<i32>,
 }
 
@@ -64,9 +65,9 @@ pub struct Reassigned {
 pub struct QuorumMember {
     /// Its `node.id`.
     pub id: i32,
-    /// Entries that it lacks.
+    /// The number of log entries that the voter lacks.
     pub behind: i64,
-    /// When it had all, in milliseconds since 1970; absent if that is not known.
+    /// When the voter was last caught up, in milliseconds since 1970; absent if unknown.
     pub caught_up_ms: Option<i64>,
     /// When the leader last heard from it, by the leader's clock; absent if it never did.
     pub heard_ms: Option<i64>,
@@ -115,10 +116,10 @@ impl Client {
         Ok(brokers)
     }
 
-    /// What this client's user may do with the cluster as a whole. Nothing, for whom may not even describe it.
+    /// The user's authorized operations on the cluster. Empty without Describe permission on the cluster.
     ///
     /// # Errors
-    /// No broker answers, or it does not tell.
+    /// No broker responds, or the broker does not report the operations.
     #[boxed]
     pub async fn cluster_rights(&self) -> Result<Vec<AclOperation>, ClientError> {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
@@ -132,10 +133,10 @@ impl Client {
         .await
     }
 
-    /// Partitions that are on their way to the replicas that somebody assigned.
+    /// The reassignments in progress.
     ///
     /// # Errors
-    /// They may not be seen.
+    /// The request fails, for example because the user lacks the required permission.
     #[boxed]
     pub async fn reassignments(&self) -> Result<Vec<Reassigned>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default().with_topics(None);
@@ -162,7 +163,7 @@ impl Client {
     /// The metadata quorum.
     ///
     /// # Errors
-    /// It may not be seen, or has no leader for too long.
+    /// The user may not describe the quorum, or the quorum has no leader until the timeout.
     #[boxed]
     pub async fn quorum(&self) -> Result<Quorum, ClientError> {
         let (found, _) = self.describe_quorum().await?;
@@ -196,10 +197,10 @@ impl Client {
         .await
     }
 
-    /// The bytes of each topic that may be seen, on all live brokers together.
+    /// The size of each topic that the user may describe, summed over all live brokers.
     ///
     /// # Errors
-    /// A broker does not tell.
+    /// A broker does not report its sizes.
     #[boxed]
     pub async fn sizes(&self) -> Result<BTreeMap<String, i64>, ClientError> {
         let mut sizes = BTreeMap::new();
@@ -212,7 +213,7 @@ impl Client {
     /// The bytes of each of these partitions, on all live brokers together.
     ///
     /// # Errors
-    /// A broker does not tell.
+    /// A broker does not report its sizes.
     #[boxed]
     pub async fn partition_sizes(
         &self,
@@ -272,7 +273,7 @@ impl Client {
     }
 }
 
-/// The way out of service that a broker names. A later release may have others.
+/// Parses the state of a leaving broker. A later release may report unknown states.
 fn leaving(how: &[u8]) -> Option<&'static str> {
     LEAVING.into_iter().find(|known| known.as_bytes() == how)
 }

@@ -1,4 +1,4 @@
-/// An enumeration that requests carry as numbers and people write as words.
+/// Defines an enum with a numeric code for the protocol and a name for users.
 macro_rules! codes {
     ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $code:literal $word:literal,)* }) => {
         $(#[$meta])*
@@ -8,15 +8,15 @@ macro_rules! codes {
         }
 
         impl $name {
-            /// All of them, as people write them.
+            /// The names of all variants.
             pub const WORDS: &'static [&'static str] = &[$($word),*];
 
-            /// Its number in requests.
+            /// The variant's code in the protocol.
             pub fn code(self) -> i8 {
                 self as i8
             }
 
-            /// The one with that number in requests.
+            /// The variant with this code in the protocol.
             pub fn from_code(code: i8) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$variant),)*

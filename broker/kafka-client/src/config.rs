@@ -43,14 +43,14 @@ options! {
     }
 }
 
-/// What a client was configured with.
+/// The configuration of a client.
 #[derive(Clone, Debug, Default)]
 pub struct ClientConfig {
-    /// What all connections need.
+    /// The options for all connections.
     pub options: ClientOptions,
     /// Certificates, for `security.protocol` SSL and SASL_SSL.
     pub tls: TlsOptions,
-    /// User and password, where somebody types them. They go before those of `sasl.jaas.config`.
+    /// A user name and a password that were entered interactively. They take precedence over `sasl.jaas.config`.
     pub typed: Option<(String, Secret)>,
     /// The options of GSSAPI and OAUTHBEARER.
     pub login: LoginOptions,
@@ -78,15 +78,15 @@ pub enum ConfigError {
     /// The file cannot be read or used.
     #[error("{path}: {reason}")]
     File {
-        /// Which.
+        /// The path of the file.
         path: String,
-        /// Why not, and where.
+        /// The cause, and its position in the file.
         reason: String,
     },
     /// The options, variables and profiles do not select exactly one cluster.
     #[error("{0}")]
     Selection(String),
-    /// A value does not fit.
+    /// A value is invalid.
     #[error(transparent)]
     Invalid(#[from] Invalid),
     /// `sasl.jaas.config` cannot be read.
@@ -98,7 +98,7 @@ pub enum ConfigError {
          org.apache.kafka.common.security.scram.ScramLoginModule required username=\"…\" password=\"…\";"
     )]
     NoLogin,
-    /// A way to log in that this client has not.
+    /// The SASL mechanism is not supported.
     #[error(
         "sasl.mechanism is {0}, but this client supports only PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, GSSAPI and OAUTHBEARER"
     )]
@@ -106,7 +106,7 @@ pub enum ConfigError {
     /// The Kerberos or OAuth credentials are incomplete or unusable.
     #[error("{0}")]
     Credentials(String),
-    /// Certificates.
+    /// The TLS configuration is unusable.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
@@ -115,7 +115,7 @@ impl ClientConfig {
     /// Reads options by their names.
     ///
     /// # Errors
-    /// A value does not fit.
+    /// A value is invalid.
     pub fn from_texts(texts: &BTreeMap<String, String>) -> Result<Self, Invalid> {
         let login = LoginOptions::read(texts)?;
         Ok(Self { login, ..Self::new(ClientOptions::read(texts)?, TlsOptions::read(texts)?) })

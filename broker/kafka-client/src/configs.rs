@@ -1,4 +1,4 @@
-//! Options of topics, brokers and groups while they run.
+//! Describing and changing the configs of topics, brokers and groups.
 
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -12,7 +12,7 @@ use crate::codes::codes;
 use crate::error::{ClientError, accepted};
 
 codes! {
-    /// What has options.
+    /// The type of a resource that has configs.
     ResourceKind {
         /// A topic.
         Topic = 2 "topic",
@@ -32,13 +32,13 @@ codes! {
     ConfigSource {
         /// It was set for this topic.
         Topic = 1 "topic",
-        /// It was set for this broker while it ran.
+        /// A dynamic config of this broker.
         Broker = 2 "broker",
-        /// It was set for all brokers while they ran.
+        /// A dynamic default for all brokers.
         AllBrokers = 3 "all-brokers",
         /// The broker's configuration file.
         File = 4 "file",
-        /// Nobody set it.
+        /// The built-in default.
         Default = 5 "default",
         /// It was set for this broker's log levels.
         Logger = 6 "logger",
@@ -49,7 +49,7 @@ codes! {
     }
 }
 
-/// Something with options.
+/// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
     /// Its kind.
@@ -65,7 +65,7 @@ pub struct ConfigEntry {
     pub name: String,
     /// Its value; absent if it is a secret.
     pub value: Option<String>,
-    /// Where that comes from; absent if this client does not know the place.
+    /// The source of the value; absent if this client does not know the source's code.
     pub source: Option<ConfigSource>,
     /// Whether only a restart changes it.
     pub read_only: bool,
@@ -97,7 +97,7 @@ impl Client {
     /// The options of a resource, by name.
     ///
     /// # Errors
-    /// It is not there, or may not be seen.
+    /// The resource does not exist, or the user may not describe its configs.
     #[boxed]
     pub async fn configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>, ClientError> {
         let wanted = DescribeConfigsResource::default()
@@ -126,10 +126,10 @@ impl Client {
         .await
     }
 
-    /// Sets options of a resource; those with `None` get their default back. The others stay.
+    /// Sets options of a resource. `None` restores an option's default. Other options are unchanged.
     ///
     /// # Errors
-    /// The broker refuses; then none is changed.
+    /// The broker rejects the request, and changes no option.
     #[boxed]
     pub async fn alter_configs(
         &self,
@@ -161,7 +161,7 @@ impl Client {
         .await
     }
 
-    /// Only a broker itself knows its options.
+    /// Sends a request about a broker to that broker, which alone knows its options. Other requests go to any broker.
     async fn of<R: Api>(&self, resource: &Resource, request: &R) -> Result<R::Response, ClientError> {
         match (resource.kind, resource.name.parse()) {
             (ResourceKind::Broker | ResourceKind::BrokerLogger, Ok(node)) => self.at(node, request).await,

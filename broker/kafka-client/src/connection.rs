@@ -21,7 +21,7 @@ use crate::login::{SaslCredentials, log_in};
 
 /// The largest answer that is read.
 const MOST_ANSWER_BYTES: usize = 256 << 20;
-/// An answer's memory grows with what has arrived, not with what its length claims.
+/// A response's buffer grows with the received bytes, not with the announced length.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// The settings that all connections of a client share.
@@ -38,14 +38,14 @@ pub(crate) struct Connector {
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// One connection to a broker, with one request at a time. Drop it when a call fails or is given up.
+/// A connection to a broker, with one request at a time. Drop it after a call has failed or was cancelled.
 pub(crate) struct Connection {
     address: String,
     client_id: StrBytes,
     limit: Duration,
     stream: Box<dyn Stream>,
     correlation: i32,
-    /// What the broker serves: the lowest and the highest version by API key.
+    /// The lowest and the highest version that the broker supports, by API key.
     served: BTreeMap<i16, (i16, i16)>,
     /// When the connection must be replaced, because its SASL session is about to expire.
     replace_at: Option<Instant>,
@@ -108,7 +108,7 @@ impl Connector {
         Ok(Box::new(tls.connect(host(address), stream).await?))
     }
 
-    /// An address that nothing was heard from, with where it comes from.
+    /// The error for an unreachable address. It names the option that the address comes from.
     fn unreached(&self, address: &str, error: &io::Error) -> ClientError {
         let from = match self.given.iter().any(|given| given == address) {
             true => "--bootstrap-server, or bootstrap.servers in the client configuration",
@@ -208,7 +208,7 @@ impl Connection {
         mut answer: Bytes,
     ) -> Result<RawResponse, ClientError> {
         let malformed = |reason: String| ClientError::Malformed { address: self.address.clone(), reason };
-        // The shortest header, a correlation id; one with tagged fields has at least a byte more.
+        // The shortest header is a correlation id. A header with tagged fields has at least one more byte.
         let header_version = request.response_header_version(version);
         if answer.len() < 4 + usize::from(header_version > 0) {
             return Err(malformed(format!("the response is only {} bytes long", answer.len())));
@@ -221,7 +221,7 @@ impl Connection {
                 header.correlation_id, self.correlation
             )));
         }
-        // The decoder allocates what a count claims.
+        // Validates the counts first, because the decoder allocates memory for any count.
         check_response(request.response_shape(), version, &answer)
             .map_err(|error| malformed(error.to_string()))?;
         Ok(RawResponse { address: self.address.clone(), version, body: answer })

@@ -20,12 +20,12 @@ use crate::offsets::by_topic;
 
 /// How long a broker waits for the next record, in milliseconds.
 const WAIT_MS: i32 = 500;
-/// Bytes of one answer; a larger batch comes alone.
+/// The size limit of a response. A larger batch is returned alone.
 const ANSWER_BYTES: i32 = 8 << 20;
-/// Bytes of one partition in an answer.
+/// The size limit of one partition in a response.
 const PARTITION_BYTES: i32 = 1 << 20;
 
-/// A record and its place.
+/// A record with its partition and offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedRecord {
     /// Its partition.
@@ -34,11 +34,11 @@ pub struct ConsumedRecord {
     pub offset: i64,
     /// Milliseconds since 1970.
     pub timestamp_ms: i64,
-    /// May be absent.
+    /// The key, if the record has one.
     pub key: Option<Bytes>,
     /// Absent in a tombstone.
     pub value: Option<Bytes>,
-    /// In their order.
+    /// The headers, in order.
     pub headers: Vec<Header>,
 }
 
@@ -55,7 +55,7 @@ impl<'a> Consumer<'a> {
         Self { client, positions, committed_only: false }
     }
 
-    /// Leaves out records of transactions that were aborted, and waits before those that may be.
+    /// Skips aborted records, and waits at open transactions (`read_committed`).
     #[must_use]
     pub fn committed_only(self) -> Self {
         Self { committed_only: true, ..self }
@@ -66,18 +66,18 @@ impl<'a> Consumer<'a> {
         &self.positions
     }
 
-    /// Reads a partition no further.
+    /// Stops reading a partition.
     pub fn leave(&mut self, partition: &TopicPartition) {
         self.positions.remove(partition);
     }
 
-    /// The next records, in the order of each partition; none if nothing came within half a second.
+    /// The next records, in order within each partition. Empty if none arrive within half a second.
     ///
     /// # Errors
-    /// No leader answers for too long, or an offset is not in its partition.
+    /// A leader does not respond before the timeout, or an offset is out of range.
     #[boxed]
     pub async fn poll(&mut self) -> Result<Vec<ConsumedRecord>, ClientError> {
-        // A leader without news must not hold up what another has: none waits before all have nothing.
+        // An idle leader must not delay the records of another, so a long poll starts only if no leader has records.
         let records = self.fetch(0).await?;
         if records.is_empty() { self.fetch(WAIT_MS).await } else { Ok(records) }
     }
@@ -133,7 +133,7 @@ fn check(
     accepted(place, data.error_code, message.as_deref())
 }
 
-/// Takes the records of whole batches from offset `next` on, and moves it behind them.
+/// Reads the records of complete batches from offset `next` on, and advances `next` past them.
 fn read(
     place: &TopicPartition,
     next: &mut i64,
@@ -143,7 +143,7 @@ fn read(
 ) -> Result<(), BatchError> {
     for batch in Batches::new(bytes) {
         let (header, batch) = match batch {
-            // Kafka cuts the last batch where the answer is full, but never the first.
+            // Kafka may truncate the last batch of a full response, but never the first.
             Err(BatchError::Truncated { .. }) => break,
             batch => batch?,
         };

@@ -5,42 +5,42 @@ use kafka_protocol::error::ResponseError;
 
 use crate::config::ConfigError;
 
-/// Why a call has no result.
+/// The error of a client call.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The configuration cannot be used.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A broker cannot be reached, or broke off.
+    /// A broker is unreachable, or has closed the connection.
     #[error("{address}: {reason}")]
     Connection {
-        /// Which.
+        /// The broker's address.
         address: String,
-        /// Why, and what may help.
+        /// The cause, and a possible remedy.
         reason: String,
     },
-    /// A broker is silent.
+    /// A request timed out.
     #[error(
         "{address} did not respond within {limit:?}; the node may be overloaded, or this may not be a Kafka port"
     )]
     Timeout {
-        /// Which.
+        /// The broker's address.
         address: String,
-        /// How long it was waited for.
+        /// The time limit that expired.
         limit: Duration,
     },
-    /// An answer cannot be read.
+    /// A response cannot be decoded.
     #[error("{address} sent a malformed response: {reason}")]
     Malformed {
-        /// Who sent it.
+        /// The broker's address.
         address: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// A broker lacks an API or the versions of it that this client speaks.
     #[error("{address} does not support the {api} API in a version that this client can use")]
     Unsupported {
-        /// Which broker.
+        /// The broker's address.
         address: String,
         /// Kafka's name of the API.
         api: &'static str,
@@ -48,32 +48,32 @@ pub enum ClientError {
     /// The login failed.
     #[error("{address}: authentication failed for user '{user}': {reason}")]
     Login {
-        /// Who refused.
+        /// The broker's address.
         address: String,
-        /// Who wanted to log in.
+        /// The user name.
         user: String,
         /// The broker's reason.
         reason: String,
     },
-    /// A broker refuses what was asked for.
+    /// A broker rejected a request.
     #[error("{what}: {}", refusal(*code, message.as_deref()))]
     Refused {
-        /// What it was about.
+        /// The subject of the request.
         what: String,
         /// Kafka's error code.
         code: ResponseError,
-        /// What the broker adds to the code.
+        /// The broker's error message.
         message: Option<String>,
     },
-    /// An answer lacks what was asked for.
+    /// A response lacks a requested entry.
     #[error("{0}: missing from the broker's response")]
     Missing(String),
-    /// Records cannot be read or made.
+    /// Records cannot be decoded or encoded.
     #[error("{what}: {reason}")]
     Records {
-        /// Which.
+        /// The affected records.
         what: String,
-        /// What is wrong with them.
+        /// The cause.
         reason: String,
     },
 }
@@ -96,7 +96,7 @@ impl ClientError {
         }
     }
 
-    /// Whether a topic is not there, as far as the broker knows.
+    /// Whether the broker reported an unknown topic.
     pub(crate) fn is_unknown_topic(&self) -> bool {
         matches!(self.code(), Some(ResponseError::UnknownTopicOrPartition | ResponseError::UnknownTopicId))
     }
@@ -106,7 +106,7 @@ impl ClientError {
     }
 }
 
-/// An error if `code` is one. `what` is what it is about.
+/// Converts an error code to a result. `what` is the subject of the request.
 pub(crate) fn accepted(what: impl ToString, code: i16, message: Option<&str>) -> Result<(), ClientError> {
     match ResponseError::try_from_code(code) {
         None => Ok(()),
@@ -130,7 +130,7 @@ fn refusal(code: ResponseError, message: Option<&str>) -> String {
     }
 }
 
-/// What to do where that is not plain.
+/// Advice for errors whose remedy is not obvious.
 fn remedy(code: ResponseError) -> Option<&'static str> {
     match code {
         ResponseError::SecurityDisabled => Some(

@@ -9,7 +9,7 @@ use uuid::Uuid;
 pub struct Node {
     /// Its `node.id`.
     pub id: i32,
-    /// Where it listens, `host:port`.
+    /// The broker's address, as `host:port`.
     pub address: String,
     /// Its `broker.rack`.
     pub rack: Option<String>,
@@ -20,7 +20,7 @@ pub struct Node {
 pub struct TopicPartition {
     /// Its topic.
     pub topic: String,
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
 }
 
@@ -37,27 +37,27 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// How a partition stands.
+/// The state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// Its number.
+    /// The partition index.
     pub index: i32,
     /// The broker that serves it; `None` while there is none.
     pub leader: Option<i32>,
     /// Brokers with a copy.
     pub replicas: Vec<i32>,
-    /// Those whose copy is complete.
+    /// The in-sync replicas.
     pub in_sync: Vec<i32>,
 }
 
-/// A topic with its partitions, by number.
+/// A topic with its partitions, sorted by index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     /// Its name.
     pub name: String,
-    /// Tells it from earlier topics of that name; absent with brokers before Kafka 2.8.
+    /// Distinguishes the topic from earlier topics of the same name. Absent before Kafka 2.8.
     pub id: Option<Uuid>,
-    /// Whether brokers keep something of their own in it.
+    /// Whether this is an internal topic.
     pub is_internal: bool,
     /// Its partitions.
     pub partitions: Vec<Partition>,
@@ -78,12 +78,12 @@ pub struct Metadata {
     pub cluster_id: Option<String>,
     /// Live brokers, by id.
     pub nodes: Vec<Node>,
-    /// The topics that were asked for and may be seen, by name.
+    /// The requested topics that the user may describe, sorted by name.
     pub topics: Vec<Topic>,
 }
 
 impl Metadata {
-    /// The brokers of an answer; of its topics those without an error.
+    /// Takes the brokers of a response, and its topics that have no error.
     pub(crate) fn from_response(response: &MetadataResponse) -> Self {
         let mut nodes: Vec<_> = response
             .brokers

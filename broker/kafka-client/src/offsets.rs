@@ -1,4 +1,4 @@
-//! Where partitions begin and end, and which offset a time has.
+//! Looks up the start and end offsets of partitions, and offsets by timestamp.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use crate::metadata::{Topic, TopicPartition};
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
-    /// Its first record that is still there.
+    /// The log start offset.
     Begin,
-    /// Behind its last record.
+    /// The offset after the last record.
     End,
-    /// Before the first record whose transaction is open, else behind the last one.
+    /// The last stable offset: the start of the first open transaction, or else the end.
     Stable,
     /// The first record with this time or a later one, in milliseconds since 1970; without one, the end.
     Time(i64),
@@ -36,10 +36,10 @@ impl At {
 }
 
 impl Client {
-    /// The offset of a place in each of these partitions.
+    /// The offset of a position in each of these partitions.
     ///
     /// # Errors
-    /// One of them is not there, or has no leader for too long.
+    /// A partition does not exist, or has no leader until the timeout.
     #[boxed]
     pub async fn offsets(
         &self,
@@ -55,7 +55,7 @@ impl Client {
         Ok(found)
     }
 
-    /// The offset of a place in those of these partitions that can tell it at once. `topics` says who leads them.
+    /// Looks up offsets without retries, and omits the partitions that fail. `topics` provides the leaders.
     #[boxed]
     pub async fn known_offsets(
         &self,
@@ -84,7 +84,7 @@ impl Client {
         offsets
     }
 
-    /// As brokers say it: -1 behind the last record.
+    /// The offsets as brokers return them: -1 for a time after the last record.
     async fn offsets_as_listed(
         &self,
         partitions: &[TopicPartition],

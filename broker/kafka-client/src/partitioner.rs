@@ -1,4 +1,4 @@
-//! Which partition a key goes to, as Java's producers decide it.
+//! Maps keys to partitions in the same way as the Java producer.
 
 /// The partition of a record with `key` among `partitions`.
 pub(crate) fn partition_of(key: &[u8], partitions: usize) -> usize {

@@ -14,14 +14,14 @@ const MOST_IDLE: usize = 4;
 /// How long a connection may be idle. Brokers close theirs after `connections.max.idle.ms`, ten minutes by default.
 const LONGEST_IDLE: Duration = Duration::from_secs(60);
 
-/// Connections that wait for their next request.
+/// A pool of idle connections.
 ///
-/// A request takes one out and puts it back once it is answered. One that fails or is given up takes its connection along, so that
-/// nobody reads the answer to another's request. A connection whose SASL session is about to expire is replaced by a new one, which
+/// A request takes a connection, and returns it after the response. A failed or cancelled request closes its connection, so that
+/// no later request reads the wrong response. A connection whose SASL session is about to expire is replaced by a new one, which
 /// logs in with the current credentials.
 pub(crate) struct Pool {
     connector: Connector,
-    /// With the moment since when they are.
+    /// The connections by address, each with the time at which it became idle.
     idle: Mutex<HashMap<String, Vec<(Instant, Connection)>>>,
 }
 

@@ -20,11 +20,11 @@ const DURABLE_LIMIT_MS: i32 = 20_000;
 pub struct ProducedRecord {
     /// Milliseconds since 1970.
     pub timestamp_ms: i64,
-    /// Decides about the partition, if there is one.
+    /// The key, which determines the partition if it is present.
     pub key: Option<Bytes>,
     /// `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// In their order.
+    /// The headers, in order.
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
@@ -33,21 +33,21 @@ pub struct ProducedRecord {
 pub struct Written {
     /// The partition.
     pub partition: i32,
-    /// The offset of the first of them.
+    /// The offset of the first record.
     pub offset: i64,
-    /// How many they are.
+    /// The number of records.
     pub records: usize,
 }
 
-/// Writes records to a topic, each once whatever is tried again.
+/// An idempotent producer for one topic. Retries do not duplicate records.
 pub struct Producer<'a> {
     client: &'a Client,
     topic: String,
     compression: Compression,
     partitions: usize,
-    /// Id and epoch that the cluster knows this producer by.
+    /// The producer id and epoch.
     identity: (i64, i16),
-    /// The number of the next record of each partition.
+    /// The next sequence number of each partition.
     sequences: BTreeMap<i32, i32>,
     /// The partition of the next records without a key.
     turn: usize,
@@ -57,7 +57,7 @@ impl<'a> Producer<'a> {
     /// Begins to write to `topic`.
     ///
     /// # Errors
-    /// The topic is not there, or may not be written to.
+    /// The topic does not exist, or the user may not write to it.
     #[boxed]
     pub async fn new(client: &'a Client, topic: &str, compression: Compression) -> Result<Self, ClientError> {
         let partitions =
@@ -81,11 +81,11 @@ impl<'a> Producer<'a> {
         Ok(Self { client, topic: topic.to_owned(), compression, partitions, identity, sequences, turn: 0 })
     }
 
-    /// Writes records and waits until they are durable: to `partition`, or where their keys belong. Those without a key go to one
-    /// partition together, to another with each call.
+    /// Writes records to `partition`, or else to the partitions of their keys, and waits until they are durable. Records without a
+    /// key share one partition, which changes with each call.
     ///
     /// # Errors
-    /// Some were not written. What was written before the error stays.
+    /// Some records were not written. Records that were written before the error remain.
     #[boxed]
     pub async fn send(
         &mut self,
@@ -136,7 +136,7 @@ impl<'a> Producer<'a> {
                 Ok(result.base_offset)
             })
             .await?;
-        // Sequences begin anew behind the largest number.
+        // Sequence numbers wrap around to 0.
         let next = (i64::from(sequence) + records.len() as i64) % (i64::from(i32::MAX) + 1);
         self.sequences.insert(partition, next as i32);
         Ok(Written { partition, offset, records: records.len() })

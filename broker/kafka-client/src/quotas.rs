@@ -1,4 +1,4 @@
-//! How much users, clients and addresses may do.
+//! Describing and changing the quotas of users, client ids and addresses.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,15 @@ use kafka_protocol::protocol::StrBytes;
 use crate::client::Client;
 use crate::error::{ClientError, accepted};
 
-/// Who has a quota: kinds (`user`, `client-id`, `ip`) with names; `None` is everybody without a quota of their own.
+/// A quota entity: a name for each of its types (`user`, `client-id`, `ip`). `None` is the default entity.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
-/// Quotas by name, as in `producer_byte_rate`.
+/// The quotas of one entity.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Quota {
-    /// Who has them.
+    /// The entity.
     pub entity: QuotaEntity,
-    /// Their values.
+    /// The values by quota name, such as `producer_byte_rate`.
     pub values: BTreeMap<String, f64>,
 }
 
@@ -26,7 +26,7 @@ impl Client {
     /// All quotas.
     ///
     /// # Errors
-    /// They may not be seen.
+    /// The request fails, for example because the user lacks the required permission.
     #[boxed]
     pub async fn quotas(&self) -> Result<Vec<Quota>, ClientError> {
         let request = DescribeClientQuotasRequest::default();
@@ -47,7 +47,7 @@ impl Client {
         .await
     }
 
-    /// Sets quotas; those with `None` are taken away. Others stay.
+    /// Sets quotas. `None` removes a quota. Other quotas are unchanged.
     ///
     /// # Errors
     /// The broker refuses.

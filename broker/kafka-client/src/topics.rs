@@ -1,4 +1,4 @@
-//! Making, growing and deleting topics.
+//! Creating and deleting topics, and adding partitions.
 
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -12,24 +12,24 @@ use crate::error::{ClientError, accepted};
 /// How long a broker may take to carry out a change, in milliseconds.
 const CHANGE_LIMIT_MS: i32 = 30_000;
 
-/// A topic that is to be made.
+/// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
     /// Its name.
     pub name: String,
     /// How many partitions; `None` for the cluster's default.
     pub partitions: Option<i32>,
-    /// How many copies of each; `None` for the cluster's default.
+    /// The replication factor; `None` for the cluster's default.
     pub replication_factor: Option<i16>,
     /// Options with their values.
     pub configs: Vec<(String, String)>,
 }
 
 impl Client {
-    /// Makes a topic. With `validate_only` it is only looked at whether that would work.
+    /// Creates a topic. With `validate_only`, only checks whether the creation would succeed.
     ///
     /// # Errors
-    /// The broker refuses, for instance because it exists.
+    /// The broker rejects the request, for example because the topic exists.
     #[boxed]
     pub async fn create_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<(), ClientError> {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
@@ -72,10 +72,10 @@ impl Client {
         Ok(topics.flat_map(|topic| topic.configs.unwrap_or_default()).map(|it| it.name.to_string()).collect())
     }
 
-    /// Gives a topic more partitions: `count` in all.
+    /// Increases a topic's partition count to `count`.
     ///
     /// # Errors
-    /// The broker refuses, for instance because it has as many.
+    /// The broker rejects the request, for example because the topic already has that many partitions.
     #[boxed]
     pub async fn grow_topic(&self, name: &str, count: i32) -> Result<(), ClientError> {
         let topic = CreatePartitionsTopic::default()
@@ -95,11 +95,11 @@ impl Client {
     /// Deletes a topic with all its records.
     ///
     /// # Errors
-    /// The broker refuses, for instance because there is none.
+    /// The broker rejects the request, for example because the topic does not exist.
     #[boxed]
     pub async fn delete_topic(&self, name: &str) -> Result<(), ClientError> {
-        // Brokers learn of a new topic one after the other. That is waited out by a question, as each deletion that fails is one more in the
-        // cluster's audit log.
+        // A new topic takes time to reach all brokers. Waits for it with Metadata requests, because each failed deletion would add
+        // an event to the audit log.
         self.metadata(Some(&[name])).await?;
         let request = DeleteTopicsRequest::default()
             .with_topic_names(vec![topic_name(name)])
@@ -108,7 +108,7 @@ impl Client {
             let answer = self.any(&request).await?;
             let result = answer.responses.first().ok_or_else(|| ClientError::Missing(about(name)))?;
             match accepted(about(name), result.error_code, result.error_message.as_deref()) {
-                // Somebody else was faster.
+                // Another client deleted the topic first.
                 Err(error) if error.is_unknown_topic() => Ok(Err(error)),
                 deleted => deleted.map(Ok),
             }

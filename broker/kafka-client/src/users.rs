@@ -16,7 +16,7 @@ use crate::error::{ClientError, accepted};
 /// How often a password is hashed by default.
 pub const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("not zero");
 
-/// A user, and how they can log in.
+/// A user with SCRAM credentials.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct User {
     /// Their name.
@@ -29,7 +29,7 @@ impl Client {
     /// All users with a password, by name.
     ///
     /// # Errors
-    /// They may not be seen.
+    /// The request fails, for example because the user lacks the required permission.
     #[boxed]
     pub async fn users(&self) -> Result<Vec<User>, ClientError> {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
@@ -55,7 +55,7 @@ impl Client {
         .await
     }
 
-    /// Gives a user a password, for each of these mechanisms. Only what proves it is sent.
+    /// Sets a user's password for each of these mechanisms. Only the salted password is sent.
     ///
     /// # Errors
     /// The broker refuses.
@@ -86,7 +86,7 @@ impl Client {
     /// Deletes a user's password for each of these mechanisms.
     ///
     /// # Errors
-    /// There is none, or the broker refuses.
+    /// The credential does not exist, or the broker rejects the request.
     #[boxed]
     pub async fn delete_password(
         &self,
@@ -103,7 +103,7 @@ impl Client {
         Ok(())
     }
 
-    /// Apache Kafka takes one change of a user in a request.
+    /// Apache Kafka accepts only one change for each user in a request.
     async fn alter_credentials(
         &self,
         user: &str,

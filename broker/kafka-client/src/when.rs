@@ -10,7 +10,7 @@ pub struct When(pub i64);
 impl FromStr for When {
     type Err = String;
 
-    /// Takes a date with an optional time (UTC), milliseconds since 1970, or how long ago it was.
+    /// Parses a date with an optional time (UTC), milliseconds since 1970, or an age.
     fn from_str(text: &str) -> Result<Self, String> {
         let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         if let Ok(number) = text.parse() {
@@ -27,7 +27,7 @@ impl FromStr for When {
     }
 }
 
-/// A record's time as text, as [`When`] takes it.
+/// Formats a record's timestamp so that [`When`] can parse it.
 pub fn time_text(ms: i64) -> String {
     match u64::try_from(ms) {
         Ok(ms) if ms < LATEST_MS => {
@@ -38,7 +38,7 @@ pub fn time_text(ms: i64) -> String {
     }
 }
 
-/// The end of the year 9999; dates behind it have no common form.
+/// The end of the year 9999. Later dates have no standard format.
 const LATEST_MS: u64 = 253_402_300_800_000;
 
 #[cfg(test)]

@@ -45,17 +45,17 @@ const MAX_TYPOS: usize = 2;
 /// A client's configuration file.
 #[derive(Debug, Default)]
 pub struct ClientFile {
-    /// What it configures.
+    /// The client configuration.
     pub config: ClientConfig,
     /// Which of its options have no effect.
     pub warnings: Vec<String>,
 }
 
 impl ClientFile {
-    /// Reads it. `environment` is what Kafka's environment provider sees.
+    /// Reads the file. `environment` has the variables for Kafka's environment provider.
     ///
     /// # Errors
-    /// The file cannot be read, a value does not fit, or a security option cannot be honoured.
+    /// The file cannot be read, a value is invalid, or a security option cannot be honoured.
     pub fn read(path: &Path, environment: &BTreeMap<String, String>) -> Result<Self, ConfigError> {
         let failed = |reason: String| ConfigError::File { path: path.display().to_string(), reason };
         let bytes = fs::read(path).map_err(|error| failed(error.to_string()))?;

@@ -161,7 +161,7 @@ fn classic_group(group: &classic::DescribedGroup) -> Group {
 fn classic_assignment(assignment: &Bytes) -> Option<Assignment> {
     let mut bytes = assignment.clone();
     let version = bytes.try_get_i16().ok()?.clamp(0, 3);
-    // The decoder allocates what a count claims.
+    // Validates the counts first, because the decoder allocates memory for any count.
     check_response(&responses::CONSUMER_PROTOCOL_ASSIGNMENT, version, &bytes).ok()?;
     let topics = ConsumerProtocolAssignment::decode(&mut bytes, version).ok()?.assigned_partitions;
     Some(Assignment::of_partitions(topics.iter().map(|topic| (&*topic.topic.0, &topic.partitions))))

@@ -136,7 +136,7 @@ impl GroupOffsets {
 }
 
 impl TotalLag {
-    /// What [`Self::records`] leaves out, for people; `None` if it is complete.
+    /// Describes the partitions that [`Self::records`] omits; `None` if it is complete.
     pub fn caveat(&self) -> Option<String> {
         let (offset, end) = match self.is_share {
             true => ("a start offset", "a known lag"),

@@ -13,7 +13,7 @@ use crate::error::ClientError;
 use crate::health::{CHECK_LIMIT, Health, HealthReport};
 use crate::metadata::{Metadata, Partition, Topic, TopicPartition};
 
-/// A voter of the metadata quorum that lacked entries for so long lags.
+/// A voter that has not caught up for this long counts as lagging.
 const LAG_LIMIT_MS: i64 = 30_000;
 /// A voter that the leader has not heard from for this long is down or cut off.
 const SILENCE_LIMIT_MS: i64 = 5_000;
@@ -22,7 +22,7 @@ const MAX_FINDINGS: usize = 20;
 /// Partitions that a message names; the others are counted.
 const MOST_NAMED: usize = 5;
 
-/// All that the brokers tell of a cluster at one moment.
+/// A snapshot of a cluster's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overview {
     /// The cluster's id.
@@ -33,36 +33,36 @@ pub struct Overview {
     pub topics: usize,
     /// How many partitions they have.
     pub partitions: usize,
-    /// Partitions that nobody serves.
+    /// The partitions without a leader.
     pub without_leader: Vec<String>,
-    /// Partitions that lack copies.
+    /// The under-replicated partitions.
     pub incomplete: Vec<String>,
-    /// Whether this user lacks the right to see the metadata quorum.
+    /// Whether the user lacks permission to describe the metadata quorum.
     pub hides_quorum: bool,
-    /// Why the metadata quorum is taken for lost. Everything but [`NodeOverview::health`] is stale then.
+    /// Why the metadata quorum is considered lost. If set, everything except [`NodeOverview::health`] is stale.
     pub quorum_lost: Option<String>,
     /// Whether a broker has reported that balancing is paused.
     pub balancing_paused: bool,
 }
 
-/// How a node stands.
+/// The state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeOverview {
     /// Its `node.id`.
     pub id: i32,
-    /// Where clients reach it; absent if it is no broker.
+    /// The address for clients; absent if the node is not a broker.
     pub address: Option<String>,
     /// Its `broker.rack`.
     pub rack: Option<String>,
     /// Whether it serves.
     pub serves: bool,
-    /// How it is on its way out of service, as [`Broker::leaving`] has it.
+    /// The state of a node that is leaving service. See [`Broker::leaving`].
     pub leaving: Option<&'static str>,
-    /// Partitions that it leads.
+    /// The number of partitions that the node leads.
     pub leads: usize,
-    /// Its part in the metadata quorum: leader, voter, or none.
+    /// The node's role in the metadata quorum: leader, voter, or none.
     pub quorum: Option<&'static str>,
-    /// Whether it lacked entries of the quorum's log for long.
+    /// Whether the node has lagged behind the metadata log for a long time.
     pub lags: bool,
     /// Whether it is a voter that does not answer the quorum's leader.
     pub silent: bool,
@@ -109,7 +109,7 @@ impl Client {
     async fn quorum_state(&self) -> QuorumState {
         match timeout(CHECK_LIMIT, self.quorum()).await {
             Ok(Ok(quorum)) => QuorumState::Described(quorum),
-            // Who may not see the cluster's inside still sees the rest.
+            // A user without Describe permission on the cluster still gets the rest of the overview.
             Ok(Err(error)) if error.code() == Some(ResponseError::ClusterAuthorizationFailed) => {
                 QuorumState::Hidden
             }
@@ -299,7 +299,7 @@ impl Overview {
         notes.chain(self.balancing_paused.then(|| paused.to_owned())).collect()
     }
 
-    /// What needs attention, each with what to do. A lost quorum comes first.
+    /// The problems that need attention, each with its remedy. A lost quorum comes first.
     pub fn concerns(&self) -> Vec<String> {
         let recorded = self.recorded_concerns().into_iter();
         let recorded =
@@ -376,7 +376,7 @@ fn nodes(brokers: &[Broker], quorum: Option<&Quorum>, topics: &[Topic], now_ms: 
     let leader = quorum.and_then(|quorum| quorum.voters.iter().find(|voter| voter.id == quorum.leader));
     let leader_ms = leader.and_then(|leader| leader.heard_ms);
     for voter in quorum.iter().flat_map(|quorum| &quorum.voters) {
-        // A controller that is no broker has no address for clients.
+        // A dedicated controller has no address for clients.
         let node = nodes.entry(voter.id).or_insert_with(|| NodeOverview {
             id: voter.id,
             serves: true,
@@ -386,7 +386,7 @@ fn nodes(brokers: &[Broker], quorum: Option<&Quorum>, topics: &[Topic], now_ms: 
         node.quorum = Some(if is_leader { "leader" } else { "voter" });
         node.silent =
             leader_ms.is_some_and(|now| voter.heard_ms.is_none_or(|ms| now - ms > SILENCE_LIMIT_MS));
-        // Nothing else shows whether a controller that is no broker runs.
+        // Only the quorum shows whether a dedicated controller is running.
         node.serves &= node.address.is_some() || !node.silent;
         let is_late = voter.caught_up_ms.is_some_and(|ms| now_ms - ms > LAG_LIMIT_MS);
         node.lags = !is_leader && node.serves && !node.silent && voter.behind > 0 && is_late;

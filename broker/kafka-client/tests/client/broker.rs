@@ -20,11 +20,11 @@ pub(crate) enum Answer {
     Body(Vec<u8>),
     /// Closes the connection.
     Close,
-    /// Is silent.
+    /// Does not respond.
     Nothing,
 }
 
-/// A response as an answer.
+/// Encodes a response.
 pub(crate) fn answered(response: &impl Encodable, version: i16) -> Answer {
     let mut body = BytesMut::new();
     response.encode(&mut body, version).expect("it encodes");
@@ -78,7 +78,7 @@ pub(crate) async fn with_broker_serving<T>(
     });
     let answer = &answer;
     let serving = sockets.for_each_concurrent(None, |socket| async move {
-        // A client that breaks off ends its connection only.
+        // A client's disconnection ends only its own connection.
         let _ = serve(socket, served, |key, version| answer(key, version, address.port())).await;
     });
     tokio::select! {

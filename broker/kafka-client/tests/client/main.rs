@@ -1,4 +1,4 @@
-//! The client against brokers that fail, lie or are none.
+//! Tests of the client against failing brokers, invalid responses, and servers that are not brokers.
 
 mod broker;
 mod features;
@@ -18,7 +18,7 @@ use kafka_protocol::messages::{ApiKey, ListOffsetsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
-/// Where partition 0 of topic `t` ends.
+/// A response with the end offset of partition 0 of topic `t`.
 fn end(offset: i64, code: i16) -> ListOffsetsResponse {
     let partition = ListOffsetsPartitionResponse::default().with_offset(offset).with_error_code(code);
     let name = TopicName(StrBytes::from_static_str("t"));
@@ -76,7 +76,7 @@ async fn a_failure_that_stays_is_told_after_the_time_limit() {
     assert!(begun.elapsed() < Duration::from_secs(30), "the limit is 0.3 s");
 }
 
-/// The decoder would allocate what the count claims.
+/// The decoder would allocate memory for the claimed count.
 #[tokio::test]
 async fn an_answer_that_claims_more_than_it_has_is_refused() {
     let answer = |_, _, _| Answer::Body(vec![0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x07]);
@@ -92,7 +92,7 @@ async fn who_never_answers_is_given_up() {
     assert!(matches!(said, Err(ClientError::Timeout { .. })), "{said:?}");
 }
 
-/// The console answers on the threads of a server, which move what waits.
+/// The futures must be `Send`, because the console runs on a multi-threaded runtime.
 #[test]
 fn calls_may_wait_on_any_thread() {
     fn movable(_: impl Send) {}
