@@ -1,4 +1,4 @@
-# What the .deb and the .rpm hold; ./build fills in the variables. nfpm.goreleaser.com describes the format.
+# The contents of the .deb and the .rpm; ./build fills in the variables. nfpm.goreleaser.com describes the format.
 name: aquifer
 version: ${AQUIFER_VERSION}
 arch: ${AQUIFER_ARCH}

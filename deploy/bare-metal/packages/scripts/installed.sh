@@ -29,7 +29,7 @@ if [ -d /run/systemd/system ]; then
     exit 0
   fi
 fi
-# An upgrade has told it before.
+# A node that already has metadata needs no setup instructions.
 if [ ! -e /var/lib/aquifer/metadata ]; then
   echo "aquifer: edit /etc/aquifer/aquifer.properties, then: systemctl enable --now aquifer"
 fi

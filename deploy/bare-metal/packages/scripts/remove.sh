@@ -1,5 +1,5 @@
 #!/bin/sh
-# Before removal and, with other arguments, before an upgrade: only the first one stops the node.
+# Runs before a removal and, with other arguments, before an upgrade. Only a removal stops the node.
 set -e
 
 case "${1:-}" in

@@ -1,5 +1,5 @@
 #!/bin/sh
-# After removal. /var/lib/aquifer stays: the log there may hold records that no object has.
+# Runs after a removal. /var/lib/aquifer stays, because its WAL may hold records that are not in the object store.
 set -e
 
 [ ! -d /run/systemd/system ] || systemctl daemon-reload

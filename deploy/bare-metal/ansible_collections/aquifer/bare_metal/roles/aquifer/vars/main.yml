@@ -74,7 +74,7 @@ aquifer_directories: "{{ [aquifer_effective_options['metadata.dir']] + ([aquifer
 aquifer_node_ids: "{{ groups['aquifer'] | map('extract', hostvars, 'aquifer_node_id') | map('default', 'none') }}"
 aquifer_open_secrets: >-
   {{ aquifer_effective_options.keys() | select('search', 'secret|password|jaas|cluster.first.users|ssl.keystore.key') }}
-# The unit hides these from the node.
+# The systemd unit hides these directories from the node.
 aquifer_hidden: '/(home|root|tmp|var/tmp|run/user|dev|proc|sys)(/|$)'
 aquifer_inventory_faults:
   - when: "{{ aquifer_node_ids | unique | length != aquifer_node_ids | length }}"

@@ -14,7 +14,7 @@
   register: install_status
   changed_when: false
   check_mode: false
-  # There may be none.
+  # The package may not be installed.
   failed_when: false
 
 - name: Install the package
@@ -22,5 +22,5 @@
     # Keep the configuration that was generated from the inventory.
     argv: [dpkg, --install, --force-confdef, --force-confold, "{{ aquifer_package_file }}"]
   changed_when: true
-  # An earlier run may have copied the file and failed then.
+  # An earlier run may have failed after it copied the file.
   when: install_package is changed or install_status.stdout != 'ii ' ~ install_version.stdout

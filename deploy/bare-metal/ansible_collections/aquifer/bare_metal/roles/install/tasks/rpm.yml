@@ -17,7 +17,7 @@
     # `install` also upgrades and downgrades, but it ignores a new build of the installed version.
     argv: [dnf, --assumeyes, "--disablerepo=*", "{{ 'reinstall' if install_is_current else 'install' }}", "{{ aquifer_package_file }}"]
   changed_when: true
-  # An earlier run may have copied the file and failed then.
+  # An earlier run may have failed after it copied the file.
   when: install_package is changed or not install_is_current
   vars:
     install_is_current: >-

@@ -1,15 +1,15 @@
 #!/bin/sh
-# Prints what the decisions in vars/main.yml need to know of a host, one "name value" a line. Changes nothing.
+# Prints the host facts that vars/main.yml checks, one "name value" pair on each line. Changes nothing.
 # look.sh WAL_DIR METADATA_DIR CLOCK      CLOCK: seconds since 1970 on the control host
 set -eu
 
-# The nearest directory that is there already: wal.dir may be made later.
+# The nearest existing ancestor, because wal.dir may be created later.
 existing=$1
 until [ -d "$existing" ]; do existing=$(dirname "$existing"); done
 file_system=$(df --block-size=1 --output=fstype,avail,target "$existing" | tail -n 1)
 
 echo "kernel $(uname -r)"
-# The switch came with Linux 6.6.
+# Kernels before Linux 6.6 lack this setting.
 echo "io_uring_disabled $(cat /proc/sys/kernel/io_uring_disabled 2>/dev/null || echo 0)"
 echo "init $(cat /proc/1/comm)"
 echo "distribution $(. /etc/os-release && echo "$ID")"
@@ -36,10 +36,10 @@ echo "state $(systemctl show --property=ActiveState --value aquifer.service)"
 echo "listening $(ss --listening --tcp --numeric --no-header | awk '{ sub(/.*:/, "", $4); print $4 }' | sort -un | tr '\n' ' ')"
 echo "first_ephemeral $(awk '{ print $1 }' /proc/sys/net/ipv4/ip_local_port_range)"
 echo "clock_ahead $(($(date +%s) - $3))"
-# A host that has just booted may answer with nothing.
+# The output may be empty on a host that has just booted.
 synchronised=$(timedatectl show --property=NTPSynchronized --value 2>/dev/null) || true
 echo "clock_synchronised ${synchronised:-unknown}"
-# What a unit asks for and what it gets differ in containers, and `systemctl show` prints the former.
+# In a container, a unit's effective limits can differ from the requested limits that `systemctl show` prints.
 # SELinux may forbid `systemd-run --pipe` in an SSH session, so the unit writes to a file.
 limits=$(mktemp /run/aquifer-limits.XXXXXX)
 trap 'rm -f "$limits"' EXIT

@@ -20,7 +20,7 @@
   ansible.builtin.include_tasks: turn.yml
   when:
     - not roll_done | default(false)
-    # The whole line: the metric's help text begins in the same way.
+    # Matches the whole line, because the metric's help text begins in the same way.
     - >-
       roll_pass == 'rest' or roll_metrics.results | map(attribute='content', default='') | join('\n')
       is not search('^aquifer_quorum_leader 1$', multiline=true)
