@@ -21,7 +21,7 @@ aquifer:
     aquifer_binary: /srv/aquifer/releases/aquifer
     # The mount point of the NVMe drive. The node does not start unless the drive is mounted.
     aquifer_wal_mount: /srv/nvme0
-    # Any options from docs/configuration.md.
+    # Any options from docs/reference/configuration.md.
     aquifer_options:
       store.url: s3://aquifer/cluster-1
       store.s3.endpoint: https://s3.example.com:9000

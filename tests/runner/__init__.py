@@ -1,1 +1,1 @@
-"""The implementation of tests/run. docs/building.md describes its behaviour."""
+"""The implementation of tests/run. docs/design/testing.md describes its behaviour."""

@@ -95,7 +95,7 @@ pub(crate) struct Certs {
 pub(crate) enum AccessCommand {
     /// Create or update the users and ACLs that a file declares.
     ///
-    /// Users and ACLs that the file does not mention are unchanged. See docs/security.md for the file format.
+    /// Users and ACLs that the file does not mention are unchanged. See docs/operate/security.md#managing-users-and-acls-from-a-file for the file format.
     Apply(Apply),
 }
 

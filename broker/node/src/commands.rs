@@ -40,7 +40,7 @@ pub(crate) enum Command {
     /// Size a cluster for a load, and compare it with Apache Kafka.
     ///
     /// Give the load with --write-rate, --retention and --partitions, or measure a running cluster with --from. Exits with 3 if
-    /// the load exceeds a limit. See docs/sizing.md.
+    /// the load exceeds a limit. See docs/start/sizing.md.
     Plan(Box<aquifer_cli::plan::PlanArguments>),
     /// Check the health of a cluster.
     Cluster(cluster::ClusterArguments),
@@ -104,7 +104,7 @@ pub(crate) enum Command {
     /// Restore a cluster from its object store, after the loss of all controllers.
     ///
     /// Run it on one stopped controller whose `metadata.dir` and `wal.dir` are empty. It prints the restore point and asks for
-    /// confirmation. The other nodes then start with empty directories and join. See docs/recovery.md.
+    /// confirmation. The other nodes then start with empty directories and join. See docs/operate/recovery.md.
     Restore(crate::restore::Restore),
     /// Show the metadata quorum, or recover it after the loss of a majority of the controllers.
     #[command(subcommand)]

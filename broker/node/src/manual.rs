@@ -26,6 +26,9 @@ pub(crate) fn write(dir: &Path) -> Result<(), WriteError> {
 }
 
 #[cfg(test)]
+mod reference;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -1,4 +1,4 @@
-# Alerts for Prometheus: `rule_files: [alerts.yml]`. The section "Alerts" of docs/operate.md describes each of them.
+# Alerts for Prometheus: `rule_files: [alerts.yml]`. docs/operate/monitoring.md#alerts describes each of them.
 groups:
   - name: aquifer
     rules:
@@ -40,7 +40,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The partitions of a failed broker are offline until more copies of its WAL are available."
-          action: "Start the nodes that `aquifer recover ID` or the log of {{ $labels.instance }} lists. If their disks are permanently lost, see docs/operate.md."
+          action: "Start the nodes that `aquifer recover ID` or the log of {{ $labels.instance }} lists. If their disks are permanently lost, see docs/operate/recovery.md#recovering-from-a-blocked-takeover."
 
       - alert: AquiferUploadsBehind
         expr: aquifer_wal_unoffloaded_bytes / aquifer_wal_unoffloaded_limit_bytes > 0.6
@@ -63,7 +63,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The spool of {{ $labels.instance }} is full, or will be within 15 minutes. Producers are then blocked."
-          action: "Restore the object store, or enlarge the spool as described in docs/outages.md. `aquifer node status ID` on that node shows the remaining space."
+          action: "Restore the object store, or enlarge the spool as described in docs/operate/stores.md#when-the-spool-is-full. `aquifer node status ID` on that node shows the remaining space."
 
       - alert: AquiferParkedObjectsUnreadable
         expr: max by (job) (aquifer_spool_unreadable_objects) > 0
@@ -71,7 +71,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Consumers cannot read {{ $value }} spooled objects, because all their copies are on brokers that are down."
-          action: "Start the brokers that are down. If their disks are permanently lost, see docs/outages.md."
+          action: "Start the brokers that are down. If their disks are permanently lost, see docs/operate/recovery.md#disk-loss-during-an-outage."
 
       - alert: AquiferSpoolSingleCopy
         expr: max by (job) (aquifer_spool_single_copy_objects) > 0
@@ -109,7 +109,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Merging on {{ $labels.instance }} has been behind the uploads for {{ $value | humanizeDuration }}, so the metadata may keep growing."
-          action: "Check the node's log for failed merges, and the throughput of the object store. See the section Merge backlog and metadata size in docs/operate.md."
+          action: "Check the node's log for failed merges, and the throughput of the object store. See docs/operate/monitoring.md#merge-backlog-and-metadata-size."
 
       - alert: AquiferTooManyRanges
         expr: max by (job) (aquifer_metadata_ranges) > 8e6
@@ -117,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The metadata lists {{ $value | humanize }} offset ranges. Every node needs more memory and starts more slowly."
-          action: "Raise aquifer.version to 7 or higher, and check that merging keeps up. See the section Merge backlog and metadata size in docs/operate.md."
+          action: "Raise aquifer.version to 7 or higher, and check that merging keeps up. See docs/operate/monitoring.md#merge-backlog-and-metadata-size."
 
       - alert: AquiferCopiesMissing
         expr: aquifer_wal_copies == 0
@@ -230,14 +230,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The lag of group {{ $labels.group }} on topic {{ $labels.topic }} is {{ $value }} records and growing."
-          action: "Check the members with `aquifer group describe {{ $labels.group }} --members`, and see docs/troubleshooting.md."
+          action: "Check the members with `aquifer group describe {{ $labels.group }} --members`, and see docs/operate/troubleshooting.md#consumer-lag-is-growing."
 
       - alert: AquiferDeadLettersDropped
         expr: increase(aquifer_share_dead_letters_dropped_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "A share group on {{ $labels.instance }} has archived records without writing their dead letters."
-          action: "Find `without a dead letter` in the node's log, and correct the dead-letter topic: see docs/share-groups.md."
+          action: "Find `without a dead letter` in the node's log, and correct the dead-letter topic: see docs/reference/groups.md#dead-letter-topics."
 
       - alert: AquiferFilesRunOut
         expr: process_open_fds{job="aquifer"} / process_max_fds{job="aquifer"} > 0.8

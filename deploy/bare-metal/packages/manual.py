@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-# The operations guide tells the reader to install the files in the monitoring directory.
+# The page on monitoring tells the reader to install the files in the monitoring directory.
 ENTRY_POINTS = ("README.md", "CHANGELOG.md", "docs", "deploy/bare-metal/monitoring")
 CODE = re.compile(r"```.*?```|`[^`\n]*`", re.DOTALL)
 LINK = re.compile(r"""\]\(([^)\s#]+)|\b(?:src|href)="([^"#]+)""")

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the installation and the operations. Only store.url is required.
+# docs/start/kubernetes.md explains the installation and the operations. Only store.url is required.
 
 image:
   # deploy/container/build gives the image this name. Set the name that it has in your registry.
@@ -90,7 +90,7 @@ external:
   # Without SASL, every client that reaches the listener can read and delete all data.
   allowUnauthenticated: false
 
-# Further options from docs/configuration.md, such as `num.partitions: 6`.
+# Further options from docs/reference/configuration.md, such as `num.partitions: 6`.
 config: {}
 # Options whose values are in Secrets, such as `http.password: {name: aquifer-http, key: password}`.
 secretConfig: {}

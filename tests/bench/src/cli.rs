@@ -61,7 +61,7 @@ enum Command {
         /// The results of one run
         json: PathBuf,
         /// The page; its plots are written into the same directory
-        #[arg(long, default_value = "docs/performance.md")]
+        #[arg(long, default_value = "docs/reference/performance.md")]
         report: PathBuf,
     },
 }

@@ -1,5 +1,5 @@
 //! Aquifer's own benchmark: the same load, by the same client, on Aquifer and on a real Apache Kafka on one
-//! machine, in turns; medians, ratios of one run, and the page `docs/performance.md`. The same for clusters of both,
+//! machine, in turns; medians, ratios of one run, and the page `docs/reference/performance.md`. The same for clusters of both,
 //! and for how long producers wait when nodes of them die or partitions move.
 //!
 //! ```text

@@ -62,7 +62,7 @@ pub(crate) fn terminal(outcome: &Outcome) -> String {
     for (name, version) in &outcome.conditions.versions {
         let _ = writeln!(text, "{name}: {version}");
     }
-    let goals = Some(("Goals", goals::table(outcome).0)).filter(|(_, rows)| rows.len() > 1);
+    let goals = Some(("Goals", goals::table(outcome))).filter(|(_, rows)| rows.len() > 1);
     for (group, rows) in tables(outcome).into_iter().chain(goals) {
         let widths: Vec<usize> = (0..rows[0].len())
             .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))

@@ -11,7 +11,7 @@ use aquifer_services::evidence;
 pub enum Scale {
     /// What fits into CI.
     Short,
-    /// What `docs/reliability.md` states.
+    /// What `tests/faults/README.md` states.
     Full,
 }
 

@@ -16,7 +16,7 @@
 //!             A B X G W: every live record is stored, and every other object is deleted
 //! ```
 //!
-//! The invariants are those of `docs/durability.md`. A model's *bug* switches one rule of the code off; for each there is a test
+//! The invariants are those of `tests/model/README.md`. A model's *bug* switches one rule of the code off; for each there is a test
 //! that the checker then finds the invariant broken that the rule is for. Without a bug all invariants hold.
 //!
 //! They do not know: bytes, checksums, offsets that differ from LSNs, time. What the checker cannot tell from a longer wait

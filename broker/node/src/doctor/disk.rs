@@ -114,7 +114,7 @@ async fn measure(directory: &Path, engine: Engine) -> Result<DeviceInfo, DiskErr
 fn judge_engine(info: &DeviceInfo, needed_privilege: bool, findings: &mut Findings) {
     const SUBJECT: &str = "I/O engine";
     const REMEDY: &str = "the threads engine is as durable as io_uring but slower. Remove the cause (see \
-                          docs/platforms.md), or set wal.io.engine=threads to accept this engine";
+                          docs/start/install.md#io_uring), or set wal.io.engine=threads to accept this engine";
     match &info.fallback {
         Some(reason) => findings.warn(SUBJECT, format!("the node falls back to threads: {reason}"), REMEDY),
         None if needed_privilege => findings.warn(

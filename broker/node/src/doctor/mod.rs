@@ -147,8 +147,8 @@ async fn check_as_unit_user(
             Err(reason) => findings.warn(
                 USER,
                 format!("checks ran as {me}, because switching to {}, the user of the systemd unit, failed: {reason}", unit.user),
-                "the node may have different access to the keys and the object store; see docs/operate.md \
-                 for another way to check",
+                "the node may have different access to the keys and the object store; for another way to check, \
+                 see docs/operate/operations.md#running-a-command-as-the-service",
             ),
         },
         Some(unit) => findings.warn(
@@ -221,7 +221,11 @@ async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
         let found = format!(
             "the object store is unavailable to the node, which is spooling records (outage: {seconds} s)"
         );
-        findings.problem(STORE, found, "check the node's log for the cause; see docs/outages.md");
+        findings.problem(
+            STORE,
+            found,
+            "check the node's log for the cause; see docs/operate/stores.md#object-store-outages",
+        );
     }
     match report {
         Ok(NodeReport { quorum_lost: Some(lost), .. }) => {
@@ -317,7 +321,7 @@ async fn open_store(url: &str, options: &StoreOptions, findings: &mut Findings) 
     let mut options = options.clone();
     options.retry.within = options.retry.within.min(STORE_RETRIES);
     let opened = aquifer_objects::open(url, &options, Clock::system(), Random::from_os()).await;
-    let remedy = "see docs/stores.md for the requirements of each object store";
+    let remedy = "see docs/operate/stores.md for the requirements of each object store";
     opened.map_err(|error| findings.problem(STORE, error, remedy)).ok()
 }
 
@@ -334,7 +338,7 @@ async fn test_store(store: &Store, unchecked: &str, findings: &mut Findings) {
                 STORE,
                 format!("{}: {detail}", check.name),
                 format!(
-                    "run `aquifer store probe {}` for a full test, and see docs/stores.md for the \
+                    "run `aquifer store probe {}` for a full test, and see docs/operate/stores.md for the \
                      requirements of each object store",
                     report.url
                 ),

@@ -39,7 +39,7 @@ pub(crate) enum QuorumCommand {
     /// Make the stopped controller on this host the only voter, after a majority of the controllers was permanently lost.
     ///
     /// Prints what may be lost and asks for confirmation. The other controllers then join with an empty `metadata.dir`.
-    /// See docs/recovery.md.
+    /// See docs/operate/recovery.md.
     Force(Force),
 }
 

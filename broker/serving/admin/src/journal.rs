@@ -29,7 +29,7 @@ impl JournalMonitor {
             Some("the journal is disabled (store.journal.enable=false)")
         } else if level < Level::RECOVERY {
             Some(
-                "restore points require aquifer.version 10; finalize the upgrade as docs/upgrade.md describes",
+                "restore points require aquifer.version 10; finalize the upgrade as docs/operate/upgrade.md describes",
             )
         } else {
             None

@@ -4,7 +4,7 @@
 //! properties file ─┐
 //! AQUIFER_CONFIG_* ─┼─> RawConfig (name, text, where) ──> Settings (typed, checked) ──> the node and its layers
 //! --set name=value ─┘         │ known: all option definitions, collected from the layers
-//!                             └──> `aquifer options`, docs/configuration.md, DescribeConfigs
+//!                             └──> `aquifer options`, docs/reference/configuration.md, DescribeConfigs
 //! ```
 //!
 //! Names are Kafka's wherever Kafka has the option, so that a site's `server.properties` is a

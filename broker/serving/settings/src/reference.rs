@@ -10,7 +10,7 @@ use super::known::{SECTIONS, all};
 /// How `aquifer options` prints the options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// The reference page, `docs/configuration.md`.
+    /// The reference pages of the manual, including the options that have no effect.
     Markdown,
     /// A sample properties file with the default of every option.
     Properties,
@@ -23,7 +23,9 @@ impl Format {
     pub fn render(self) -> String {
         let mut text = String::new();
         match self {
-            Format::Markdown => markdown(&mut text),
+            Format::Markdown => configuration_page(&mut text)
+                .and_then(|()| writeln!(text))
+                .and_then(|()| ignored_options_page(&mut text)),
             Format::Properties => properties(&mut text),
             Format::Man => return manual(),
         }
@@ -56,10 +58,11 @@ fn default(spec: &Spec) -> String {
     }
 }
 
-fn markdown(text: &mut String) -> std::fmt::Result {
+fn configuration_page(text: &mut String) -> std::fmt::Result {
     text.push_str(
         "# Configuration reference\n\n\
-         This page is generated from the option definitions by `aquifer options --format markdown`.\n\n\
+         This page is generated from the option definitions. `aquifer options` prints it, followed by the\n\
+         [Kafka options that have no effect](ignored-options.md).\n\n\
          Set options in a Java properties file (`aquifer serve --config FILE`), on the command line with\n\
          `--set name=value`, or in environment variables. A variable's name is `AQUIFER_CONFIG_` followed by the option's name in upper case, with `_` for\n\
          `.`, `__` for `_` and `___` for `-`. Examples: `AQUIFER_CONFIG_NUM_PARTITIONS=3`,\n\
@@ -67,7 +70,7 @@ fn markdown(text: &mut String) -> std::fmt::Result {
          environment overrides the file. Sizes accept the units `KiB`, `MiB`, `GiB` and `TiB`. An unknown option is an error.\n\
          Options marked K have the same name and meaning in Apache Kafka.\n\n\
          As in Kafka, the file is read as ISO 8859-1: write other characters as `\\uXXXX`. A file that begins with a byte order mark is\n\
-         read as UTF-8 or UTF-16. Values can come from [other files or the environment](security.md#secrets-in-other-files).\n",
+         read as UTF-8 or UTF-16. Values can come from [other files or the environment](../operate/security.md#secrets-in-other-files).\n",
     );
     for (title, options) in sections() {
         write!(text, "\n## {title}\n\n| option | | type | default | meaning |\n|---|---|---|---|---|\n")?;
@@ -77,8 +80,13 @@ fn markdown(text: &mut String) -> std::fmt::Result {
             writeln!(text, "| `{name}` | {mark} | {kind} | {} | {meaning} |", default(&spec))?;
         }
     }
+    Ok(())
+}
+
+fn ignored_options_page(text: &mut String) -> std::fmt::Result {
     text.push_str(
-        "\n## Kafka options that have no effect\n\n\
+        "# Kafka options that have no effect\n\n\
+         This page is generated from the option definitions. [Configuration](configuration.md) lists the other options.\n\n\
          A node accepts these options and logs why each is ignored. If an option is marked as refused, the node does not start with it.\n\
          DescribeConfigs lists all of them.\n\n\
          | option | default | reason |\n|---|---|---|\n",
@@ -155,13 +163,27 @@ fn manual() -> String {
 mod tests {
     use super::*;
 
+    const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference");
+    const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo nextest run -p aquifer-settings reference";
+
+    /// Returns the committed page, which must equal the rendered one.
+    fn current_page(name: &str, render: fn(&mut String) -> std::fmt::Result) -> String {
+        let (path, mut page) = (format!("{FOLDER}/{name}"), String::new());
+        render(&mut page).expect("writing to a string does not fail");
+        if std::env::var_os("AQUIFER_REGENERATE").is_some() {
+            std::fs::write(&path, &page).expect("the page is writable");
+        }
+        let committed = std::fs::read_to_string(&path).unwrap_or_default();
+        assert!(committed == page, "{name} is stale; run: {REGENERATE}");
+        committed
+    }
+
     #[test]
-    fn the_reference_page_is_what_the_definition_says() {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/configuration.md");
-        let stands = std::fs::read_to_string(page).expect("docs/configuration.md exists");
-        assert!(
-            stands == Format::Markdown.render(),
-            "docs/configuration.md is stale: aquifer options --format markdown > docs/configuration.md"
-        );
+    fn the_reference_pages_match_the_definitions() {
+        let pages = [
+            current_page("configuration.md", configuration_page),
+            current_page("ignored-options.md", ignored_options_page),
+        ];
+        assert!(Format::Markdown.render() == pages.join("\n"), "`aquifer options` prints both pages");
     }
 }

@@ -6,7 +6,7 @@
 //!     └────> the same load on Kafka, with and without tiered storage, and the cost of all three
 //! ```
 //!
-//! Sizes are in bytes, rates are per second and times are in seconds. `docs/sizing.md` has the formulas and their accuracy.
+//! Sizes are in bytes, rates are per second and times are in seconds. `docs/start/sizing.md` has the formulas and their accuracy.
 
 mod comparison;
 mod flow;

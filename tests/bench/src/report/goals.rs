@@ -3,21 +3,19 @@
 use crate::outcome::Outcome;
 use crate::table::SCENARIOS;
 
-/// The heading and one row for each goal, and the number of goals that were met.
-pub(super) fn table(outcome: &Outcome) -> (Vec<Vec<String>>, usize) {
+/// The heading and one row for each goal.
+pub(super) fn table(outcome: &Outcome) -> Vec<Vec<String>> {
     let mut rows = vec![["scenario", "goal", "measured", "limit", "result"].map(str::to_owned).to_vec()];
-    let mut met = 0;
     for scenario in SCENARIOS {
         for goal in scenario.goals {
             let Some((measured, limit)) = goal.figures(scenario, outcome) else { continue };
             let is_met = goal.met(scenario, outcome) == Some(true);
-            met += usize::from(is_met);
             let [measured, limit] = [measured, limit].map(|value| goal.metric().show(value));
             let result = if is_met { "met" } else { "MISSED" };
             rows.push(vec![scenario.name.to_owned(), goal.to_string(), measured, limit, result.to_owned()]);
         }
     }
-    (rows, met)
+    rows
 }
 
 #[cfg(test)]
@@ -28,13 +26,13 @@ mod tests {
 
     #[test]
     fn goals_can_refer_to_the_model_in_another_scenario() {
-        let (rows, met) = table(&Outcome::of(&[
+        let rows = table(&Outcome::of(&[
             ("produce-1", Model, BrokerCpu, 0.6),
             ("cluster-produce-16", AquiferMirror, BrokerCpu, 5.4),
             ("latency-1000", Model, LatencyP99, 1.2),
             ("compaction", Aquifer, LatencyP99, 2.0),
         ]));
-        assert_eq!((rows.len(), met), (3, 1));
+        assert_eq!(rows.len(), 3);
         assert_eq!(rows[1], ["compaction", "p99 ms ≤ 2 × model in latency-1000", "2.00", "2.40", "met"]);
         assert_eq!(rows[2][1..], ["broker CPU-s/GB ≤ 5.25 × model in produce-1", "5.40", "3.15", "MISSED"]);
     }

@@ -2,7 +2,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use super::{goals, ratios, tables};
+use super::{ratios, tables};
 use crate::BenchError;
 use crate::broker::System;
 use crate::outcome::{Conditions, Outcome};
@@ -59,15 +59,6 @@ fn measured(outcome: &Outcome, plots: &[Curve]) -> String {
         for curve in curves {
             let _ = writeln!(text, "\n![{}]({})", curve.titles()[0], curve.file());
         }
-    }
-    let (rows, met) = goals::table(outcome);
-    if rows.len() > 1 {
-        let _ = writeln!(
-            text,
-            "\n## Goals\n\nThis run met {met} of the {} goals that it measured.",
-            rows.len() - 1
-        );
-        markdown(&mut text, &rows);
     }
     for failure in &outcome.failures {
         let _ = writeln!(text, "\nFailed: {failure}.");

@@ -252,7 +252,11 @@ async fn cluster_is_described(tour: &mut Tour) {
     assert!(said.contains("127.0.0.1"), "{said}");
     let said = tour.tool(API_VERSIONS, &[]).await;
     if !Target::chosen().is_kafka() {
-        assert_eq!(advertised(&said), promised(), "docs/kafka.md lists what the broker advertises:\n{said}");
+        assert_eq!(
+            advertised(&said),
+            promised(),
+            "docs/reference/kafka.md lists what the broker advertises:\n{said}"
+        );
     }
     let said = tour.tools.run(FEATURES, &["--bootstrap-server", &bootstrap, "describe"]).await.ok();
     let version = said.lines().find(|line| line.contains("metadata.version")).unwrap_or_default();
@@ -274,9 +278,9 @@ fn advertised(said: &str) -> Vec<String> {
     found
 }
 
-/// What `docs/kafka.md` promises, in the same form: its table of APIs.
+/// What `docs/reference/kafka.md` promises, in the same form: its table of APIs.
 fn promised() -> Vec<String> {
-    let page = include_str!("../../../../docs/kafka.md");
+    let page = include_str!("../../../../docs/reference/kafka.md");
     let (_, table) = page.split_once("| API | versions |").expect("the page lists the APIs");
     let mut found: Vec<String> = table
         .lines()

@@ -188,7 +188,7 @@ async fn the_load_of_a_running_kafka_is_measured() {
 
 #[tokio::test]
 async fn the_examples_of_the_manual_are_what_the_command_prints() {
-    let manual = include_str!("../../../../docs/sizing.md");
+    let manual = include_str!("../../../../docs/start/sizing.md");
     let examples: Vec<_> = manual.split("```console\n$ aquifer ").skip(1).collect();
     assert_eq!(examples.len(), 3);
     for example in examples {
@@ -219,7 +219,7 @@ async fn a_load_that_does_not_fit_and_a_flag_without_effect_are_reported() {
 
 #[tokio::test]
 async fn a_plan_assumes_the_defaults_of_the_configuration_reference() {
-    let reference = include_str!("../../../../docs/configuration.md");
+    let reference = include_str!("../../../../docs/reference/configuration.md");
     let load = "plan --write-rate 1MB/s --retention 1d --partitions 1";
     let scaled = SCALED.map(|option| option.split_once('=').expect("an assignment").0);
     let defaults = scaled.iter().chain(&["store.offload.interval.ms", "store.merge.age.ms"]).map(|name| {

@@ -40,7 +40,8 @@ fn package_in(dir: &Path, part: &str, ending: &str) -> PathBuf {
 
 /// The installed manual has its images, and the pages outside of `docs` that it links to.
 fn assert_has_manual(host: &Host) {
-    let files = "README.md docs/install.md docs/production.svg docs/../deploy/bare-metal/README.md";
+    let files =
+        "README.md docs/start/install.md docs/reference/production.svg docs/../deploy/bare-metal/README.md";
     let modes = host.shell(&format!("cd /usr/share/doc/aquifer/manual && stat -c %a . docs {files}"));
     assert_eq!(modes.lines().collect::<Vec<_>>(), ["755", "755", "644", "644", "644", "644"]);
 }
@@ -250,7 +251,10 @@ fn the_rpm_and_the_archive_hold_the_same_program() {
     assert!(program.starts_with(b"\x7fELF"), "a program");
     // A `*` would also match the directories named `aquifer` in the manual.
     assert!(program == extracted(".tar.gz", "aquifer-0.1.0-linux-?????/aquifer"), "the same in the archive");
-    assert!(extracted(".tar.gz", "*/manual/docs/install.md").starts_with(b"# Installation"), "the manual");
+    assert!(
+        extracted(".tar.gz", "*/manual/docs/start/install.md").starts_with(b"# Installation"),
+        "the manual"
+    );
     let unit = extracted(".rpm", "*usr/lib/systemd/system/aquifer.service");
     assert!(String::from_utf8_lossy(&unit).contains("ExecStart=/usr/bin/aquifer serve"));
     assert!(extracted(".rpm", "*usr/share/man/man1/aquifer.1.gz").starts_with(b"\x1f\x8b"), "a manual page");

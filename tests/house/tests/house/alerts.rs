@@ -6,8 +6,8 @@ use aquifer_house::{expect_none, root};
 
 const RULES: &str = "deploy/bare-metal/monitoring/alerts.yml";
 const RULE_TESTS: &str = "deploy/bare-metal/monitoring/alerts.test.yml";
-const METRICS: &str = "docs/metrics.md";
-const MANUAL: &str = "docs/operate.md";
+const METRICS: &str = "docs/reference/metrics.md";
+const MANUAL: &str = "docs/operate/monitoring.md";
 
 /// The metrics of each alert, by the alert's name.
 type Alerts = BTreeMap<String, BTreeSet<String>>;

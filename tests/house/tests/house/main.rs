@@ -5,5 +5,6 @@ mod arrows;
 mod builds;
 mod gates;
 mod layout;
+mod manual;
 mod sizes;
 mod words;

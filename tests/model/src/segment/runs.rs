@@ -66,7 +66,7 @@ pub fn planted() -> Vec<(Bug, char, SegmentModel)> {
 }
 
 /// What is not promised: an acknowledged last frame is damaged before anything follows it, its mirror restarts, and no other
-/// copy can be asked. `docs/durability.md` names it.
+/// copy can be asked. `docs/design/durability.md` names it.
 pub fn limit_of_a_damaged_last_frame() -> SegmentModel {
     SegmentModel {
         copies: 2,

@@ -1,6 +1,6 @@
 //! Keeping the log short: the live state is written anew at the tail, then the log start moves before it.
 //!
-//! See `docs/decisions/` for why. It goes slice by slice between requests: a key is written as it is at that
+//! See `docs/design/decisions/` for why. It goes slice by slice between requests: a key is written as it is at that
 //! moment, and what changes later is in the log behind it, so replay from the first slice gives the present state.
 
 use std::{future::pending, pin::Pin, sync::Arc, time::Duration};

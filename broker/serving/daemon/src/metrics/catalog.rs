@@ -1,4 +1,4 @@
-//! The definition of every metric: its type, name, labels and help text. `docs/metrics.md` is generated from these.
+//! The definition of every metric: its type, name, labels and help text. `docs/reference/metrics.md` is generated from these.
 //!
 //! The Kafka server defines its own counters, in `aquifer_server::Metrics::samples`.
 
@@ -6,7 +6,7 @@ use prometheus_client::metrics::MetricType;
 
 use super::encoder::Metric;
 
-/// A section of `docs/metrics.md`.
+/// A section of `docs/reference/metrics.md`.
 #[cfg(test)]
 pub(super) struct Section {
     pub(super) title: &'static str,
@@ -193,7 +193,7 @@ catalog! {
     }
 
     "Spool", "Brokers that have a spool export these metrics. The spool holds objects on the brokers' disks during an \
-              [object store outage](outages.md)." {
+              [object store outage](../operate/stores.md#object-store-outages)." {
         STORE_AWAY: Gauge "aquifer_store_away_seconds"
             "How long this broker has been spooling objects because the object store is unavailable. 0 while the store \
              accepts uploads.";

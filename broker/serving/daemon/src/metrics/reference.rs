@@ -1,4 +1,4 @@
-//! Generates `docs/metrics.md` from the catalog, and checks that the committed page is current.
+//! Generates `docs/reference/metrics.md` from the catalog, and checks that the committed page is current.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,13 +8,13 @@ use prometheus_client::metrics::MetricType;
 use super::catalog::{REQUEST_SECONDS, SECTIONS, Section};
 use super::encoder::Metric;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/metrics.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/metrics.md");
 const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo nextest run -p aquifer-daemon metrics::reference";
 
 const INTRODUCTION: &str = "# Metrics reference
 
 Every node serves these metrics at `/metrics` on its HTTP port (`http.listen`), in the Prometheus text format 0.0.4.
-[Monitoring](operate.md#monitoring) describes how to scrape them, and lists the alerts.
+[Monitoring](../operate/monitoring.md) describes how to scrape them, and lists the alerts.
 
 Counters start at 0 when the process starts. A histogram consists of the series `NAME_bucket`, `NAME_sum` and `NAME_count`.
 Its bucket bounds start at 250 µs and double up to 65.536 s.
@@ -49,10 +49,10 @@ fn page() -> String {
 #[test]
 fn the_reference_page_matches_the_definitions() {
     if std::env::var_os("AQUIFER_REGENERATE").is_some() {
-        fs::write(PAGE, page()).expect("docs/metrics.md is writable");
+        fs::write(PAGE, page()).expect("docs/reference/metrics.md is writable");
     }
     let committed = fs::read_to_string(PAGE).unwrap_or_default();
-    assert!(committed == page(), "docs/metrics.md is stale; run: {REGENERATE}");
+    assert!(committed == page(), "docs/reference/metrics.md is stale; run: {REGENERATE}");
 }
 
 #[test]

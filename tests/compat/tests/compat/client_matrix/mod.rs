@@ -161,7 +161,7 @@ async fn every_client_release_produces_consumes_administers_and_reads_to_the_end
 
 #[test]
 fn the_manual_lists_the_matrix() {
-    let manual = include_str!("../../../../../docs/kafka.md");
+    let manual = include_str!("../../../../../docs/reference/kafka.md");
     for row in Client::all().chunk_by(|a, b| (a.library, a.visibility) == (b.library, b.visibility)) {
         let releases: Vec<_> = row.iter().map(|client| client.release).collect();
         let returns = match row[0].visibility {
@@ -170,6 +170,9 @@ fn the_manual_lists_the_matrix() {
             Visibility::Markers => "committed and aborted records, and markers",
         };
         let line = format!("| {} | {} | {returns} |", row[0].library, releases.join(", "));
-        assert!(manual.lines().any(|found| found.eq_ignore_ascii_case(&line)), "docs/kafka.md lacks: {line}");
+        assert!(
+            manual.lines().any(|found| found.eq_ignore_ascii_case(&line)),
+            "docs/reference/kafka.md lacks: {line}"
+        );
     }
 }

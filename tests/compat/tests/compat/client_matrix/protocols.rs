@@ -63,13 +63,16 @@ async fn check_commits(group: &str, bootstrap: &str, output: &str) -> Result<(),
 
 #[test]
 fn the_manual_lists_the_protocols() {
-    let manual = include_str!("../../../../../docs/kafka.md");
+    let manual = include_str!("../../../../../docs/reference/kafka.md");
     let mut clients = Client::all();
     clients.retain(|client| !client.protocols.is_empty());
     for row in clients.chunk_by(|a, b| (a.library, &a.protocols) == (b.library, &b.protocols)) {
         let releases: Vec<_> = row.iter().map(|client| client.release).collect();
         let line =
             format!("| {} | {} | {} |", row[0].library, releases.join(", "), row[0].protocols.join(", "));
-        assert!(manual.lines().any(|found| found.eq_ignore_ascii_case(&line)), "docs/kafka.md lacks: {line}");
+        assert!(
+            manual.lines().any(|found| found.eq_ignore_ascii_case(&line)),
+            "docs/reference/kafka.md lacks: {line}"
+        );
     }
 }

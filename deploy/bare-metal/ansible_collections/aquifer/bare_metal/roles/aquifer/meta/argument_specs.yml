@@ -5,7 +5,7 @@ argument_specs:
     description:
       - All variables of the collection. Their defaults are in defaults/main.yml of this role.
       - >-
-        The collection manages the hosts of the group C(aquifer). Node options keep their names from docs/configuration.md,
+        The collection manages the hosts of the group C(aquifer). Node options keep their names from docs/reference/configuration.md,
         and are set in C(aquifer_options), C(aquifer_host_options) and C(aquifer_secret_options).
     options:
       aquifer_node_id:
@@ -75,8 +75,8 @@ argument_specs:
         default: []
       aquifer_acls:
         description: >-
-          ACLs, in the format that C(docs/security.md) describes for C(aquifer access apply). ACLs that are not listed are left
-          unchanged.
+          ACLs, in the format that C(docs/operate/security.md#managing-users-and-acls-from-a-file) describes for
+          C(aquifer access apply). ACLs that are not listed are left unchanged.
         type: list
         elements: dict
         default: []
