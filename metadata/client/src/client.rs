@@ -16,11 +16,11 @@ use crate::error::{Behind, ProposeError};
 use crate::follower::Follower;
 use crate::source::Source;
 
-/// Pauses before what certainly had no effect is tried again.
+/// Backoff for retrying a proposal that certainly had no effect.
 const RETRY: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(250)];
-/// Pauses before something is proposed again whose outcome is not known.
+/// Backoff for retrying a proposal whose outcome is unknown.
 const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
-/// How often it is told what is proposed over and over.
+/// Interval between log messages about a proposal that is still being retried.
 const TELL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The lag below which a starting broker counts as current.
@@ -29,9 +29,10 @@ const CURRENT_WITHIN: Duration = Duration::from_secs(2);
 /// Settings of a [`MetadataClient`].
 #[derive(Clone, Copy, Debug)]
 pub struct ClientConfig {
-    /// Bound of one proposal in all: tries, commit and the local image.
+    /// Total time limit of a proposal, including retries, the commit and the update of the local image.
     pub propose_limit: Duration,
-    /// How long the start waits for a cluster. `None`: as long as it takes, as with several controllers.
+    /// How long startup waits for the cluster to form. `None` waits indefinitely, as with several
+    /// controllers.
     pub form_limit: Option<Duration>,
 }
 
@@ -52,10 +53,11 @@ pub struct MetadataClient {
 }
 
 impl MetadataClient {
-    /// Follows `source` with a task of `tasks` and waits until the image is that of a cluster. `random` spreads what is tried again.
+    /// Follows `source` in a task of `tasks`, and waits until the cluster is bootstrapped. `random` adds
+    /// jitter to retries.
     ///
     /// # Errors
-    /// [`ProposeError::Unavailable`] if the quorum stops before, or has no leader within the proposal's bound.
+    /// [`ProposeError::Unavailable`] if the quorum stops first, or the cluster does not form in time.
     pub fn start<'a>(
         source: impl Into<Source>,
         config: ClientConfig,
@@ -75,7 +77,7 @@ impl MetadataClient {
             let (follower, images) = Follower::new(source.clone());
             let tap = follower.tap.clone();
             let on_end = match source {
-                // The feed ends only with the quorum's member, which has its own rule for what that means.
+                // The feed ends only when the quorum member stops, which the member's own task handles.
                 Source::Member(_) => OnEnd::Continue,
                 // This release cannot follow the cluster.
                 Source::Remote(_) => OnEnd::StopGroup,
@@ -104,7 +106,7 @@ impl MetadataClient {
         self.images.borrow().clone()
     }
 
-    /// Every state of the image, the latest only: a slow reader skips states. Closed when the feed has ended.
+    /// Watches the latest image; a slow reader skips images. The channel closes when the feed ends.
     pub fn changes(&self) -> watch::Receiver<Arc<Image>> {
         self.images.clone()
     }
@@ -119,8 +121,9 @@ impl MetadataClient {
 
     /// Proposes `command` and waits until it has taken effect in [`MetadataClient::image`].
     ///
-    /// What certainly had no effect is tried again until the bound; what may have had one is not. A command that needs a higher level
-    /// than the cluster has is refused here: the controllers on the way may not be able to read it.
+    /// An attempt that certainly had no effect is retried until the time limit; other attempts are not. A
+    /// command that needs a higher level than the cluster's is rejected locally, because the controllers may
+    /// be unable to decode it.
     pub fn propose(&self, command: impl Into<Command>) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         self.propose_command(Arc::new(command.into()))
     }
@@ -165,8 +168,10 @@ impl MetadataClient {
         })
     }
 
-    /// Proposes `command` until its outcome is known, however long that takes: whoever has no more use for it drops the future,
-    /// and then does not know. Only for commands that the image answers again as it did first. `what` it is, for the log.
+    /// Proposes `command` until its outcome is known, without a time limit.
+    ///
+    /// Only for idempotent commands. Dropping the future leaves the outcome unknown. `what` describes the
+    /// command in log messages.
     ///
     /// # Errors
     /// The image refused the command.
@@ -201,11 +206,11 @@ impl MetadataClient {
         })
     }
 
-    /// Waits until [`MetadataClient::image`] has all that was committed when this was called: what it says afterwards is not
-    /// merely what this broker has heard so far.
+    /// Waits until [`MetadataClient::image`] contains every entry that was committed before this call.
     ///
     /// # Errors
-    /// It does not within `limit`, as when this broker is cut off or the quorum has no leader.
+    /// The image did not catch up within `limit`, for example because this broker is isolated or the quorum
+    /// has no leader.
     pub fn catch_up(&self, limit: Duration) -> BoxFuture<'_, Result<(), Behind>> {
         Box::pin(async move {
             let caught_up = async {
@@ -230,7 +235,7 @@ impl MetadataClient {
         }
     }
 
-    /// The quorum's members and how far they are, as its leader knows them.
+    /// The quorum's members and their replication progress, as reported by its leader.
     ///
     /// # Errors
     /// No leader is known, or it does not answer. Ends within a second or two.
@@ -238,9 +243,10 @@ impl MetadataClient {
         self.source.describe().await
     }
 
-    /// Changes levels of features, or with `only_ask` says whether they could be changed.
+    /// Changes feature levels. With `only_ask`, only validates the change.
     ///
-    /// Unlike other commands it is refused also when a controller could not follow, which the image does not know.
+    /// The change is also rejected if a controller does not support it, which the image alone cannot
+    /// determine.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -306,7 +312,7 @@ impl JitteredBackoff {
     }
 }
 
-/// Whether waiting a little may help.
+/// Whether the error is transient.
 fn is_passing(error: &aquifer_quorum::ProposeError) -> bool {
     matches!(error, aquifer_quorum::ProposeError::NoLeader { .. } | aquifer_quorum::ProposeError::Busy { .. })
 }

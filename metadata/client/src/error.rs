@@ -1,7 +1,7 @@
 use aquifer_image::Rejection;
 use aquifer_quorum::Effect;
 
-/// The image here may not have what was committed last.
+/// The local image may lack the latest committed entries.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("this broker cannot confirm that its metadata is up to date: {0}")]
 pub struct Behind(pub(crate) String);
@@ -12,13 +12,13 @@ pub enum ProposeError {
     /// The image refused the command: it changed nothing.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// The command did not reach the log and never will. Propose again as you like.
+    /// The command did not reach the log and never will. It is safe to retry.
     #[error("the metadata quorum is unavailable: {reason}")]
     Unavailable {
         /// What is wrong, and what to do.
         reason: String,
     },
-    /// The command may or may not have taken effect, now or later. Look at the image before proposing again.
+    /// The command may have taken effect, or may do so later. Check the image before retrying.
     #[error("the metadata change may or may not have taken effect: {reason}")]
     Unknown {
         /// What happened.

@@ -44,9 +44,10 @@ impl Follower {
                 }
                 _ => self.apply(chunk),
             }
-            // One publication per chunk: readers see every entry's effect, not every entry.
+            // Publish once per chunk: readers need the effect of all entries, but no intermediate images.
             self.images.send_replace(Arc::new(self.image.clone()));
-            // After the image: a new reader subscribes first and takes the image then. Usually there is no reader.
+            // Send after publishing the image, because a new reader subscribes before it takes the image.
+            // Usually there is no reader.
             let _ = self.tap.send(tapped);
         }
     }
@@ -59,7 +60,7 @@ impl Follower {
             }
             FeedChunk::Entries { entries, through } => {
                 for (index, command) in entries {
-                    // The verdict went to the proposer; here only the state counts.
+                    // The proposer receives the verdict separately; only the state is needed here.
                     let _ = self.image.apply(index, &command);
                 }
                 self.pass(through);
@@ -67,7 +68,7 @@ impl Follower {
         }
     }
 
-    /// Raft's own entries carry no command, but the position moves over them.
+    /// Advances the applied index past Raft's own entries, which carry no command.
     fn pass(&mut self, index: LogIndex) {
         if index > self.image.applied() {
             self.image.advance(index);

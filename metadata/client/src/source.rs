@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 pub enum Source {
     /// The member in this process.
     Member(Quorum),
-    /// Controllers elsewhere.
+    /// Controllers in other processes.
     Remote(RemoteQuorum),
 }
 

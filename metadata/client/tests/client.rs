@@ -1,4 +1,4 @@
-//! A broker's view over a real quorum.
+//! Tests of the metadata client against a real quorum.
 
 #![expect(clippy::unwrap_used, reason = "a test: what fails here fails the test")]
 
@@ -151,7 +151,7 @@ async fn after_the_member_stopped_the_image_stays_and_proposals_are_unavailable(
     assert!(matches!(error, ProposeError::Unavailable { .. }), "{error}");
     assert_eq!(error.effect(), Effect::None);
     assert_eq!(get(&client.image(), "a").as_deref(), Some("1"));
-    // The end of the feed is seen by who waits for a change.
+    // A watcher notices the end of the feed.
     while changes.changed().await.is_ok() {}
 }
 
@@ -172,7 +172,7 @@ async fn a_change_of_leader_is_waited_out() {
     let leader = members.iter().position(|member| member.status().role == Role::Leader).expect("one leads");
     lab.router.isolate(members[leader].node());
     let other = &clients[(leader + 1) % 3];
-    // Some may be lost on their way to the old leader; in the end one gets through.
+    // Attempts that go to the old leader may be lost, but a retry eventually succeeds.
     other.propose_until_known(set("after", "x"), "a config").await.unwrap();
     assert_eq!(get(&other.image(), "after").as_deref(), Some("x"));
     let alone = clients[leader].propose(set("alone", "x")).await.unwrap_err();

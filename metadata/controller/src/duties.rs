@@ -37,7 +37,7 @@ impl Rank {
     }
 }
 
-/// What a site may set.
+/// Configurable settings of the duties.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
     /// How long a marked object stays readable, for readers that still hold an older image.
@@ -53,7 +53,7 @@ impl Default for Policy {
     }
 }
 
-/// One thing to do. All may be done at once, repeated, or left for the next round.
+/// A unit of work. Duties may run concurrently, be repeated, or be postponed to the next round.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Duty {
     /// Propose this command: some prepared objects were not committed in time.
@@ -69,7 +69,7 @@ impl Duty {
     }
 }
 
-/// What is due for the broker `node` now, most urgent first. Costs what is due, not what exists.
+/// The duties of broker `node` that are due now, most urgent first. The cost is proportional to the due work.
 pub fn due(image: &Image, policy: &Policy, node: NodeId, now_ms: i64) -> Vec<Duty> {
     let mut duties = Vec::new();
     if image.prepared_until(now_ms).next().is_some() {
@@ -107,7 +107,7 @@ pub fn folders_to_search(image: &Image, node: NodeId, folders: u64, search: u64)
     section.chain(newest).rev().collect()
 }
 
-/// When, if the image stays as it is, something is due next; `None` if nothing ever will be.
+/// When the next duty is due if the image does not change, or `None` if there is no such duty.
 pub fn next_due_ms(image: &Image, policy: &Policy) -> Option<i64> {
     let expiry = image.first_deadline_ms();
     let removal = image.first_mark_ms().map(|at_ms| at_ms.saturating_add(policy.removal_delay_ms));
@@ -219,7 +219,7 @@ mod tests {
         let [Duty::DeleteObjects(objects)] = duties.as_slice() else { panic!("{duties:?}") };
         assert_eq!(objects.len(), 2);
 
-        // One of the two could be deleted: the other stays due.
+        // Only one of the two objects was deleted, so the other remains due.
         apply(&mut image, Duty::deleted(vec![objects[0]]));
         assert_eq!(image.object(objects[0]), None);
         assert!(matches!(image.object(objects[1]), Some(ObjectState::Marked { .. })));

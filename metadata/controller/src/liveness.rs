@@ -1,13 +1,13 @@
-//! Which brokers are taken for dead.
+//! Decides which brokers are considered dead.
 
 use std::collections::BTreeMap;
 
 use aquifer_image::{Broker, FenceBroker, Image};
 use aquifer_types::{BrokerEpoch, NodeId};
 
-/// Whom the active controller has heard of, and when, in milliseconds of any clock that never jumps.
+/// The active controller's record of each broker's last heartbeat, in milliseconds of a monotonic clock.
 ///
-/// It begins anew with each controller that becomes active: every broker then has a whole session to be heard.
+/// A newly active controller starts with an empty record, which gives every broker a full session.
 #[derive(Debug, Clone)]
 pub struct Liveness {
     session_ms: u64,
@@ -16,7 +16,7 @@ pub struct Liveness {
 }
 
 impl Liveness {
-    /// Nobody was heard yet. A broker is taken for dead when nothing was heard of it for `session_ms`.
+    /// Creates an empty record. A broker is considered dead after `session_ms` without a heartbeat.
     pub fn new(session_ms: u64) -> Self {
         Self { session_ms, heard: BTreeMap::new(), looked_ms: None }
     }
@@ -26,10 +26,10 @@ impl Liveness {
         self.heard.insert(node, (epoch, now_ms));
     }
 
-    /// Who is to be fenced now. A broker that was not heard of yet begins its session here.
+    /// The brokers to fence now. Starts the session of each broker that has sent no heartbeat yet.
     ///
-    /// To be called several times in a session: if more than half of one has passed since the last time, this
-    /// controller itself was away, and what it did not hear says nothing. All sessions begin again then.
+    /// Call this several times per session. A gap of more than half a session means that this controller
+    /// itself stalled and may have missed heartbeats, so all sessions restart.
     pub fn due(&mut self, image: &Image, now_ms: u64) -> Vec<FenceBroker> {
         let away = self.looked_ms.is_none_or(|looked| now_ms.saturating_sub(looked) > self.session_ms / 2);
         self.looked_ms = Some(now_ms);
@@ -50,8 +50,10 @@ impl Liveness {
         due
     }
 
-    /// The process of `node` with this `instance` (the low half of its incarnation) has certainly ended: its
-    /// connections broke, and nobody listens where it did or another process does.
+    /// The command that fences a process of `node` that has certainly exited, if it is still registered.
+    ///
+    /// The process's connections broke, and its address is now closed or belongs to another process.
+    /// `instance` is the low half of its incarnation.
     pub fn ended(image: &Image, node: NodeId, instance: u64) -> Option<FenceBroker> {
         let broker = image.broker(node).filter(|broker| broker.is_live())?;
         (broker.incarnation.as_u64_pair().1 == instance).then(|| fence(broker))
@@ -95,7 +97,8 @@ mod tests {
         (image, epochs)
     }
 
-    /// Looks every 100 ms until `until`, while broker 1 is heard; who was to be fenced, and when.
+    /// Polls every 100 ms until `until`, while broker 1 sends heartbeats. Returns the brokers that were due
+    /// for fencing, with the times.
     fn watch(
         liveness: &mut Liveness,
         image: &Image,
@@ -134,7 +137,7 @@ mod tests {
         let again = register(&mut image, 2, 23);
         liveness.heard(NodeId(1), one, SESSION_MS);
         assert_eq!(liveness.due(&image, SESSION_MS), [], "the silence was the earlier process's");
-        // Heartbeats of the earlier one do not keep the new one alive.
+        // Heartbeats of the earlier registration do not keep the new registration alive.
         assert_ne!(again, one);
     }
 

@@ -122,19 +122,19 @@ fn scarce_racks(image: &Image) -> BTreeSet<Option<&str>> {
         .collect()
 }
 
-/// In how many racks these nodes are, as far as their racks are known.
+/// The number of distinct known racks of these nodes.
 pub fn racks(image: &Image, nodes: impl IntoIterator<Item = NodeId>) -> usize {
     let known = nodes.into_iter().filter_map(|node| image.broker(node)?.rack.as_deref());
     known.collect::<BTreeSet<_>>().len()
 }
 
-/// Whether a mirror that was chosen may go on: its broker lives, was not drained, and keeps copies on the same disk.
+/// Whether an existing mirror remains eligible: its broker is live, is not drained, and uses the same disk.
 pub fn may_mirror(image: &Image, member: &SegmentMember) -> bool {
     image.broker(member.node).and_then(offered) == Some(*member)
 }
 
-/// The place that a broker has for copies of others' segments. One whose process is stopping is still of use, as when all
-/// of them stop: what it has goes when its link ends.
+/// The segment member that a broker offers as a mirror. A stopping broker is still useful, for example when
+/// all brokers stop; it ceases to be a mirror when its link closes.
 pub(crate) fn offered(broker: &Broker) -> Option<SegmentMember> {
     let may = broker.is_live() && broker.leaving.is_none_or(|leaving| leaving == Leaving::Stop);
     let disk = broker.mirror_disk.filter(|_| may)?;

@@ -8,12 +8,12 @@ use aquifer_types::{NodeId, TopicId};
 /// Partitions cannot be placed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PlaceError {
-    /// Nobody can lead a partition.
+    /// No broker can lead a partition.
     #[error(
         "no broker is in service to lead a partition; start a broker, or return one to service with `aquifer node resume ID`"
     )]
     NoBroker,
-    /// More partitions than a topic can have: refused before anything is sized by the number.
+    /// More partitions than a topic can have. Checked before the count is used for an allocation.
     #[error("{count} partitions were requested, but a topic can have at most {MAX_PARTITIONS_PER_TOPIC}")]
     TooMany {
         /// The number asked for.

@@ -8,19 +8,19 @@ use aquifer_types::{Counted, NodeId, SegmentId};
 /// The metadata quorum, as its leader sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Voters {
-    /// Who votes.
+    /// All voters.
     pub all: BTreeSet<NodeId>,
-    /// Those of them that answer and have (nearly) the whole log, the leader included.
+    /// The voters that respond and have nearly the whole log, including the leader.
     pub current: BTreeSet<NodeId>,
 }
 
 impl Voters {
-    /// Whether a majority is left while `node` is away.
+    /// Whether a majority remains while `node` is unavailable.
     pub fn spare(&self, node: NodeId) -> bool {
         !self.all.contains(&node) || self.current_without(node) >= majority(self.all.len())
     }
 
-    /// Whether `node` may lose its vote: those that are left must be able to decide, now.
+    /// Whether `node` can be removed from the voters: a majority of the remaining voters must be current.
     pub fn lose(&self, node: NodeId) -> bool {
         let left = self.all.iter().filter(|voter| **voter != node).count();
         left > 0 && self.current_without(node) >= majority(left)
@@ -44,7 +44,7 @@ pub enum Hazard {
         /// The node.
         node: NodeId,
     },
-    /// The quorum could decide nothing.
+    /// The quorum would lose its majority.
     #[error(
         "the metadata quorum of {all} voters needs a majority of {}, but without node {node} only {left} would be available: {}",
         majority(*all), away(absent)
@@ -52,9 +52,9 @@ pub enum Hazard {
     NoMajority {
         /// The node.
         node: NodeId,
-        /// How many vote.
+        /// The number of voters.
         all: usize,
-        /// How many of the others are there.
+        /// The number of other voters that are current.
         left: usize,
         /// Voters that do not answer, or lag behind.
         absent: Vec<NodeId>,
@@ -62,12 +62,12 @@ pub enum Hazard {
     /// Partitions are out of service already.
     #[error("broker {broker} is fenced, and {} for it or for a takeover", waiting(*partitions))]
     Waiting {
-        /// Whose they are.
+        /// The broker that the partitions belong to.
         broker: NodeId,
-        /// How many.
+        /// The number of partitions.
         partitions: usize,
     },
-    /// What a dead broker wrote is being recovered.
+    /// A dead broker's WAL is being recovered.
     #[error("the takeover of broker {broker} is in progress: its WAL has {} left to recover ({})",
         Counted(segments.len(), "segment"), listed(segments))]
     TakeOver {
@@ -76,27 +76,27 @@ pub enum Hazard {
         /// Its segments.
         segments: Vec<SegmentId>,
     },
-    /// Another broker is on its way out.
+    /// Another broker is leaving service.
     #[error("broker {broker} is also being drained or stopped and still leads {}", Counted(*partitions, "partition"))]
     Leaving {
         /// The other broker.
         broker: NodeId,
-        /// How many it leads.
+        /// The number of partitions that it leads.
         partitions: usize,
     },
-    /// Copies are missing that the owner has not replaced yet.
+    /// A segment has lost copies that its owner has not replaced yet.
     #[error("WAL segment {segment} of broker {owner} has only {live} of its {copies} copies available")]
     UnderCopied {
         /// The segment.
         segment: SegmentId,
         /// Its owner.
         owner: NodeId,
-        /// Copies on brokers that live.
+        /// The number of copies on live brokers.
         live: usize,
-        /// Copies in all.
+        /// The total number of copies.
         copies: usize,
     },
-    /// The node holds what nobody else does.
+    /// The node holds the only live copy of a segment.
     #[error("the node holds the only remaining copy of WAL segment {segment} of broker {owner}")]
     LastCopy {
         /// The segment.
@@ -104,21 +104,21 @@ pub enum Hazard {
         /// Its owner.
         owner: NodeId,
     },
-    /// The node's spool holds what no other live broker does.
+    /// The node's spool holds the only live replica of some objects.
     #[error(
         "the node holds the only remaining spool replica of {} not yet uploaded to the object store; those records would become unreadable",
         Counted(*objects, "object")
     )]
     LastHolder {
-        /// How many.
+        /// The number of objects.
         objects: usize,
     },
     /// Too few brokers would be left.
     #[error("{}", too_few(*left, *needed))]
     TooFewBrokers {
-        /// How many would be left.
+        /// The number of brokers that would remain.
         left: usize,
-        /// How many the WAL's mode needs to acknowledge.
+        /// The number of brokers that the WAL mode needs to acknowledge a write.
         needed: usize,
     },
 }
@@ -151,8 +151,9 @@ fn listed(names: &[impl ToString]) -> String {
     names.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Everything that speaks against stopping `node` now; nothing if it may be stopped. `min_copies` is how many brokers the
-/// WAL's mode needs to acknowledge anything, 1 in mode `local`.
+/// All reasons not to stop `node` now; empty if it is safe to stop.
+///
+/// `min_copies` is the number of brokers that the WAL mode needs to acknowledge a write, 1 in mode `local`.
 pub fn stop_hazards(image: &Image, node: NodeId, voters: &Voters, min_copies: usize) -> Vec<Hazard> {
     let mut hazards = Vec::new();
     if voters.all.len() == 1 && voters.all.contains(&node) {
@@ -172,7 +173,7 @@ pub fn stop_hazards(image: &Image, node: NodeId, voters: &Voters, min_copies: us
     for segment in image.segments() {
         hazards.extend(of_segment(image, segment, node));
     }
-    // Who serves already does not serve less when it stops.
+    // Stopping a node that is not live does not reduce the number of brokers.
     if image.is_live(node) {
         let only_here =
             |parked: &Parked| parked.holders.iter().filter(|holder| image.is_live(**holder)).eq([&node]);
@@ -204,7 +205,7 @@ fn of_broker(image: &Image, broker: &Broker, node: NodeId) -> Option<Hazard> {
     (broker.leaving.is_some() && id != node).then_some(Hazard::Leaving { broker: id, partitions })
 }
 
-/// Of mirrored segments. One without mirrors is emptied by its owner before it stops.
+/// Only mirrored segments have hazards: the owner offloads an unmirrored segment before it stops.
 fn of_segment(image: &Image, segment: &Segment, node: NodeId) -> Option<Hazard> {
     if segment.members.is_empty() {
         return None;
@@ -297,7 +298,7 @@ mod tests {
         assert_eq!(alone, [Hazard::OnlyVoter { node: ONE }, Hazard::TooFewBrokers { left: 0, needed: 1 }]);
         let five = voters(&[1, 2, 3, 4, 5], &[1, 2, 3, 4]);
         assert!(five.spare(ONE));
-        // Of the four that would be left three must be there.
+        // Three of the four remaining voters must be current.
         assert!(five.lose(ONE));
         assert!(!voters(&[1, 2, 3], &[1, 3]).lose(THREE), "1 and 2 could decide nothing");
         assert!(voters(&[1, 2, 3], &[1, 3]).lose(TWO));
@@ -335,7 +336,7 @@ mod tests {
         fence(&mut image, THREE);
         let under = Hazard::UnderCopied { segment, owner: ONE, live: 2, copies: 3 };
         assert_eq!(stop_hazards(&image, TWO, &all_three(), 1), [under]);
-        // The owner dies as well: whoever is left has the only copy.
+        // The owner also dies, so the surviving broker has the only copy.
         fence(&mut image, ONE);
         let hazards = stop_hazards(&image, TWO, &all_three(), 1);
         assert!(hazards.contains(&Hazard::TakeOver { broker: ONE, segments: vec![segment] }), "{hazards:?}");

@@ -1,5 +1,6 @@
-//! Heartbeats: brokers send them, and the active controller, which is the leader of the metadata quorum, fences those
-//! that it does not hear or whose process has certainly ended.
+//! Heartbeats from the brokers to the active controller, which is the leader of the metadata quorum.
+//!
+//! The controller fences a broker whose heartbeats stop or whose process has certainly exited.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,17 +25,20 @@ use crate::port::{Port, address, instance};
 
 const HEARTBEAT: Rpc<Json<HeartbeatRequest>, Json<Reply>> = Rpc::on(&channels::HEARTBEAT);
 
-/// Heartbeats on their way to the controller's task; a broker whose beat finds no room is heard by its next one.
+/// Capacity of the controller's heartbeat queue. If it is full, a heartbeat is dropped and the next one
+/// counts.
 const BEATS: usize = 1_024;
-/// A beat that nobody heard is repeated in this part of the interval.
+/// A failed heartbeat is retried after the interval divided by this number.
 const HURRY: u32 = 5;
-/// Looks at the sessions in one session.
+/// The number of expiry checks per session timeout.
 const LOOKS: u32 = 10;
-/// A leader that hears no majority for so long may have been succeeded: the others hold an election after about two seconds.
+/// A leader without contact to a majority for this long may have been replaced: the other voters start an
+/// election after about two seconds.
 const MAY_BE_SUCCEEDED: Duration = Duration::from_secs(1);
-/// How long a probe of a process may take. Without an answer the session decides.
+/// Time limit of a probe of a process. Without a response, the session timeout applies.
 const PROBE_LIMIT: Duration = Duration::from_millis(500);
-/// For how long it is proposed again to fence a process that has ended, and how often. Longer than a proposal may take.
+/// Time limit and interval for retrying to fence a process that has exited. The limit exceeds that of a
+/// proposal.
 const FENCE_LIMIT: Duration = Duration::from_secs(15);
 const FENCE_AGAIN: Duration = Duration::from_millis(20);
 
@@ -46,11 +50,11 @@ struct HeartbeatRequest {
 #[derive(Serialize, Deserialize)]
 enum Reply {
     Heard,
-    /// This one is not the active controller; who is, as far as known.
+    /// This node is not the active controller. Carries the active controller, if known.
     NotActive(Option<NodeId>),
 }
 
-/// A broker whose process must end.
+/// The broker's process must exit.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "broker {node} was fenced by the active controller, or another process has registered with the same node id; this process cannot continue and must be restarted"
@@ -59,7 +63,7 @@ struct Fenced {
     node: NodeId,
 }
 
-/// Serves heartbeats and, while `quorum` leads, decides who is dead.
+/// Serves heartbeats and, while `quorum` is the leader, fences dead brokers.
 pub fn start_controller(port: &Port, quorum: &Quorum, session: Duration, tasks: &TaskGroup) {
     let (beats, heard) = mpsc::channel(BEATS);
     HEARTBEAT.serve(&port.listener, quorum.clone(), move |quorum, caller, beat| {
@@ -87,7 +91,8 @@ fn take_beat(
     Ok(match quorum.role() {
         Role::Leader => {
             beats.try_send((caller.node, epoch)).map_err(|error| Declined(error.to_string()))?;
-            // It may hear brokers whom its successor does not, and fences: they must look for that one.
+            // A replaced leader must reject heartbeats, so that brokers find its successor before the
+            // successor fences them.
             let may_lead = quorum.silence() < MAY_BE_SUCCEEDED;
             if may_lead { Reply::Heard } else { Reply::NotActive(None) }
         }
@@ -102,7 +107,7 @@ struct Controller {
     quorum: Quorum,
     session: Duration,
     began: Instant,
-    /// While this node leads the quorum.
+    /// Present while this node leads the quorum.
     active: Option<Liveness>,
     pending: PendingFences,
     tasks: TaskGroup,
@@ -118,7 +123,7 @@ impl Controller {
         loop {
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),
-                // A new leader looks at once: the former one may have died with its broker.
+                // A new leader checks immediately: the former leader may have died with its broker.
                 other = self.quorum.other_role(role) => {
                     role = other;
                     self.look();
@@ -162,7 +167,7 @@ impl Controller {
             self.fence(attempt);
         }
         if fresh {
-            // The former leader may have died with its broker, and nobody has told this one.
+            // The former leader may have died with its broker, without this node being notified.
             self.look_after_all();
         }
     }
@@ -173,14 +178,14 @@ impl Controller {
         others.for_each(|broker| self.look_after(broker.node));
     }
 
-    /// Asks whether the registered process of a broker still lives, and fences it if it certainly does not.
+    /// Probes a broker's registered process, and fences the broker if the process has certainly exited.
     fn look_after(&self, node: NodeId) {
         let image = self.quorum.image();
         let Some(broker) = image.broker(node).filter(|broker| broker.is_live() && self.active.is_some())
         else {
             return;
         };
-        // Where this registration says that it listens: what else is known may be an earlier one's.
+        // Use this registration's address: other known addresses may belong to an earlier process.
         let Some(address) = broker.endpoint(&self.listener).map(address) else { return };
         let (peers, quorum) = (self.peers.clone(), self.quorum.clone());
         let registered = instance(broker.incarnation);
@@ -200,7 +205,7 @@ impl Controller {
     fn fence(&self, attempt: FenceAttempt) {
         let quorum = self.quorum.clone();
         self.look_into("fence", async move {
-            // The next look says it again.
+            // The next check proposes the fencing again.
             let broker = attempt.fence.node;
             match propose(&quorum, &attempt.fence).await {
                 Ok(()) => {}
@@ -212,7 +217,7 @@ impl Controller {
         });
     }
 
-    /// Runs beside the looks until this node stops: whoever leads next looks again.
+    /// Runs `work` concurrently with the session checks until this node stops. The next leader checks again.
     fn look_into(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.tasks.stopping().clone();
         self.tasks.spawn(name, OnEnd::Continue, async move {
@@ -222,12 +227,12 @@ impl Controller {
     }
 }
 
-/// Fences a process that has ended. A leader of the first moments may be refused: it asks again while it leads.
+/// Fences a process that has exited. A new leader's first proposals may fail, so it retries while it leads.
 async fn fence_ended(quorum: &Quorum, fence: FenceBroker) {
     let deadline = Instant::now() + FENCE_LIMIT;
     while let Err(error) = propose(quorum, &fence).await {
         if quorum.role() != Role::Leader || Instant::now() >= deadline {
-            // Whoever leads next looks again.
+            // The next leader checks again.
             return warn!(broker = %fence.node, %error, "could not fence the broker yet");
         }
         debug!(broker = %fence.node, %error, "could not fence the broker yet; retrying");
@@ -246,21 +251,21 @@ async fn propose(quorum: &Quorum, fence: &FenceBroker) -> Result<(), ProposeErro
 /// A broker's heartbeats.
 #[derive(Debug)]
 pub struct Heart {
-    /// The way to the controllers.
+    /// The port through which the controllers are reached.
     pub port: Port,
-    /// Who they are.
+    /// Identifies the controllers.
     pub source: Source,
     /// Where this broker reads that it was fenced.
     pub metadata: MetadataClient,
-    /// Of this broker's registration.
+    /// The epoch of this broker's registration.
     pub epoch: BrokerEpoch,
-    /// From beat to beat.
+    /// The time between heartbeats.
     pub interval: Duration,
 }
 
 impl Heart {
-    /// Beats as a task of `tasks` until they stop, and follows where the other brokers are. When this broker is
-    /// fenced the task fails.
+    /// Sends heartbeats in a task of `tasks`, and tracks the other brokers' addresses. The task fails when
+    /// this broker is fenced.
     pub fn start(self, tasks: &TaskGroup) {
         let stopping = tasks.stopping().clone();
         tasks.spawn("heartbeats", OnEnd::StopGroup, async move {
@@ -294,7 +299,7 @@ impl Heart {
             let image: Arc<Image> = changes.borrow_and_update().clone();
             let present = image.broker(node).filter(|broker| broker.epoch == self.epoch && broker.is_live());
             if present.is_none() && image.is_decommissioned(node) {
-                // Nothing of it is left, and the node stops in good order.
+                // The broker has been removed from the metadata, and the node shuts down gracefully.
                 std::future::pending::<()>().await;
             }
             if present.is_none() {
@@ -307,7 +312,8 @@ impl Heart {
         }
     }
 
-    /// One beat to the controller that is believed active. If it was not heard: who is active, as far as that one says.
+    /// Sends one heartbeat to the presumed active controller. The error carries the recipient's hint at the
+    /// active controller, if any.
     async fn tell(&self, hint: Option<NodeId>, misses: usize) -> Result<NodeId, Option<NodeId>> {
         let controller = hint.or_else(|| self.likely(misses)).ok_or(None)?;
         let beat = HeartbeatRequest { epoch: self.epoch };
@@ -318,7 +324,7 @@ impl Heart {
         }
     }
 
-    /// The leader as this node knows it, and after misses one controller after the other.
+    /// The known leader or, after failed heartbeats, each controller in turn.
     fn likely(&self, misses: usize) -> Option<NodeId> {
         let controllers = match &self.source {
             Source::Member(quorum) => {

@@ -2,19 +2,19 @@ use aquifer_image::{Endpoint, Image};
 use aquifer_peer::{Listener, Peers};
 use uuid::Uuid;
 
-/// The internal port, open.
+/// The open internal port.
 #[derive(Clone, Debug)]
 pub struct Port {
-    /// The way to the other nodes.
+    /// Sends requests to other nodes.
     pub peers: Peers,
-    /// What is served to them.
+    /// Serves requests from other nodes.
     pub listener: Listener,
-    /// Its listener's name, and where the others reach it.
+    /// The listener's name and advertised address.
     pub endpoint: Endpoint,
 }
 
 impl Port {
-    /// `host:port`, as the others reach it.
+    /// The advertised `host:port`.
     pub fn address(&self) -> String {
         address(&self.endpoint)
     }
@@ -37,7 +37,7 @@ pub fn address(endpoint: &Endpoint) -> String {
     }
 }
 
-/// What the internal port says of a process: the low half of its incarnation, by which the metadata know it too.
+/// The id of a process on the internal port: the low half of its incarnation in the metadata.
 pub fn instance(incarnation: Uuid) -> u64 {
     incarnation.as_u64_pair().1
 }

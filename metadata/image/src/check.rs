@@ -1,4 +1,4 @@
-//! The invariants of an image, checked in full. For tests, the simulator and images that come from outside.
+//! Full checks of an image's invariants, for tests, the simulator and images from external sources.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ macro_rules! ensure {
 }
 
 impl Image {
-    /// Checks every invariant. Looks at everything: not for a path that runs per commit.
+    /// Checks every invariant. This visits the whole image, so it is too slow to run for each commit.
     pub fn check(&self) -> Result<(), Violation> {
         self.check_topics()?;
         self.check_streams()?;
@@ -95,7 +95,7 @@ impl Image {
         Ok(())
     }
 
-    /// Ranges touch each other, end at the committed end, are all wanted at least in part, and sum up.
+    /// Ranges are contiguous, end at the committed end, are not fully trimmed, and match the stream's totals.
     fn check_streams(&self) -> Result<(), Violation> {
         let mut ranges_seen = 0;
         for (&id, stream) in &self.streams {
@@ -214,7 +214,7 @@ impl Image {
         Ok(())
     }
 
-    /// A parked object is prepared or committed, and its holders are brokers, each once.
+    /// Each spooled object is prepared or committed, and its replicas are on distinct registered brokers.
     fn check_parked(&self) -> Result<(), Violation> {
         for (id, parked) in self.all_parked() {
             let is_needed = !matches!(self.object(id), None | Some(ObjectState::Marked { .. }));
@@ -230,7 +230,7 @@ impl Image {
         Ok(())
     }
 
-    /// The derived indexes are what the facts say.
+    /// The derived indexes match the primary state.
     fn check_derived(&self) -> Result<(), Violation> {
         let mut rebuilt = self.clone();
         derive(&mut rebuilt);
@@ -247,7 +247,7 @@ impl Image {
         Ok(())
     }
 
-    /// What only grows from one image to a later one: stream ends and starts, ids, epochs.
+    /// Checks that stream starts and ends, ids and epochs have not decreased since `older`.
     pub fn check_follows(&self, older: &Image) -> Result<(), Violation> {
         ensure!(self.applied >= older.applied, "the applied index decreased to {}", self.applied);
         ensure!(self.next_stream >= older.next_stream, "the next stream id decreased");
@@ -282,7 +282,7 @@ impl Image {
             ensure!(!was_stored, "object {id} was already uploaded but is spooled again");
         }
         for (node, old) in &older.brokers {
-            // Who was forgotten registers under a later entry, if at all.
+            // An unregistered broker can register again only with a later epoch.
             let epoch = self.broker_epoch(*node);
             ensure!(
                 epoch.is_none_or(|epoch| epoch >= old.epoch),
@@ -300,7 +300,8 @@ mod tests {
     use super::*;
     use crate::entities::{Commit, RangeMeta};
 
-    /// One stream without a partition would already be wrong, so each case names the first violation.
+    /// The first violation after `spoil` has corrupted the image. One corruption can break several
+    /// invariants.
     fn violation(spoil: impl FnOnce(&mut Image)) -> String {
         let mut image = Image::new();
         assert_eq!(image.check(), Ok(()));

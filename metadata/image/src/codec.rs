@@ -1,4 +1,4 @@
-//! The bytes of commands and snapshots, in the metadata log, on the wire and in the object store.
+//! The encoding of commands and snapshots in the metadata log, on the wire and in the object store.
 //!
 //! ```text
 //!   command    'C' | version | MessagePack, structs as named maps
@@ -6,9 +6,9 @@
 //!   delta      'D' | the same, with the changed part of a snapshot and the removed keys
 //! ```
 //!
-//! The version is the [`Level`] that a reader must support: of a command the one that it needs, of a snapshot the one in force. So a
-//! release that would misread something refuses it, and says why. Within a level nothing changes; a later one adds fields with defaults,
-//! and enum variants.
+//! The version is the [`Level`] that a reader must support: the level that a command needs, or the active
+//! level of a snapshot. A release therefore rejects data that it would misread. The format is fixed within a
+//! level; later levels add enum variants and fields with defaults.
 //!
 //! From [`Level::SCALE`] on, the commands that list many ranges write their structs as arrays, which takes a third of the space. A field
 //! that is added to one of these structs must therefore come last. Snapshots have [compact tables](crate::packed) from the same level on.
@@ -22,10 +22,10 @@ use crate::features::Level;
 use crate::image::Image;
 use crate::snapshot::{SnapshotRead, SnapshotWritten, complete};
 
-/// Bytes that are not what they should be.
+/// Why bytes could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Too short, or not begun by the right mark.
+    /// The input is too short, or starts with the wrong marker.
     #[error("not a metadata {kind}: its first bytes are {found:02x?}")]
     NotThis {
         /// `command` or `snapshot`.
@@ -53,11 +53,11 @@ pub enum DecodeError {
     Damaged {
         /// `snapshot`.
         kind: &'static str,
-        /// Bytes in all.
+        /// The total length in bytes.
         length: usize,
-        /// CRC of what is there.
+        /// The computed CRC.
         found: u32,
-        /// CRC that it carries.
+        /// The stored CRC.
         expected: u32,
     },
     /// The content cannot be read or contradicts itself.
@@ -65,9 +65,9 @@ pub enum DecodeError {
     Malformed {
         /// `command` or `snapshot`.
         kind: &'static str,
-        /// Bytes in all.
+        /// The total length in bytes.
         length: usize,
-        /// What the decoder says.
+        /// The decoder's error message.
         reason: String,
     },
 }
@@ -76,7 +76,7 @@ const COMMAND: Kind = Kind { name: "command", mark: b'C' };
 const SNAPSHOT: Kind = Kind { name: "snapshot", mark: b'S' };
 const DELTA: Kind = Kind { name: "delta", mark: b'D' };
 
-/// The bytes of a command.
+/// Encodes a command.
 pub fn encode_command(command: &Command) -> Vec<u8> {
     let mut bytes = vec![COMMAND.mark, command.level().version()];
     let is_frequent =
@@ -88,17 +88,17 @@ pub fn encode_command(command: &Command) -> Vec<u8> {
     bytes
 }
 
-/// The command in some bytes.
+/// Decodes a command.
 pub fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
     COMMAND.read(bytes, COMMAND.body(bytes)?)
 }
 
-/// The bytes of an image. Equal images have equal bytes.
+/// Encodes an image. Equal images produce equal bytes.
 pub fn encode_snapshot(image: &Image) -> Vec<u8> {
     SNAPSHOT.write_checked(image.level(), &SnapshotWritten::of(image))
 }
 
-/// The image in some bytes, checked: its parts fit each other.
+/// Decodes an image, and checks its invariants.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Image, DecodeError> {
     let snapshot: SnapshotRead = SNAPSHOT.read_checked(bytes)?;
     complete(snapshot.into_facts()).map_err(|reason| SNAPSHOT.malformed(bytes, reason))
@@ -140,7 +140,7 @@ impl Kind {
         self.read(bytes, body)
     }
 
-    /// What follows mark and version, both checked.
+    /// Validates the marker and the version, and returns the remaining bytes.
     fn body<'a>(&self, bytes: &'a [u8]) -> Result<&'a [u8], DecodeError> {
         let newest = Level::NEWEST.version();
         match bytes {

@@ -20,7 +20,8 @@ pub(crate) struct Removed {
     objects: Vec<ObjectId>,
 }
 
-/// The facts of `image` without the rows that equal those of `base`. The cost depends on the changes, if the images share their memory.
+/// The primary state of `image` without the rows that equal those of `base`. The cost depends on the changes,
+/// if the images share their memory.
 pub(crate) fn subtract(image: &Image, base: &Image) -> (Image, Removed) {
     let mut removed = Removed::default();
     let changed = Image {

@@ -1,4 +1,4 @@
-//! What differs between two images. Parts that the two share are skipped without being looked at.
+//! Differences between two images. Structurally shared parts are skipped.
 
 use aquifer_types::{StreamId, TopicId};
 use imbl::ordmap::DiffItem;
@@ -13,9 +13,9 @@ pub enum TopicChange<'a> {
     Added(&'a Topic),
     /// Its configs, partition count or the like differ.
     Updated {
-        /// As it was.
+        /// The topic in the older image.
         old: &'a Topic,
-        /// As it is.
+        /// The topic in the newer image.
         new: &'a Topic,
     },
     /// Only the older image has it.
@@ -29,9 +29,9 @@ pub struct PartitionChange<'a> {
     pub topic: TopicId,
     /// Its index.
     pub index: i32,
-    /// As it was, `None` if it is new.
+    /// The older state, or `None` if the partition is new.
     pub old: Option<&'a Partition>,
-    /// As it is, `None` if it was deleted.
+    /// The newer state, or `None` if the partition was deleted.
     pub new: Option<&'a Partition>,
 }
 

@@ -1,4 +1,4 @@
-//! What the image is made of. All plain facts; the image keeps them consistent.
+//! The entities of the image. They are plain data, which the image keeps consistent.
 
 use std::fmt;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl fmt::Display for SecurityProtocol {
 pub struct Endpoint {
     /// Listener name, as in `listeners`.
     pub listener: String,
-    /// Host as clients shall resolve it.
+    /// The host name that clients resolve.
     pub host: String,
     /// TCP port.
     pub port: u16,
@@ -56,38 +56,39 @@ pub struct Broker {
     pub epoch: BrokerEpoch,
     /// The process that registered.
     pub incarnation: Uuid,
-    /// Where clients reach it; and what its release supports, see [`Broker::supported`].
+    /// The client endpoints, and pseudo-endpoints such as those for [`Broker::supported`].
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// Where it keeps mirrors of others' WAL segments, if it does.
+    /// The disk for mirrors of other brokers' WAL segments, if the broker offers one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirror_disk: Option<DiskId>,
-    /// The object store that its process sees, once it has said so.
+    /// The broker's object store, once the broker has reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreId>,
-    /// Taken for dead by this entry: its proposals are refused until the node registers anew.
+    /// The entry that fenced the broker. Its proposals are rejected until the node registers again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fenced: Option<LogIndex>,
-    /// On its way out of service: it gets nothing new, and what it leads goes to others.
+    /// Set while the broker leaves service: it receives no new partitions, and its partitions move to other
+    /// brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<Leaving>,
 }
 
-/// For how long a broker leaves. A longer one takes the place of a shorter one, never the other way round.
+/// How a broker leaves service. A longer-lasting state can replace a shorter one, but not the reverse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Leaving {
-    /// Its process is stopping: until the node registers anew.
+    /// The process is shutting down. Lasts until the node registers again.
     Stop,
-    /// An operator drained it: until it is resumed.
+    /// An operator drained the broker. Lasts until the broker is resumed.
     Drain,
-    /// For good: it is forgotten as soon as nothing is left of it.
+    /// Permanent: the broker is unregistered once nothing depends on it.
     Decommission,
 }
 
 impl Endpoint {
-    /// Name of what stands among the endpoints of a broker that starts. An endpoint, because releases before it keep every endpoint, and
-    /// drop every field that is new to them.
+    /// The name of the pseudo-endpoint that marks a starting broker. It is an endpoint because older releases
+    /// keep unknown endpoints but drop unknown fields.
     const STARTING: &str = "starting:";
 
     pub(crate) fn starting() -> Self {
@@ -97,17 +98,17 @@ impl Endpoint {
 }
 
 impl Broker {
-    /// Whether it is taken for alive.
+    /// Whether the broker is considered alive.
     pub fn is_live(&self) -> bool {
         self.fenced.is_none()
     }
 
-    /// Whether it answers clients: it lives, and is not still starting.
+    /// Whether the broker serves clients: it is live and has finished starting.
     pub fn serves(&self) -> bool {
         self.is_live() && self.endpoint(Endpoint::STARTING).is_none()
     }
 
-    /// Whether anything new may be given to it to lead.
+    /// Whether the broker may receive new partitions.
     pub fn takes_more(&self) -> bool {
         self.serves() && self.leaving.is_none()
     }
@@ -127,7 +128,7 @@ pub struct Topic {
     pub name: Arc<str>,
     /// Partitions `0 .. partition_count`.
     pub partition_count: i32,
-    /// As asked by the user; shown, never acted upon.
+    /// Reported to clients as requested, but has no effect.
     pub replication_factor: i16,
     /// Dynamic configs.
     pub configs: OrdMap<String, String>,
@@ -144,24 +145,25 @@ pub struct Partition {
     pub leader: Option<NodeId>,
     /// Raised each time leadership is granted, also to the same node.
     pub leader_epoch: LeaderEpoch,
-    /// The leader shall hand it over, as soon as nothing of it is left in the leader's WAL.
+    /// The pending move. The leader hands the partition over once all of its records are offloaded.
     #[serde(default)]
     pub moving: Option<Moving>,
 }
 
-/// A move that was asked for.
+/// A pending move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moving {
     /// The next leader.
     pub to: NodeId,
-    /// The entry that asked. A hand-over names it: one that is late cannot pass for the answer to another move.
+    /// The entry that requested the move. A handover cites it, so that a late handover cannot complete
+    /// another move.
     pub asked_at: LogIndex,
 }
 
-/// A reassignment that is not over: none of the assigned replicas leads the partition yet.
+/// A reassignment in progress: none of the assigned replicas leads the partition yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassignment {
-    /// The replicas that were assigned before, if any were: who cancels it gets them back.
+    /// The previously assigned replicas, if any. A cancellation restores them.
     pub former: Option<Arc<[NodeId]>>,
 }
 
@@ -174,7 +176,7 @@ pub enum StreamKind {
     Meta,
 }
 
-/// A stream, as far as it is committed to objects.
+/// The committed part of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stream {
     /// Its id.
@@ -185,11 +187,11 @@ pub struct Stream {
     pub topic: TopicId,
     /// The partition it belongs to.
     pub partition: i32,
-    /// First offset that is still wanted. May lie above `end`: then records in the WAL were deleted.
+    /// The first retained offset. Exceeds `end` if records were deleted while they were still in the WAL.
     pub start: u64,
-    /// Offset after the last committed one. What follows is only in the WAL.
+    /// Offset after the last committed one. Later records are only in the WAL.
     pub end: u64,
-    /// Sum over the live ranges, listed or sealed. A range that is wanted in part counts whole.
+    /// Sum over the live ranges, listed or sealed. A partly trimmed range counts in full.
     pub bytes: u64,
     /// Sum over the live ranges.
     pub records: u64,
@@ -198,8 +200,8 @@ pub struct Stream {
     /// Everything before this offset is compacted: it has at most one record of each key.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compacted: u64,
-    /// From this offset on, records were committed behind the partition's newest checkpoint, as by a takeover. Its next leader reads them to
-    /// open it. Known from [`Level::SPOOL`](crate::Level::SPOOL) on.
+    /// From this offset on, records were committed after the partition's newest checkpoint, as by a takeover.
+    /// Its next leader reads them to open it. Known from [`Level::SPOOL`](crate::Level::SPOOL) on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_from: Option<u64>,
     /// Whether its topic is a [deleted topic](crate::DeletedTopic) in its grace period.
@@ -207,12 +209,12 @@ pub struct Stream {
     pub deleted: bool,
 }
 
-/// A live range of a stream. Ranges of a stream touch each other and end at its committed end.
+/// A live range of a stream. Ranges of a stream are contiguous, and end at its committed end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommittedRange {
     /// The stream.
     pub stream: StreamId,
-    /// First offset in the object. Lies below the stream's start when the range is wanted in part.
+    /// The first offset in the object. Below the stream's start if the range is partly trimmed.
     pub first: u64,
     /// Offset after the last one.
     pub end: u64,
@@ -226,7 +228,7 @@ pub struct CommittedRange {
     pub max_timestamp_ms: i64,
 }
 
-/// What the image keeps of a range under the key (stream, first offset).
+/// A range's value in the image, under the key (stream, first offset).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RangeMeta {
     pub(crate) end: u64,
@@ -236,14 +238,14 @@ pub(crate) struct RangeMeta {
     pub(crate) max_timestamp_ms: i64,
 }
 
-/// A commit, as it is remembered to answer its retry.
+/// The record of a commit, kept to recognise retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Commit {
-    /// When, by the committer's clock.
+    /// The commit time, by the committer's clock.
     pub at_ms: i64,
     /// Bytes in the store.
     pub size_bytes: u64,
-    /// Over size and ranges; tells a retry from another commit under the same id.
+    /// A hash of the size and the ranges, which distinguishes a retry from a conflicting commit.
     pub fingerprint: u64,
     /// The size of the object's index and footer, so that one request can fetch both; 0 if it is unknown.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -259,16 +261,16 @@ pub struct Share {
     pub bytes: u64,
 }
 
-/// Where an object is in its life.
+/// The lifecycle state of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ObjectState {
-    /// May be being uploaded.
+    /// The id is allocated, and the upload may be in progress.
     Prepared {
         /// The uploader.
         node: NodeId,
         /// The uploader's registration.
         broker_epoch: BrokerEpoch,
-        /// When it stops being committable.
+        /// The deadline for the commit.
         deadline_ms: i64,
     },
     /// At least one live range is in it.
@@ -283,7 +285,7 @@ pub enum ObjectState {
         #[serde(default, skip_serializing_if = "is_default")]
         sealed: Share,
     },
-    /// Nobody needs it; to be deleted once readers with an older image are done.
+    /// Unreferenced. The object is deleted once readers with an older image have finished.
     Marked {
         /// When it was marked, by the proposer's clock.
         at_ms: i64,
@@ -308,14 +310,14 @@ impl ObjectState {
     }
 }
 
-/// An object that lies in the spools of brokers, and is not known to be in the store.
+/// An object that is stored in the spools of brokers, and is not known to be in the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parked {
     /// Its size.
     pub size_bytes: u64,
-    /// Brokers with a copy, in the order in which they got it. Empty once all have said that they lack theirs.
+    /// The brokers with a replica, in the order of receipt. Empty if all of them have reported its loss.
     pub holders: Vec<NodeId>,
-    /// The last entry that said something of its holders.
+    /// The last entry that updated `holders`.
     pub changed_at: LogIndex,
 }
 
@@ -324,11 +326,11 @@ pub struct Parked {
 pub struct SegmentMember {
     /// The mirror.
     pub node: NodeId,
-    /// Its disk; a member with another disk has nothing to say about the segment.
+    /// The mirror's disk. After a change of the disk, the node no longer counts as a copy.
     pub disk: DiskId,
 }
 
-/// Where a WAL segment is in its life.
+/// The lifecycle state of a WAL segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SegmentState {
     /// Its owner writes it, or did until it died.
@@ -358,17 +360,17 @@ pub struct Segment {
     pub disk: DiskId,
     /// The mirrors; fixed.
     pub members: Vec<SegmentMember>,
-    /// Where it is in its life.
+    /// The lifecycle state.
     pub state: SegmentState,
-    /// Copies, the owner's included, that hold whatever is acknowledged; 0: all of them.
+    /// The number of copies that an acknowledgement needs, including the owner's. 0 means all copies.
     #[serde(default, skip_serializing_if = "is_default")]
     pub needed: u32,
-    /// The segment that it continues, at the LSN where that one ends.
+    /// The preceding segment and its end LSN.
     #[serde(default, skip_serializing_if = "is_default")]
     pub continues: Option<(SegmentId, u64)>,
 }
 
-/// What is not written in the form that releases without the field wrote.
+/// A default value is omitted, so that the encoding matches that of releases without the field.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -379,7 +381,7 @@ impl Segment {
         self.members.len() + 1
     }
 
-    /// How many of them hold whatever is acknowledged (A).
+    /// The number of copies that an acknowledgement needs (A).
     pub fn needed_copies(&self) -> usize {
         match self.needed {
             0 => self.copies(),
@@ -387,7 +389,7 @@ impl Segment {
         }
     }
 
-    /// How many sealed copies must answer, so that one of them holds whatever was acknowledged (W - A + 1).
+    /// The number of sealed copies that must respond, so that one has all acknowledged records (W - A + 1).
     pub fn needed_answers(&self) -> usize {
         self.copies() - self.needed_copies() + 1
     }

@@ -1,4 +1,4 @@
-//! What the cluster may use: the one gate for everything that an older release would not understand.
+//! Feature levels, which gate everything that an older release would not understand.
 //!
 //! ```text
 //!   a node registers   what its release supports       aquifer.version 1 to 3
@@ -8,21 +8,22 @@
 //!                      node supports the next one
 //! ```
 //!
-//! An older release cannot decode a new kind of command, and drops a new field when it passes a command or an image on.
-//! So both are used only from the level on that brought them. Until an operator raises the level, each node can go back to the
-//! release that it had.
+//! An older release cannot decode a new kind of command, and drops a new field when it forwards a command or
+//! an image. Both are therefore used only once the level that introduced them is active. Until an operator
+//! raises the level, each node can be rolled back to its previous release.
 //!
 //! # Adding a command, or a field of a command or of the image
 //!
-//! 1. Give it a constant in [`Level`], the next number, and make that [`Level::NEWEST`]. What is released together may share one.
-//! 2. Name the level in [`Command::level`]; for a new kind of command the compiler asks for it. A new field gets a guard
-//!    there (`Self::CreateTopic(topic) if topic.owner.is_some() => …`), a default, and `skip_serializing_if`, so that commands and
-//!    images without it are written as before.
-//! 3. Where the feature is offered, nothing is to be done: whoever proposes too early gets [`Rejection::LevelTooLow`], which
-//!    Kafka's clients see as `UNSUPPORTED_VERSION`. What else depends on the level asks [`Image::level`].
+//! 1. Add a constant with the next number to [`Level`], and make it [`Level::NEWEST`]. Changes in the same
+//!    release may share a level.
+//! 2. Return the level from [`Command::level`]; the compiler enforces this for a new kind of command. A new
+//!    field needs a guard there (`Self::CreateTopic(topic) if topic.owner.is_some() => …`), a default, and
+//!    `skip_serializing_if`, so that commands and images without it keep their encoding.
+//! 3. Proposers need no check: a premature proposal fails with [`Rejection::LevelTooLow`], which Kafka
+//!    clients see as `UNSUPPORTED_VERSION`. Other code that depends on the level reads [`Image::level`].
 //!
-//! Numbers and what they mean never change once they are released. A feature that clients read (`transaction.version`) has a row in
-//! [`FEATURES`] as well.
+//! The number and the meaning of a released level never change. A feature that clients read
+//! (`transaction.version`) has a row in [`FEATURES`] as well.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -42,20 +43,21 @@ use crate::supported::Supported;
 pub struct Level(pub i16);
 
 impl Level {
-    /// As the version of what is written in the log, in a snapshot and on the wire.
+    /// The level as the format version in the log, in snapshots and on the wire.
     pub(crate) fn version(self) -> u8 {
         u8::try_from(self.0).unwrap_or(u8::MAX)
     }
 
-    /// What the first release knows.
+    /// The commands of the first release.
     pub const FIRST: Self = Self(1);
     /// Levels can be raised: [`Command::UpdateFeatures`].
     pub const FEATURES: Self = Self(2);
     /// ACLs, credentials and quotas.
     pub const SECURITY: Self = Self(3);
-    /// Transactions and log compaction; changes of configs that rest on what these were; records of groups that members have left.
+    /// Transactions, log compaction, conditional config changes, and records of groups that members have
+    /// left.
     pub const TRANSACTIONS: Self = Self(4);
-    /// Objects that are parked on brokers' disks while the store is away.
+    /// Objects that are spooled on brokers' disks while the store is unavailable.
     pub const SPOOL: Self = Self(5);
     /// Generations of the object store.
     pub const GENERATIONS: Self = Self(6);
@@ -67,12 +69,12 @@ impl Level {
     pub const GROUPS: Self = Self(9);
     /// Restore points, the grace period of deleted topics, and changes of the object store.
     pub const RECOVERY: Self = Self(10);
-    /// The last one above: what new clusters begin with.
+    /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::RECOVERY;
 }
 
 impl Command {
-    /// The level from which on this command may be proposed.
+    /// The minimum level at which this command may be proposed.
     pub fn level(&self) -> Level {
         match self {
             Self::Bootstrap(bootstrap) if !bootstrap.credentials.is_empty() => Level::SECURITY,
@@ -143,11 +145,11 @@ impl Command {
     }
 }
 
-/// What is known of a controller that is no broker and does not answer.
+/// The reason given for an unresponsive controller that is not a broker.
 const SILENT: &str =
     "did not report its supported features: it is unavailable, or its release predates feature levels";
 
-/// Something that operators raise by itself (KIP-584).
+/// A feature whose level operators can raise independently (KIP-584).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Feature {
     /// Its name, as `kafka-features.sh` shows it.
@@ -158,10 +160,12 @@ pub struct Feature {
 
 /// The level of everything that the metadata log and the image may hold.
 pub const AQUIFER_VERSION: &str = "aquifer.version";
-/// The Kafka whose clients and tools a release is tested with. It says what they may expect, not how metadata are stored.
+/// The Kafka version whose clients and tools a release is tested with. It does not affect how metadata is
+/// stored.
 pub const METADATA_VERSION: &str = "metadata.version";
 
-/// How producers and transaction coordinators agree on the end of a transaction: from 2 on each has an epoch of its own (KIP-890).
+/// How producers and transaction coordinators agree on the end of a transaction: from level 2, each
+/// transaction has its own epoch (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Level 1 enables consumer groups with the protocol of KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
@@ -170,7 +174,7 @@ pub const SHARE_VERSION: &str = "share.version";
 /// Level 1 enables streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// All features that this release has, by name. What is not built is not here.
+/// All features that this release implements, by name.
 pub const FEATURES: &[Feature] = &[
     Feature { name: AQUIFER_VERSION, supported: Level::FIRST.0..=Level::NEWEST.0 },
     Feature { name: GROUP_VERSION, supported: 0..=1 },
@@ -190,8 +194,8 @@ pub const KAFKA_4_3: i16 = 30;
 /// Kafka's number for 4.4-IV2.
 const KAFKA_4_4: i16 = 33;
 
-/// The level of a feature that nobody has set, and the only one that a node supports which does not name the feature. A feature that comes
-/// later begins at 0, which is "off".
+/// The level of a feature that was never set, and the only level that a node supports if it does not list the
+/// feature. Features that are added later start at 0, which means disabled.
 pub(crate) const fn unset(feature: &str) -> i16 {
     match feature.as_bytes() {
         b"aquifer.version" => Level::FIRST.0,
@@ -236,7 +240,8 @@ impl Image {
         }
     }
 
-    /// Whether an update would change anything. For who only wants to know, and at the first level, where such a command cannot be proposed.
+    /// Whether an update would change anything. Used for validation-only requests, and at the first level,
+    /// where the command cannot be proposed.
     ///
     /// # Errors
     /// Why it would be refused.
@@ -245,9 +250,11 @@ impl Image {
         Ok(command.updates.iter().any(|update| self.feature(&update.feature) != update.level))
     }
 
-    /// Checks that each controller supports the levels that are asked for. One that could not read what comes would hold up the quorum.
+    /// Checks that each controller supports the requested levels. A controller that cannot decode later
+    /// entries would stall the quorum.
     ///
-    /// A controller that says nothing (`None`) is taken for what its broker has registered. Without a broker it may run any release.
+    /// For a controller that reports nothing (`None`), its broker's registration is used. Without a broker,
+    /// it could be running any release.
     ///
     /// # Errors
     /// The first level that one of them does not support.
@@ -275,7 +282,7 @@ impl Image {
         Ok(())
     }
 
-    /// Whether a node's release could follow the cluster.
+    /// Checks that a node's release supports the cluster's levels.
     ///
     /// # Errors
     /// [`Rejection::InvalidRegistration`], which every release can read.
@@ -284,7 +291,7 @@ impl Image {
         self.lacking(supported).map_or(Ok(()), |lack| Err(refused(lack)))
     }
 
-    /// What a release would need to follow the cluster, in words that follow its name.
+    /// Describes the support that a release lacks for this cluster, worded to follow the release's name.
     pub fn lacking(&self, supported: &Supported) -> Option<String> {
         let features: BTreeSet<&str> =
             self.features.keys().map(String::as_str).chain(supported.features()).collect();
@@ -299,7 +306,7 @@ impl Image {
         })
     }
 
-    /// Sets a level, in the form that is written: what nobody had to set is not there.
+    /// Sets a level. A default level is not stored.
     pub(crate) fn set_feature(&mut self, name: &str, level: i16) {
         if self.feature(name) == level {
             return;

@@ -22,8 +22,7 @@ use crate::security::Security;
 /// Configs of one resource, by name.
 pub type Configs = OrdMap<String, String>;
 
-/// When a part of the image last changed: lets a follower that looks at every image skip those parts
-/// that concern it and did not change.
+/// The entry at which each part of the image last changed, so that a watcher can skip unchanged parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Changed {
     /// Topics, partitions, leaders, leader epochs and topic configs.
@@ -40,18 +39,18 @@ pub struct Changed {
     pub security: LogIndex,
 }
 
-/// The cluster's metadata after some entry of the metadata log: an immutable value to all but `apply`.
+/// The cluster's metadata after a given entry of the metadata log. Only `apply` mutates it.
 ///
 /// Cloning costs O(1) and shares everything; every change costs O(log n) per thing that changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Image {
-    // Facts: what a snapshot holds.
+    // Primary state, which snapshots contain.
     pub(crate) applied: LogIndex,
     pub(crate) cluster_id: Option<ClusterId>,
     /// The features whose level was set.
     pub(crate) features: OrdMap<String, i16>,
     pub(crate) security: Security,
-    /// The object store that its brokers use; `None` before one of them has said so.
+    /// The cluster's object store, or `None` until a broker has reported it.
     pub(crate) store: Option<StoreId>,
     pub(crate) generations: Generations,
     pub(crate) recovery: crate::recovery::Recovery,
@@ -60,28 +59,28 @@ pub struct Image {
     pub(crate) next_object: u64,
     pub(crate) next_producer: i64,
     pub(crate) brokers: OrdMap<NodeId, Arc<Broker>>,
-    /// Nodes that were forgotten for good: refused until they are resumed.
+    /// Decommissioned nodes, which cannot register until they are resumed.
     pub(crate) decommissioned: OrdSet<NodeId>,
     /// Only registered brokers have a mark.
     pub(crate) degraded: OrdMap<NodeId, Symptom>,
     pub(crate) balancing_paused: bool,
     pub(crate) topics: OrdMap<TopicId, Arc<Topic>>,
     pub(crate) partitions: OrdMap<(TopicId, i32), Partition>,
-    /// Replicas as a user assigned them, of partitions where one did.
+    /// Manually assigned replicas.
     pub(crate) assigned: OrdMap<(TopicId, i32), Arc<[NodeId]>>,
-    /// Of partitions that are assigned replicas.
+    /// The reassignments in progress. Each of these partitions has assigned replicas.
     pub(crate) reassignments: OrdMap<(TopicId, i32), Reassignment>,
-    /// Of brokers and groups; a topic has its own.
+    /// The configs of brokers and groups. A topic's configs are stored in the topic.
     pub(crate) configs: OrdMap<ConfigResource, Configs>,
     pub(crate) streams: OrdMap<StreamId, Stream>,
     pub(crate) ranges: OrdMap<(StreamId, u64), RangeMeta>,
     /// By stream and first offset.
     pub(crate) manifests: OrdMap<(StreamId, u64), Manifest>,
     pub(crate) objects: OrdMap<ObjectId, ObjectState>,
-    /// Of objects that are prepared or committed.
+    /// The spool replicas of prepared or committed objects.
     pub(crate) parked: OrdMap<ObjectId, Arc<Parked>>,
     pub(crate) segments: OrdMap<SegmentId, Arc<Segment>>,
-    // Derived: rebuilt when a snapshot is read, see `derive.rs`.
+    // Derived indexes, which `snapshot.rs` rebuilds when it reads a snapshot.
     pub(crate) topic_names: OrdMap<Arc<str>, TopicId>,
     pub(crate) canonical_names: OrdMap<Arc<str>, TopicId>,
     pub(crate) moving: OrdMap<(TopicId, i32), NodeId>,
@@ -108,8 +107,8 @@ impl Image {
         self.cluster_id
     }
 
-    /// Whether `node` has to see the store that the cluster uses, and not another one: something is in it, or another live broker
-    /// sees it.
+    /// Whether `node` must use the cluster's store, because it contains objects or another live broker uses
+    /// it.
     pub fn is_store_settled(&self, node: NodeId) -> bool {
         let sees = |broker: &Broker| broker.node != node && broker.is_live() && broker.store.is_some();
         self.has_had_second_store()
@@ -118,7 +117,7 @@ impl Image {
             || self.brokers().any(sees)
     }
 
-    /// Who may log in, and what each may do.
+    /// The credentials, ACLs, quotas and delegation tokens.
     pub fn security(&self) -> &Security {
         &self.security
     }
@@ -133,7 +132,7 @@ impl Image {
         self.brokers.get(&node).map(AsRef::as_ref)
     }
 
-    /// How many partitions nobody answers for: their leader is dead, or still starting, or there is none.
+    /// The number of offline partitions, whose leader is dead, starting or missing.
     pub fn partitions_without_leader(&self) -> usize {
         let led = self.brokers().filter(|broker| broker.serves()).map(|broker| self.led_count(broker.node));
         self.partition_count().saturating_sub(led.sum())
@@ -144,7 +143,7 @@ impl Image {
         self.brokers.values().map(AsRef::as_ref)
     }
 
-    /// Whether the node is a registered broker that is taken for alive.
+    /// Whether the node is a registered broker that is considered alive.
     pub fn is_live(&self, node: NodeId) -> bool {
         self.broker(node).is_some_and(Broker::is_live)
     }
@@ -154,17 +153,17 @@ impl Image {
         self.broker(node).map(|broker| broker.epoch)
     }
 
-    /// Whether a node was forgotten for good.
+    /// Whether a node was decommissioned.
     pub fn is_decommissioned(&self, node: NodeId) -> bool {
         self.decommissioned.contains(&node)
     }
 
-    /// The nodes that were forgotten for good.
+    /// The decommissioned nodes.
     pub fn decommissioned(&self) -> impl Iterator<Item = NodeId> {
         self.decommissioned.iter().copied()
     }
 
-    /// What is in the way of forgetting a broker: one sentence each, none if nothing of it is left but what goes with it.
+    /// The reasons why a broker cannot be unregistered yet, one sentence each.
     pub fn left_of(&self, node: NodeId) -> Vec<String> {
         crate::apply::left_of(self, node)
     }
@@ -199,22 +198,22 @@ impl Image {
         self.partitions.get(&(topic, index))
     }
 
-    /// The replicas that a user assigned to a partition, if one did: where it is led, as long as one of them lives.
+    /// A partition's manually assigned replicas, if any. One of them leads it as long as any of them is live.
     pub fn assigned_replicas(&self, topic: TopicId, index: i32) -> Option<&[NodeId]> {
         self.assigned.get(&(topic, index)).map(AsRef::as_ref)
     }
 
-    /// What was asked for a partition and is not over, over failures of brokers too.
+    /// A partition's reassignment in progress. It persists across broker failures.
     pub fn reassignment(&self, topic: TopicId, index: i32) -> Option<&Reassignment> {
         self.reassignments.get(&(topic, index))
     }
 
-    /// The partitions with a reassignment that is not over.
+    /// The partitions with a reassignment in progress.
     pub fn reassignments(&self) -> impl Iterator<Item = ((TopicId, i32), &Reassignment)> {
         self.reassignments.iter().map(|(key, reassignment)| (*key, reassignment))
     }
 
-    /// Partitions that are to move, with where to.
+    /// The partitions with a pending move, and their next leaders.
     pub fn moving(&self) -> impl Iterator<Item = ((TopicId, i32), NodeId)> {
         self.moving.iter().map(|(key, to)| (*key, *to))
     }
@@ -241,12 +240,12 @@ impl Image {
         self.led.get(&node).map_or(0, OrdSet::len)
     }
 
-    /// What is different here from an older image, topics only. Costs what changed, not what exists.
+    /// The topics that differ from an older image. The cost is proportional to the changes.
     pub fn topic_changes<'a>(&'a self, older: &'a Image) -> impl Iterator<Item = TopicChange<'a>> {
         topic_changes(older, self)
     }
 
-    /// What is different here from an older image, partitions only. Costs what changed, not what exists.
+    /// The partitions that differ from an older image. The cost is proportional to the changes.
     pub fn partition_changes<'a>(&'a self, older: &'a Image) -> impl Iterator<Item = PartitionChange<'a>> {
         partition_changes(older, self)
     }
@@ -277,12 +276,13 @@ impl Image {
         self.streams.values()
     }
 
-    /// The id of the next stream: smaller ones that are not there were deleted.
+    /// The id of the next stream. A missing stream with a lower id was deleted.
     pub fn next_stream(&self) -> StreamId {
         StreamId(self.next_stream)
     }
 
-    /// Who leads the stream's partition, or led it when its topic was deleted; `None` if nobody does or the stream does not exist.
+    /// The leader of the stream's partition, or its last leader if the topic is deleted. `None` without a
+    /// leader or a stream.
     pub fn stream_leader(&self, id: StreamId) -> Option<NodeId> {
         self.partition_of(self.stream(id)?)?.leader
     }
@@ -324,7 +324,7 @@ impl Image {
         stream.replay_from.into_iter().flat_map(move |from| self.ranges(id, from))
     }
 
-    /// Where an object lies that is not in the store yet.
+    /// The spool replicas of an object that is not in the store yet.
     pub fn parked(&self, id: ObjectId) -> Option<&Parked> {
         self.parked.get(&id).map(Arc::as_ref)
     }
@@ -334,7 +334,7 @@ impl Image {
         self.all_parked().filter(|(id, _)| matches!(self.object(*id), Some(ObjectState::Committed { .. })))
     }
 
-    /// The same with those that are only prepared.
+    /// All spooled objects, including those that are only prepared.
     pub(crate) fn all_parked(&self) -> impl Iterator<Item = (ObjectId, &Parked)> {
         self.parked.iter().map(|(id, parked)| (*id, parked.as_ref()))
     }
@@ -384,7 +384,7 @@ impl Image {
         self.segments.values().map(AsRef::as_ref)
     }
 
-    /// The mirrored WAL segments that dead processes of a node left, by id: what a takeover ends.
+    /// The mirrored WAL segments of a node's dead processes, by id. A takeover closes them.
     pub fn segments_left_by(&self, owner: NodeId) -> impl Iterator<Item = &Segment> {
         crate::apply::left_by(self, owner)
     }

@@ -1,5 +1,4 @@
-//! Named limits of what one command may ask for. They bound the time of one `apply` and the size of an
-//! entry of the metadata log.
+//! Limits of a single command. They bound the duration of `apply` and the size of a metadata log entry.
 
 /// Bytes of an encoded command.
 pub const MAX_COMMAND_BYTES: usize = 4 << 20;
@@ -9,7 +8,7 @@ pub const MAX_PARTITIONS_PER_CLUSTER: usize = 1_000_000;
 pub const MAX_CONFIG_RESOURCES: usize = 100_000;
 /// Partitions of one topic.
 pub const MAX_PARTITIONS_PER_TOPIC: usize = 100_000;
-/// Ranges in one object: room for the data and meta streams of 50 000 partitions.
+/// Ranges in one object: enough for the data and meta streams of 50 000 partitions.
 pub const MAX_RANGES_PER_OBJECT: usize = 100_000;
 /// Ranges in one manifest. A reader fetches a manifest with one request.
 pub const MAX_RANGES_PER_MANIFEST: usize = 8_192;
@@ -43,15 +42,15 @@ pub const MAX_MOVES_PER_COMMAND: usize = 10_000;
 pub const MAX_OFFSET: u64 = i64::MAX as u64;
 /// Features whose levels one command changes.
 pub const MAX_FEATURES: usize = 100;
-/// Rules of access.
+/// ACLs in the cluster.
 pub const MAX_ACLS: usize = 100_000;
-/// What is kept of passwords: one for each user and mechanism.
+/// SCRAM credentials: one for each user and mechanism.
 pub const MAX_SCRAM_CREDENTIALS: usize = 100_000;
 /// Users, client ids, addresses and pairs of them that have quotas.
 pub const MAX_QUOTAS: usize = 100_000;
-/// Delegation tokens. The one that a client shows is looked for among all of them.
+/// Delegation tokens. A lookup of a client's token scans all of them.
 pub const MAX_DELEGATION_TOKENS: usize = 10_000;
-/// Users who may prolong one delegation token.
+/// Users who may renew one delegation token.
 pub const MAX_TOKEN_RENEWERS: usize = 100;
 /// ACLs, credentials, quotas or tokens that one command changes.
 pub const MAX_SECURITY_CHANGES: usize = 10_000;

@@ -22,7 +22,7 @@ pub fn is_internal(topic_name: &str) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[error("topic name `{name}` is illegal: {reason}")]
 pub struct InvalidTopicName {
-    /// The text, cut to a length fit for a message.
+    /// The name, truncated for use in messages.
     pub name: String,
     /// Which rule it breaks.
     pub reason: String,
@@ -45,7 +45,7 @@ pub fn check_topic_name(name: &str) -> Result<(), InvalidTopicName> {
     Err(InvalidTopicName { name, reason: reason.to_owned() })
 }
 
-/// What must differ between two topics: the name with `.` and `_` taken for the same.
+/// The key for collision checks, in which `.` and `_` are equivalent.
 pub(crate) fn canonical(name: &str) -> Arc<str> {
     name.replace('.', "_").into()
 }

@@ -1,14 +1,14 @@
-//! What the replicated state answers.
+//! The results of successful commands.
 
 use aquifer_types::{BrokerEpoch, ObjectId, ProducerId, SegmentId, StoreId, StreamId, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::security::Acl;
 
-/// The answer to a command that was carried out (or, being a retry, had been).
+/// The result of a command that was applied, or of its retry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Nothing to tell.
+    /// Success without further data.
     Done,
     /// The broker's epoch from now on.
     BrokerRegistered {
@@ -20,16 +20,16 @@ pub enum Outcome {
         /// Its id.
         id: TopicId,
     },
-    /// Producer ids `first .. first + count` belong to the asker.
+    /// Producer ids `first .. first + count` belong to the proposer.
     ProducerIds {
-        /// The first of them.
+        /// The first id.
         first: ProducerId,
-        /// How many.
+        /// The number of ids.
         count: u32,
     },
-    /// The partitions are led by those to whom they were to move.
+    /// The partitions have moved to their next leaders.
     HandedOver {
-        /// Those that stay, because their move was withdrawn or something of them is not committed.
+        /// The partitions that did not move, because the move was cancelled or some records are uncommitted.
         kept: Vec<(TopicId, i32)>,
     },
     /// The segment may be written.
@@ -37,16 +37,16 @@ pub enum Outcome {
         /// Its id.
         segment: SegmentId,
     },
-    /// This is the cluster's object store, whichever was asked for.
+    /// The cluster's object store, which may differ from the proposed store.
     StoreAdopted {
         /// Its id.
         store: StoreId,
     },
     /// Objects `first .. first + count` may be uploaded.
     ObjectsPrepared {
-        /// The first of them.
+        /// The first id.
         first: ObjectId,
-        /// How many.
+        /// The number of ids.
         count: u32,
     },
     /// The object's ranges belong to their streams.
@@ -54,29 +54,29 @@ pub enum Outcome {
         /// Streams that no longer exist: their ranges were left out, nothing is left to do for them.
         gone: Vec<StreamId>,
     },
-    /// The streams begin where asked, or later.
+    /// The streams start at or after the requested offsets.
     StreamsTrimmed {
         /// Streams that no longer exist.
         gone: Vec<StreamId>,
     },
     /// Prepared objects were marked.
     PreparedExpired {
-        /// How many.
+        /// The number of objects.
         count: u64,
     },
-    /// Marked objects were forgotten.
+    /// Marked objects were removed from the image.
     ObjectsRemoved {
-        /// How many.
+        /// The number of objects.
         count: u64,
     },
-    /// Rules of access were removed.
+    /// ACLs were removed.
     AclsRemoved {
-        /// Those that each filter meant.
+        /// The ACLs that each filter matched.
         by_filter: Vec<Vec<Acl>>,
     },
-    /// What is kept of passwords was changed.
+    /// SCRAM credentials were changed.
     ScramAltered {
-        /// Users of whom something was to be removed that is not there: nothing of them has changed.
+        /// Users who lack a credential that was to be removed. Their credentials are unchanged.
         unknown: Vec<String>,
     },
     /// The partitions have no manual assignment.

@@ -23,25 +23,25 @@ pub enum Rejection {
     LevelTooLow {
         /// The command's name.
         command: String,
-        /// What it needs.
+        /// The required level.
         needed: Level,
-        /// What is in force.
+        /// The cluster's current level.
         present: Level,
     },
     /// A feature cannot have the level that was asked for.
     #[error("Invalid update version {level} for feature {feature}. {reason}")]
     InvalidFeatureUpdate {
-        /// Its name, cut to a length fit for a message.
+        /// The feature's name, truncated for use in messages.
         feature: String,
         /// The level asked for.
         level: i16,
-        /// What is in the way.
+        /// Why the change is not possible.
         reason: String,
     },
     /// The quorum belongs to another cluster.
     #[error("the metadata quorum already belongs to cluster {present}, not to {asked}")]
     OtherCluster {
-        /// The id it has.
+        /// The quorum's cluster id.
         present: ClusterId,
         /// The id that was asked for.
         asked: ClusterId,
@@ -65,7 +65,7 @@ pub enum Rejection {
         /// The valid epoch.
         present: BrokerEpoch,
     },
-    /// The proposer is taken for dead.
+    /// The proposer is fenced.
     #[error(
         "broker {node} was fenced at metadata log entry {at}: other brokers take over its partitions, and its process must be restarted"
     )]
@@ -75,7 +75,7 @@ pub enum Rejection {
         /// The fencing entry.
         at: LogIndex,
     },
-    /// The broker is on its way out of service.
+    /// The broker is leaving service.
     #[error(
         "broker {node} is being drained or stopped and cannot be assigned partitions until it is back in service"
     )]
@@ -83,7 +83,7 @@ pub enum Rejection {
         /// The node.
         node: NodeId,
     },
-    /// The node was forgotten for good.
+    /// The node was decommissioned.
     #[error(
         "node {node} was decommissioned and cannot rejoin the cluster; to allow it to rejoin, run `aquifer \
          node resume {node}` on another node, then start it"
@@ -92,15 +92,15 @@ pub enum Rejection {
         /// The node.
         node: NodeId,
     },
-    /// Something of the broker is left.
+    /// The cluster still depends on the broker.
     #[error("broker {node} cannot be unregistered: {reason}")]
     BrokerInUse {
         /// The node.
         node: NodeId,
-        /// What is left.
+        /// The remaining dependencies.
         reason: String,
     },
-    /// The registration lacks something.
+    /// The registration is invalid.
     #[error("the registration of broker {node} was rejected: {reason}")]
     InvalidRegistration {
         /// The node.
@@ -118,7 +118,7 @@ pub enum Rejection {
     TopicNameCollides {
         /// The name asked for.
         name: String,
-        /// The topic in the way.
+        /// The conflicting topic.
         existing: String,
     },
     /// The name is taken.
@@ -126,7 +126,7 @@ pub enum Rejection {
     TopicExists {
         /// The name.
         name: String,
-        /// Who has it.
+        /// The id of the existing topic.
         id: TopicId,
     },
     /// The id is taken by a topic with another name.
@@ -134,7 +134,7 @@ pub enum Rejection {
     TopicIdExists {
         /// The id.
         id: TopicId,
-        /// Who has it.
+        /// The name of the existing topic.
         name: String,
     },
     /// The topic has no such partition.
@@ -157,7 +157,7 @@ pub enum Rejection {
         /// The name.
         name: String,
     },
-    /// The number of partitions cannot be had.
+    /// The number of partitions is invalid.
     #[error("topic `{topic}`: {reason}")]
     InvalidPartitions {
         /// The topic.
@@ -170,18 +170,18 @@ pub enum Rejection {
     InvalidReplicationFactor {
         /// The topic.
         topic: String,
-        /// What was asked.
+        /// The requested replication factor.
         given: i16,
     },
-    /// A config name or value that cannot be kept.
+    /// A config name or value that cannot be stored.
     #[error("config `{name}`: {reason}")]
     InvalidConfig {
-        /// Its name, cut to a length fit for a message.
+        /// The config's name, truncated for use in messages.
         name: String,
         /// What is wrong.
         reason: String,
     },
-    /// A change was made from a value that the config no longer has. Make it from the present one.
+    /// The config no longer has the expected value. Retry with the current value.
     #[error("config `{name}` was changed concurrently by another request")]
     ConfigChanged {
         /// Its name.
@@ -199,10 +199,10 @@ pub enum Rejection {
         /// Largest allowed.
         most: u64,
     },
-    /// The numbers are used up.
+    /// No ids are left to allocate.
     #[error("no more {what} are available")]
     Exhausted {
-        /// Which ids.
+        /// The kind of id.
         what: String,
     },
     /// The proposer does not lead the stream's partition.
@@ -219,7 +219,7 @@ pub enum Rejection {
         topic: TopicId,
         /// Its partition.
         partition: i32,
-        /// Who leads it.
+        /// The partition's leader.
         leader: Option<NodeId>,
     },
     /// The range does not continue where the stream ends.
@@ -246,7 +246,7 @@ pub enum Rejection {
         /// What is wrong.
         reason: String,
     },
-    /// A start that no offset can have.
+    /// The start is not a valid offset.
     #[error("stream {stream} cannot be trimmed to {start}, which exceeds the maximum offset")]
     InvalidTrim {
         /// The stream.
@@ -267,9 +267,9 @@ pub enum Rejection {
     ForeignObject {
         /// The object.
         object: ObjectId,
-        /// Who prepared it.
+        /// The broker that prepared the object.
         owner: NodeId,
-        /// With which registration.
+        /// That broker's epoch at the time.
         owner_epoch: BrokerEpoch,
     },
     /// The object's time limit passed before it was committed. Its bytes will be deleted: upload again.
@@ -301,22 +301,22 @@ pub enum Rejection {
     ForeignSegment {
         /// The segment.
         segment: SegmentId,
-        /// Who owns it.
+        /// The segment's owner.
         owner: NodeId,
-        /// Who asked.
+        /// The proposer.
         node: NodeId,
     },
-    /// The segment's end is decided, or others are deciding it.
+    /// The segment's end is decided, or recoverers are deciding it.
     #[error("WAL segment {segment} cannot be closed at LSN {end_lsn}: {reason}")]
     SegmentEndDecided {
         /// The segment.
         segment: SegmentId,
         /// The end asked for.
         end_lsn: u64,
-        /// What is in the way.
+        /// Why the segment cannot be closed there.
         reason: String,
     },
-    /// Copies on one node do not make a segment safer.
+    /// A segment would have two copies on one node.
     #[error("a WAL segment of broker {owner} cannot have two copies on broker {twice}")]
     InvalidMembers {
         /// The owner.
@@ -324,12 +324,12 @@ pub enum Rejection {
         /// The node that is named twice.
         twice: NodeId,
     },
-    /// What the recoverer found does not fit what the image knows by now. It starts over from a newer image.
+    /// The takeover conflicts with the current image. The recoverer restarts from a newer image.
     #[error("the takeover of broker {owner} was rejected: {reason}")]
     TakeOverConflict {
         /// The broker whose segments are taken over.
         owner: NodeId,
-        /// What does not fit.
+        /// A description of the conflict.
         reason: String,
     },
     /// The cluster is not in the state that the command requires.

@@ -1,4 +1,4 @@
-//! Retention by time and size: which of a stream's committed ranges are no longer wanted.
+//! Retention by time and size: decides which committed ranges of a stream have expired.
 
 use aquifer_types::StreamId;
 
@@ -6,21 +6,21 @@ use crate::entities::{CommittedRange, ObjectState};
 use crate::image::Image;
 use crate::manifests::{Extent, Manifest};
 
-/// What a topic's configs ask for. `None` (Kafka's -1) is "no limit".
+/// A topic's retention limits. `None` (Kafka's -1) means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retention {
-    /// `retention.ms`: records older than this may go.
+    /// `retention.ms`: records older than this may be deleted.
     pub ms: Option<i64>,
-    /// `retention.bytes`: the oldest may go while what stays is at least this large.
+    /// `retention.bytes`: the oldest records may be deleted while at least this many bytes remain.
     pub bytes: Option<u64>,
 }
 
-/// How old a live range is: the time of its newest record or, if its records have none, of their commit.
+/// The timestamp of a live range's newest record, or the commit time if its records have no timestamps.
 pub fn time_ms(image: &Image, range: &CommittedRange) -> i64 {
     match image.object(range.object) {
         _ if range.max_timestamp_ms >= 0 => range.max_timestamp_ms,
         Some(ObjectState::Committed { commit, .. }) => commit.at_ms,
-        // A live range keeps its object committed; without its time nothing is old enough.
+        // A live range's object is always committed. Without a commit time, never expire the range.
         _ => i64::MAX,
     }
 }

@@ -1,5 +1,5 @@
-//! Who may log in, and what each may do: kept as clients gave it, in Kafka's own numbers and names. What it means is the brokers'
-//! business.
+//! Credentials, ACLs, quotas and delegation tokens, stored with Kafka's codes and names. Only the brokers
+//! interpret them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,46 +10,46 @@ use serde::{Deserialize, Serialize};
 use crate::entities::is_default;
 use crate::image::Configs;
 
-/// A rule of access. Numbers are Kafka's.
+/// An ACL. Its numeric fields are Kafka's codes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Acl {
     /// Kind of resource.
     pub resource_type: i8,
     /// Name or prefix of the resource; `*` for all.
     pub resource_name: String,
-    /// How the name is meant: literally or as a prefix.
+    /// Whether the name is a literal or a prefix.
     pub pattern_type: i8,
-    /// Whom it concerns, as `User:alice`.
+    /// The principal, such as `User:alice`.
     pub principal: String,
-    /// From which address; `*` from all.
+    /// The client's address, or `*` for any address.
     pub host: String,
-    /// What it is about.
+    /// The operation.
     pub operation: i8,
     /// Whether it allows or denies.
     pub permission: i8,
 }
 
 impl Acl {
-    /// The kind of pattern whose name is the beginning of names.
+    /// The pattern type that matches names by prefix.
     const PREFIXED: i8 = 4;
     /// The name that stands for all resources of a kind.
     const ANY_NAME: &str = "*";
 }
 
-/// Which rules of access are meant: those that fit every part. A part that is absent fits all.
+/// Selects the ACLs that match every field. An absent field matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclFilter {
     /// Kind of resource, or [`AclFilter::ANY`].
     pub resource_type: i8,
     /// Name of the resource, as the rule has it.
     pub resource_name: Option<String>,
-    /// How the rule means its name; [`AclFilter::ANY`], or [`AclFilter::MATCH`].
+    /// The pattern type, [`AclFilter::ANY`] or [`AclFilter::MATCH`].
     pub pattern_type: i8,
-    /// Whom it concerns, as `User:alice`.
+    /// The principal, such as `User:alice`.
     pub principal: Option<String>,
-    /// From which address.
+    /// The client's address.
     pub host: Option<String>,
-    /// What it is about, or [`AclFilter::ANY`].
+    /// The operation, or [`AclFilter::ANY`].
     pub operation: i8,
     /// Whether it allows or denies, or [`AclFilter::ANY`].
     pub permission: i8,
@@ -61,7 +61,7 @@ impl AclFilter {
     /// Every pattern that concerns the resource of that name.
     pub const MATCH: i8 = 2;
 
-    /// Whether it means this rule.
+    /// Whether the filter matches this ACL.
     pub fn fits(&self, acl: &Acl) -> bool {
         let same = |asked: &Option<String>, has: &str| asked.as_deref().is_none_or(|asked| asked == has);
         let one = |asked: i8, has: i8| asked == Self::ANY || asked == has;
@@ -81,7 +81,7 @@ impl AclFilter {
             && one(self.permission, acl.permission)
     }
 
-    /// The rules that it means.
+    /// The ACLs that the filter matches.
     pub fn among<'a>(&'a self, acls: &'a OrdSet<Acl>) -> Box<dyn Iterator<Item = &'a Acl> + 'a> {
         let Some(first) = self.first() else { return Box::new(acls.iter().filter(|acl| self.fits(acl))) };
         let (kind, name) = (first.resource_type, first.resource_name.clone());
@@ -90,12 +90,12 @@ impl AclFilter {
         Box::new(of_resource.filter(|acl| self.fits(acl)))
     }
 
-    /// Whether it can be answered only by a look at every rule.
+    /// Whether the filter requires a scan of all ACLs.
     pub(crate) fn looks_at_all(&self) -> bool {
         self.first().is_none()
     }
 
-    /// Where the rules of the resource begin, if it names a single one.
+    /// The lower bound of the matching ACLs, if the filter names a single resource.
     fn first(&self) -> Option<Acl> {
         let name = self.resource_name.as_ref()?;
         (![Self::ANY, Self::MATCH].contains(&self.pattern_type) && self.resource_type != Self::ANY).then(
@@ -113,7 +113,7 @@ impl AclFilter {
 }
 
 impl From<Acl> for AclFilter {
-    /// That rule and no other.
+    /// A filter that matches exactly this ACL.
     fn from(acl: Acl) -> Self {
         Self {
             resource_type: acl.resource_type,
@@ -127,14 +127,14 @@ impl From<Acl> for AclFilter {
     }
 }
 
-/// What is kept of a password, for one mechanism. Never shown.
+/// A SCRAM credential for one mechanism. It is never displayed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScramKeys {
     /// Makes equal passwords look different.
     pub salt: Vec<u8>,
     /// Verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Proves to the client that the server knows it.
+    /// Proves to the client that the server has the credential.
     pub server_key: Vec<u8>,
     /// How often the password was hashed.
     pub iterations: u32,
@@ -146,7 +146,8 @@ impl fmt::Debug for ScramKeys {
     }
 }
 
-/// Whose quota it is. A part that is absent does not matter, one without a name stands for all that have no quota of their own.
+/// The entity that a quota applies to. An absent component is ignored, and a default component covers all
+/// names without their own quota.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QuotaEntity {
     /// A user.
@@ -160,12 +161,12 @@ pub struct QuotaEntity {
     pub ip: Option<Named>,
 }
 
-/// One by its name, or the default of its kind.
+/// A specific name, or the default for its entity type.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Named {
-    /// All that have none of their own.
+    /// All names without their own quota.
     Default,
-    /// This one.
+    /// A specific name.
     Name(String),
 }
 
@@ -176,26 +177,26 @@ pub struct DelegationToken {
     pub owner: String,
     /// The user who asked for it.
     pub requester: String,
-    /// Users who may prolong and end it, beside the owner.
+    /// The users besides the owner who may renew and expire the token.
     pub renewers: Vec<String>,
     /// When it was made.
     pub issued_ms: i64,
-    /// When it ends, however often it is prolonged.
+    /// The latest expiry time, regardless of renewals.
     pub latest_ms: i64,
-    /// When it ends if nobody prolongs it.
+    /// The expiry time unless the token is renewed.
     pub until_ms: i64,
 }
 
-/// All of it.
+/// All security state of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Security {
-    /// Rules of access.
+    /// The ACLs.
     #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
     pub acls: OrdSet<Acl>,
     /// By user and Kafka's number of the mechanism.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub scram: OrdMap<(String, i8), Arc<ScramKeys>>,
-    /// By whose they are: names and numbers, as text.
+    /// Each entity's quota names and values, as text.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub quotas: OrdMap<QuotaEntity, Configs>,
     /// By id.
@@ -204,7 +205,7 @@ pub struct Security {
 }
 
 impl Security {
-    /// Whether nobody has set anything.
+    /// Whether there is no security state.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -1,4 +1,4 @@
-//! The facts of an image as they are written, and the derived indexes rebuilt when they are read.
+//! Snapshots contain an image's primary state. The derived indexes are rebuilt when a snapshot is read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::packed::{Packing, Unpacked};
 use crate::recovery::Recovery;
 use crate::security::Security;
 
-/// What is written: borrowed from the image, field by field as in [`SnapshotRead`].
+/// The serialized form, which borrows from the image. Its fields match [`SnapshotRead`].
 #[derive(Serialize)]
 pub(crate) struct SnapshotWritten<'a> {
     applied: LogIndex,
@@ -64,7 +64,7 @@ pub(crate) struct SnapshotWritten<'a> {
     segments: &'a OrdMap<SegmentId, Arc<Segment>>,
 }
 
-/// What is read. A later release adds its fields here with `#[serde(default)]`.
+/// The deserialized form. A later release adds its fields here with `#[serde(default)]`.
 #[derive(Deserialize)]
 pub(crate) struct SnapshotRead {
     applied: LogIndex,
@@ -185,13 +185,13 @@ impl SnapshotRead {
     }
 }
 
-/// The image that has these facts, or the reason why they contradict each other.
+/// Rebuilds the derived indexes, and checks the image's invariants.
 pub(crate) fn complete(mut image: Image) -> Result<Image, String> {
     derive(&mut image);
     image.check().map(|()| image).map_err(|violation| violation.to_string())
 }
 
-/// Fills the derived indexes from the facts.
+/// Fills the derived indexes from the primary state.
 pub(crate) fn derive(image: &mut Image) {
     image.topic_names = image.topics.values().map(|topic| (Arc::clone(&topic.name), topic.id)).collect();
     image.canonical_names =

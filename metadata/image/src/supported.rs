@@ -6,14 +6,15 @@ use serde::{Deserialize, Serialize};
 use crate::entities::{Endpoint, SecurityProtocol};
 use crate::features::{FEATURES, unset};
 
-/// The levels of features that a release supports, as a node tells them. The default is a release from before there were levels.
+/// The feature levels that a node reports as supported. The default describes a release without feature
+/// levels.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Supported(BTreeMap<String, RangeInclusive<i16>>);
 
 impl Supported {
-    /// Begins the listener's name of an endpoint that names a feature. The rest is the feature's name; the host is the lowest level, the
-    /// port the highest.
+    /// The listener name prefix of a feature's pseudo-endpoint. The feature's name follows it; the host is
+    /// the lowest level, and the port is the highest.
     const ENDPOINT: &str = "feature:";
 
     /// What this release supports.
@@ -21,7 +22,7 @@ impl Supported {
         Self(FEATURES.iter().map(|feature| (feature.name.to_owned(), feature.supported.clone())).collect())
     }
 
-    /// The levels of one feature; 0 alone if there is none.
+    /// The supported levels of one feature. An unlisted feature has only its default level.
     pub fn levels(&self, feature: &str) -> RangeInclusive<i16> {
         self.0.get(feature).cloned().unwrap_or_else(|| unset(feature)..=unset(feature))
     }
@@ -29,7 +30,7 @@ impl Supported {
     /// Whether a feature may have a level.
     ///
     /// # Errors
-    /// What the release lacks, in words that follow the name of its node.
+    /// A description of the missing support, worded to follow the node's name.
     pub fn check(&self, feature: &str, level: i16) -> Result<(), String> {
         let levels = self.levels(feature);
         match (levels.contains(&level), *levels.end()) {
@@ -44,10 +45,10 @@ impl Supported {
         self.0.keys().map(String::as_str)
     }
 
-    /// As a broker registers it.
+    /// Encodes the levels for a broker's registration.
     ///
-    /// Levels travel as endpoints, because releases before them keep every endpoint and drop every field that is new to them: so the image is
-    /// the same on all nodes, whichever release they run.
+    /// They are pseudo-endpoints, because older releases keep unknown endpoints but drop unknown fields. The
+    /// image is therefore identical on all releases.
     pub(crate) fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
         self.0.iter().map(|(feature, levels)| Endpoint {
             listener: format!("{}{feature}", Self::ENDPOINT),
@@ -57,7 +58,7 @@ impl Supported {
         })
     }
 
-    /// What a broker has registered.
+    /// Decodes the levels from a broker's registration.
     pub(crate) fn registered(endpoints: &[Endpoint]) -> Self {
         let named = endpoints.iter().filter_map(|endpoint| {
             let feature = endpoint.listener.strip_prefix(Self::ENDPOINT)?;
@@ -67,7 +68,7 @@ impl Supported {
         Self(named.collect())
     }
 
-    /// Whether an endpoint names a feature, and not where the broker is.
+    /// Whether an endpoint encodes a feature instead of an address.
     pub(crate) fn is_named_by(endpoint: &Endpoint) -> bool {
         endpoint.listener.starts_with(Self::ENDPOINT)
     }

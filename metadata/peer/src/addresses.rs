@@ -1,12 +1,12 @@
 use std::collections::VecDeque;
 
-/// So many are remembered of a node.
+/// The maximum number of addresses per node.
 const MOST: usize = 4;
 
 /// Where a node may listen, the likeliest first.
 ///
-/// Whoever speaks to a node goes on naming the address that it had when they began, also after it has moved: what was said before is
-/// no news, and does not count against what was found out since.
+/// Callers keep reporting a node's old address after the node has moved. An address that is already known
+/// therefore does not override one that was confirmed since.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses(VecDeque<String>);
 
@@ -15,12 +15,12 @@ impl Addresses {
         self.0.front().map(String::as_str)
     }
 
-    /// Somebody says that it listens there; whether that is news.
+    /// Records a reported address, and returns whether it is new.
     pub(crate) fn said(&mut self, address: &str) -> bool {
         !self.0.iter().any(|known| known == address) && self.found(address)
     }
 
-    /// It was found there; whether that is news.
+    /// Records a confirmed address, and returns whether the preferred address changed.
     pub(crate) fn found(&mut self, address: &str) -> bool {
         if self.likeliest() == Some(address) {
             return false;
@@ -31,7 +31,7 @@ impl Addresses {
         true
     }
 
-    /// It was not found there: another address comes first, if there is one.
+    /// Records a failed connection to `address`, so that another address is tried first, if there is one.
     pub(crate) fn missed(&mut self, address: &str) {
         if self.likeliest() == Some(address) {
             self.0.rotate_left(1);

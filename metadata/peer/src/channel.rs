@@ -13,9 +13,9 @@ pub const MAX_PAYLOAD_BYTES: usize = 1 << 30;
 pub enum Class {
     /// Small and urgent: votes, entries, heartbeats, proposals.
     Control = 1,
-    /// Large and patient: snapshots, the metadata feed.
+    /// Large and tolerant of latency: snapshots and the metadata feed.
     Bulk = 2,
-    /// What recovery asks of WAL mirrors. The mirroring itself goes over streams, each with its own connection.
+    /// Recovery requests to WAL mirrors. Mirroring itself uses streams, each with its own connection.
     Wal = 3,
 }
 
@@ -27,13 +27,13 @@ impl Class {
 
 /// One kind of request or stream. [`channels`](crate::channels) defines all of them.
 ///
-/// The limits hold for each connection, and at both ends: the caller waits within its time limit until there is
-/// room, the server declines what exceeds them.
+/// The limits apply per connection and at both ends: the caller waits for capacity within its time limit, and
+/// the server declines requests that exceed the limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Channel {
     /// Identifies the channel in the frames.
     pub id: u8,
-    /// For messages.
+    /// The name in error and log messages.
     pub name: &'static str,
     /// Which connection it shares.
     pub class: Class,
@@ -43,9 +43,9 @@ pub struct Channel {
     pub response: Encoding,
     /// Largest request, answer or stream frame.
     pub max_bytes: usize,
-    /// Requests under way, by bytes. A single request may always go.
+    /// Maximum bytes of requests in flight. A single request is always allowed.
     pub in_flight_bytes: usize,
-    /// Requests under way, by number.
+    /// Maximum number of requests in flight.
     pub in_flight_calls: usize,
 }
 

@@ -1,4 +1,4 @@
-//! What can go wrong, told apart by whether the other side may have acted.
+//! Errors of the internal port, distinguished by whether the peer may have processed the request.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,10 +8,10 @@ use aquifer_types::NodeId;
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The request was not acted upon and will not be.
+    /// The request was not processed and never will be.
     #[error("request not delivered: {0}")]
     NotDelivered(String),
-    /// It may have been acted upon, or may still be.
+    /// The request may have been processed, or may be processed later.
     #[error("no response: {0}")]
     NoAnswer(String),
 }
@@ -40,24 +40,24 @@ impl RpcError {
 /// Why no connection was made. Nothing was delivered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
-    /// The host answers that nobody listens there: the process is not running.
+    /// The host refused the connection, so the process is not running.
     #[error("connection to {address} refused: no process is listening on that port")]
     Refused {
-        /// Where.
+        /// The dialled address.
         address: String,
     },
     /// Nothing is known about the process: the address is unknown, the host is down, a link is cut.
     #[error("{address} cannot be reached: {reason}")]
     Unreachable {
-        /// Where.
+        /// The dialled address.
         address: String,
         /// What happened.
         reason: String,
     },
-    /// Somebody listens there who is not the wanted node, or who does not accept this one.
+    /// The listener is not the expected node, or it rejects this node.
     #[error("the handshake with {address} failed: {reason}")]
     Stranger {
-        /// Where.
+        /// The dialled address.
         address: String,
         /// What is wrong, and what to do.
         reason: String,
@@ -70,7 +70,7 @@ impl From<DialError> for CallError {
     }
 }
 
-/// A request or stream that the server's side does not take. The caller sees [`CallError::NotDelivered`].
+/// A request or stream that the server rejects. The caller sees [`CallError::NotDelivered`].
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("request rejected: {0}")]
 pub struct Declined(pub String);
@@ -83,13 +83,13 @@ pub enum StreamError {
     Broken {
         /// The other end.
         node: NodeId,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// A frame was larger than the channel allows. Nothing of it was sent.
     #[error("a frame of {bytes} bytes exceeds the limit of {limit} bytes for channel {channel}")]
     TooLarge {
-        /// Its bytes.
+        /// The frame's size.
         bytes: usize,
         /// The channel's limit.
         limit: usize,
@@ -114,7 +114,7 @@ pub enum SetupError {
     File {
         /// The file.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The certificate is not this node's.
@@ -125,7 +125,7 @@ pub enum SetupError {
     NotThisNode {
         /// The certificate's file.
         path: PathBuf,
-        /// Whose it is.
+        /// The identity in the certificate.
         found: String,
         /// This node.
         node: NodeId,
@@ -135,17 +135,17 @@ pub enum SetupError {
         "cannot listen on {address}: {source}; check that no other process uses the port and that the address belongs to this host"
     )]
     Listen {
-        /// As configured.
+        /// The configured address.
         address: String,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Plain TCP beyond the machine.
+    /// Plain TCP is configured on an address other than loopback.
     #[error(
         "{address} is not a loopback address, and the internal port requires mutual TLS between hosts; generate the certificates with `aquifer certs`"
     )]
     PlainBeyondLoopback {
-        /// As configured.
+        /// The configured address.
         address: String,
     },
 }

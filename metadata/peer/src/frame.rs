@@ -1,11 +1,11 @@
-//! Frames, as they stand on the wire.
+//! The wire format of frames.
 //!
 //! ```text
 //!   payload length u32 | kind u8 | channel u8 | 0 u16 | id u64 | CRC32C u32 | payload
 //! ```
 //!
-//! Big-endian. The CRC covers all but itself, or the header alone if the payload has its own; where TLS already protects the bytes
-//! it is 0.
+//! Integers are big-endian. The CRC covers the rest of the frame, or only the header if the payload has its
+//! own checksum. Over TLS, the CRC is 0.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -16,19 +16,19 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 pub(crate) const HEADER_BYTES: usize = 20;
 const CRC_AT: usize = 16;
-/// Room for many small frames with one read.
+/// Large enough to receive many small frames with one read.
 const READ_BYTES: usize = 16 << 10;
-/// What a large frame's announced length may reserve before its bytes arrive: the frames of the WAL fit.
+/// The most memory that a frame's announced length can reserve before its bytes arrive. WAL frames fit.
 const TRUSTED_BYTES: usize = 1 << 20;
-/// So much of a large piece is given to TLS before the rest.
+/// The size of the first write when a large piece is passed to TLS.
 ///
-/// The WAL's frames begin where a page of memory does, and so, but for a few bytes, do the records into which TLS copies them. Between
-/// nearly equal places of two pages `rep movsb` copies 2 GB/s on AMD's Zen 3 and 4, and glibc's `memcpy` used it there for years
-/// (bug 30994). Half a page further it is 50 GB/s.
+/// WAL frames are page-aligned, and the TLS records into which they are copied nearly are. On AMD Zen 3 and
+/// 4, `rep movsb` is an order of magnitude slower between nearly equal page offsets, and many versions of
+/// glibc's `memcpy` use it (bug 30994). A shift by half a page avoids this.
 const HALF_PAGE: usize = 2 << 10;
-/// Payload of an answer [`Kind::Opened`] from who knows [`Kind::Checked`]; earlier builds send none.
+/// The payload of [`Kind::Opened`] from a peer that supports [`Kind::Checked`]. Older builds send no payload.
 pub(crate) const KNOWS_CHECKED: &[u8] = &[1];
-/// The longest record of TLS: what is not longer is copied at once.
+/// The maximum size of a TLS record. Pieces up to this size are not split.
 const TLS_RECORD: usize = 16 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,11 +36,11 @@ const TLS_RECORD: usize = 16 << 10;
 pub(crate) enum Kind {
     /// First frame each way.
     Hello = 1,
-    /// Instead of an answer: not acted upon, with the reason as text.
+    /// Sent instead of a response if the request was not processed. The payload is the reason as text.
     Declined = 2,
     Request = 3,
     Reply = 4,
-    /// "I am here", from a side with nothing else to say. Wants no answer.
+    /// A keepalive from an idle side. It has no response.
     Ping = 5,
     /// Opens a stream; answered by `Opened` or `Declined`.
     Open = 6,
@@ -50,7 +50,7 @@ pub(crate) enum Kind {
     End = 9,
     /// The connection is closed on purpose.
     Goodbye = 10,
-    /// As `Data`, of a payload that has its own checksum, which whoever receives it checks.
+    /// Like `Data`, for a payload with its own checksum, which the receiver verifies.
     Checked = 11,
 }
 
@@ -62,7 +62,7 @@ impl Kind {
             .find(|kind| *kind as u8 == byte)
     }
 
-    /// The checksum of a frame, in as many pieces as its payload has.
+    /// The checksum of a frame whose payload consists of several pieces.
     fn checksum<'a>(self, header: &[u8], payload: impl IntoIterator<Item = &'a [u8]>) -> u32 {
         let header = crc32c::crc32c(header);
         match self {
@@ -80,7 +80,7 @@ pub(crate) struct Header {
     pub(crate) length: usize,
 }
 
-/// A frame to be written; the payload in pieces that are never joined.
+/// An outgoing frame. The pieces of its payload are never concatenated.
 #[derive(Clone, Debug)]
 pub(crate) struct Frame {
     pub(crate) kind: Kind,
@@ -220,7 +220,7 @@ pub(crate) struct FrameReader<R> {
     io: R,
     sealed: bool,
     buffer: BytesMut,
-    /// How long nothing at all may come.
+    /// The idle timeout.
     silence: Option<Duration>,
 }
 
@@ -229,17 +229,17 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { io, sealed, buffer: BytesMut::new(), silence: None }
     }
 
-    /// From now on it is an error (`TimedOut`) if nothing comes for so long.
+    /// Makes reads fail with `TimedOut` if no bytes arrive for `limit`.
     pub(crate) fn limit_silence(&mut self, limit: Duration) {
         self.silence = Some(limit);
     }
 
     /// The next frame, or `None` if the other side closed between two frames. Cancel-safe.
     ///
-    /// `limit` says the largest payload that a header may announce.
+    /// `limit` returns the largest payload that a header may announce.
     ///
     /// # Errors
-    /// The socket's, or `InvalidData` for what is no frame.
+    /// A socket error, or `InvalidData` for a malformed frame.
     pub(crate) async fn read(
         &mut self,
         limit: impl Fn(&Header) -> usize,
@@ -262,7 +262,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                     whole - self.buffer.len()
                 }
             };
-            // Large frames grow with what really arrived.
+            // For a large frame, the buffer grows in proportion to the bytes received.
             let room = missing.min(self.buffer.len().max(TRUSTED_BYTES));
             // Reserving more than a nearly complete frame needs would copy all of it.
             if self.buffer.capacity() - self.buffer.len() < room {
@@ -344,7 +344,7 @@ mod tests {
         }
     }
 
-    /// Around the size above which TLS gets a piece in two.
+    /// Uses sizes around the threshold above which a piece is split for TLS.
     #[tokio::test]
     async fn a_large_piece_comes_back_whole() {
         for length in [TLS_RECORD - 1, TLS_RECORD, TLS_RECORD + 1, 3 * TLS_RECORD + 7] {

@@ -1,19 +1,20 @@
-//! The news of connections that ended.
+//! Notifications of closed connections.
 
 use std::io;
 
 use aquifer_types::NodeId;
 use tokio::sync::broadcast;
 
-/// News kept for a slow reader. One that misses some is told so, and should look at every node.
+/// The number of notifications buffered for a slow reader. A reader that lags gets an error, and should check
+/// every node.
 pub(crate) const NEWS: usize = 1_024;
 
 /// How a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Broken by the other side's system: its process died, or closed the connection without a word.
+    /// The peer's process died, or closed the connection without a goodbye.
     Reset,
-    /// Nothing came any more: its host, a link, or a process that is stopped.
+    /// The connection timed out: the host or a link failed, or the process is suspended.
     Silent,
     /// Closed on purpose: the process is stopping, or no longer needs it.
     Goodbye,
@@ -28,18 +29,18 @@ impl End {
     }
 }
 
-/// A connection to or from a node has ended. There may be one for each of several connections.
+/// A connection to or from a node has closed. Each connection produces its own notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gone {
     /// The node at the other end.
     pub node: NodeId,
-    /// Its process, as [`crate::Probe::Alive`] tells it.
+    /// Its process, as [`crate::Probe::Alive`] reports it.
     pub instance: u64,
     /// How it ended.
     pub end: End,
 }
 
-/// Who is told of one connection's end.
+/// Reports the end of one connection.
 #[derive(Clone)]
 pub(crate) struct Report {
     pub(crate) news: broadcast::Sender<Gone>,
@@ -50,7 +51,7 @@ pub(crate) struct Report {
 impl Report {
     pub(crate) fn ended(&self, end: End) {
         tracing::debug!(node = %self.node, ?end, "a connection to another node was closed");
-        // Nobody may be listening.
+        // There may be no subscribers.
         let _ = self.news.send(Gone { node: self.node, instance: self.instance, end });
     }
 }

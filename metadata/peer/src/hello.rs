@@ -1,4 +1,4 @@
-//! The first frame each way: who speaks, whom it wants, and what for.
+//! The first frame in each direction: the sender, the expected receiver and the connection's purpose.
 //!
 //! ```text
 //!   "AQPR" | version u16 | class u8 | form u8 | own node u32 | wanted node u32 (or u32::MAX) | instance u64
@@ -25,7 +25,7 @@ pub(crate) enum ConnectionType {
     Calls = 1,
     /// One stream.
     Stream = 2,
-    /// Only to see who is there.
+    /// Only identifies the listening process.
     Probe = 3,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Hello {
     pub(crate) form: ConnectionType,
     pub(crate) node: NodeId,
     pub(crate) wanted: Option<NodeId>,
-    /// Drawn by each start of the process.
+    /// Generated randomly at each start of the process.
     pub(crate) instance: u64,
 }
 

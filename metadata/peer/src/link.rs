@@ -18,13 +18,13 @@ use crate::error::CallError;
 use crate::frame::{Frame, FrameReader, FrameWriter, Header, Kind, invalid};
 use crate::transport::Io;
 
-/// Frames that wait for the socket; more wait with their callers.
+/// Capacity of the send queue in frames. Callers wait when it is full.
 pub(crate) const QUEUE_FRAMES: usize = 256;
-/// Frames written at once.
+/// Maximum number of frames per write.
 const WRITE_FRAMES: usize = 64;
-/// An idle connection says so often, both ways, that it is there.
+/// Interval of the keepalives that both ends send on an idle connection.
 pub(crate) const PING_EVERY: Duration = Duration::from_secs(1);
-/// A connection over which nothing came for so long is dead.
+/// A connection that receives nothing for this long is considered dead.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(5);
 /// Longest reason of a declined request.
 pub(crate) const REASON_BYTES: usize = 4 << 10;
@@ -32,7 +32,7 @@ pub(crate) const REASON_BYTES: usize = 4 << 10;
 pub(crate) type Reader = FrameReader<ReadHalf<Box<dyn Io>>>;
 pub(crate) type Writer = FrameWriter<WriteHalf<Box<dyn Io>>>;
 
-/// A frame on its way to the socket, with what it holds of its channel's limits.
+/// A queued frame, with its share of the channel's limits.
 pub(crate) struct Outgoing {
     pub(crate) frame: Frame,
     pub(crate) room: Option<Arc<ChannelPermit>>,
@@ -44,7 +44,7 @@ pub(crate) struct ChannelPermit {
     _bytes: OwnedSemaphorePermit,
 }
 
-/// What may be under way of one channel on one connection.
+/// The in-flight limits of one channel on one connection.
 #[derive(Clone)]
 pub(crate) struct Budget {
     calls: Arc<Semaphore>,
@@ -92,7 +92,6 @@ type Calls = HashMap<u64, oneshot::Sender<Answer>>;
 
 impl Pending {
     fn lock(&self) -> MutexGuard<'_, Option<Calls>> {
-        // Only a map that is whole between two statements.
         self.0.lock()
     }
 
@@ -105,7 +104,7 @@ impl Pending {
     }
 }
 
-/// Forgets a call when its caller does.
+/// Removes a pending call when the caller drops its future.
 struct Waiting {
     pending: Pending,
     id: u64,
@@ -128,7 +127,7 @@ pub(crate) struct Link {
     next: Arc<AtomicU64>,
 }
 
-/// What its task drives.
+/// The state of a link's background task.
 pub(crate) struct LinkTask {
     queue: mpsc::Receiver<Outgoing>,
     pending: Pending,
@@ -166,7 +165,7 @@ impl Link {
         self.pending.lock().as_mut().ok_or_else(lost)?.insert(id, sender);
         let _waiting = Waiting { pending: self.pending.clone(), id };
         let frame = Frame::new(Kind::Request, channel.id, id, request);
-        // The room is also held by the frame: a caller that gives up leaves its bytes in the queue.
+        // The frame also holds the permit, because it stays queued if the caller gives up.
         let outgoing = Outgoing { frame, room: Some(room.clone()) };
         match timeout_at(deadline, self.queue.send(outgoing)).await {
             Ok(Ok(())) => {}
@@ -185,7 +184,7 @@ impl LinkTask {
     /// Drives the connection until either side ends it.
     ///
     /// # Errors
-    /// Why it broke. Without one it was closed on purpose, by the side that the flag names.
+    /// The connection broke. After a deliberate close, the result identifies the side that closed it.
     pub(crate) async fn run(
         mut self,
         reader: Reader,
@@ -238,7 +237,7 @@ async fn answers(
     }
 }
 
-/// The next frame of a connection that does not end between two frames.
+/// Reads the next frame, and treats the end of the connection as an error.
 pub(crate) async fn next(
     reader: &mut Reader,
     limit: impl Fn(&Header) -> usize,
@@ -246,7 +245,7 @@ pub(crate) async fn next(
     reader.read(limit).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
-/// Writes what is queued until nobody queues any more or the node stops, and then says goodbye.
+/// Writes queued frames until the queue closes or the node stops, and then sends a goodbye.
 pub(crate) async fn write_queue(
     queue: &mut mpsc::Receiver<Outgoing>,
     writer: &mut Writer,

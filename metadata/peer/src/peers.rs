@@ -1,4 +1,4 @@
-//! The dialling side.
+//! Outgoing connections and calls to other nodes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
@@ -29,13 +29,13 @@ use crate::transport::{Transport, Wire};
 
 /// How long a connection may take to be made, the handshake included.
 pub(crate) const DIAL_LIMIT: Duration = Duration::from_secs(2);
-/// After a dial that failed the next ones fail at once for so long.
+/// After a failed dial, further dials fail immediately for this long.
 const REDIAL_AFTER: Duration = Duration::from_millis(50);
 
 /// First pause between two attempts of a probe; each is twice the one before.
 const PROBE_AGAIN: Duration = Duration::from_millis(10);
 
-/// The other nodes, as this one reaches them. Cheap to clone.
+/// The client for calls to other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct Peers {
     pub(crate) inner: Arc<Inner>,
@@ -53,7 +53,7 @@ pub(crate) struct Inner {
     links: Mutex<HashMap<(NodeId, Class), Dial>>,
 }
 
-/// A connection, made or being made for all who wait for it.
+/// An established or pending connection, shared by all callers.
 struct Dial {
     begun: Instant,
     link: Shared<BoxFuture<'static, Result<Link, DialError>>>,
@@ -62,14 +62,14 @@ struct Dial {
 /// What was found at a node's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
-    /// The node answers. `instance` is drawn by each start of its process.
+    /// The node responds. `instance` is generated randomly at each start of its process.
     Alive {
         /// Which process of the node it is.
         instance: u64,
     },
-    /// The host answers that nobody listens there: the process has ended.
+    /// The host refused the connection, so the process has exited.
     Refused,
-    /// No answer that would tell.
+    /// The probe was inconclusive.
     Silent,
 }
 
@@ -116,17 +116,17 @@ impl Peers {
         self.inner.instance
     }
 
-    /// Where `node` is said to listen (`host:port`). An address that was not heard of before is tried first, and the others when the node
-    /// is not found there; connections that are open stay.
+    /// Records an address (`host:port`) of `node`. A new address is tried first, and earlier addresses are
+    /// the fallback. Open connections are unaffected.
     pub fn set_address(&self, node: NodeId, address: &str) {
         self.learn(node, |addresses| addresses.said(address));
     }
 
-    /// `tell` says whether there is another address to try first.
+    /// Updates a node's addresses. `tell` returns whether the preferred address changed.
     fn learn(&self, node: NodeId, tell: impl FnOnce(&mut Addresses) -> bool) {
         let is_news = tell(self.inner.addresses.lock().entry(node).or_default());
         if is_news {
-            // What failed at the old address says nothing of the new one.
+            // Failed dials to the old address must not delay a dial to the new address.
             let mut links = self.inner.links.lock();
             links.retain(|(to, _), dial| *to != node || !matches!(dial.link.peek(), Some(Err(_))));
         }
@@ -137,10 +137,10 @@ impl Peers {
         self.inner.addresses.lock().get(&node)?.likeliest().map(str::to_owned)
     }
 
-    /// Asks who listens at `address`, and remembers it.
+    /// Identifies the node that listens at `address`, and records its address.
     ///
     /// # Errors
-    /// If nobody was found within `limit`.
+    /// No node was found within `limit`.
     pub fn discover<'a>(
         &'a self,
         address: &'a str,
@@ -155,9 +155,10 @@ impl Peers {
         })
     }
 
-    /// Connects to `address` afresh, to see whether the process of `node` lives that listens there.
+    /// Opens a new connection to `address` to check whether the process of `node` is running.
     ///
-    /// A process that is about to end may still let somebody connect, and say nothing: that is asked again within `limit`.
+    /// An exiting process may still accept a connection without responding, so the probe retries within
+    /// `limit`.
     pub fn probe<'a>(&'a self, node: NodeId, address: &'a str, limit: Duration) -> BoxFuture<'a, Probe> {
         Box::pin(async move {
             let deadline = Instant::now() + limit;
@@ -211,7 +212,7 @@ impl Peers {
         })
     }
 
-    /// Opens a stream to `node` with `opening` as its first word, on a connection of its own.
+    /// Opens a stream to `node` with `opening` as its first message, on a connection of its own.
     ///
     /// # Errors
     /// As [`Peers::call`]; the other side may decline.
@@ -263,7 +264,7 @@ impl Peers {
         })
     }
 
-    /// The news of connections that end from now on.
+    /// Subscribes to notifications of closed connections.
     pub fn gone(&self) -> broadcast::Receiver<Gone> {
         self.inner.news.subscribe()
     }
@@ -291,7 +292,7 @@ impl Peers {
         }
     }
 
-    /// The connection of a class to a node: the one there is, the one being made, or a new one.
+    /// The connection of a class to a node. Dials unless a connection is established or pending.
     async fn link(&self, node: NodeId, class: Class) -> Result<Link, DialError> {
         let address = self.known(node)?;
         let link = {
@@ -314,8 +315,8 @@ impl Peers {
                     let dial = Dial { begun: Instant::now(), link: connect.boxed().shared() };
                     let link = dial.link.clone();
                     links.insert((node, class), dial);
-                    // Raft's calls give up long before a busy machine has shaken hands: a connection goes on being made when
-                    // nobody waits for it any more, or it never would be.
+                    // On a busy machine, Raft's calls time out before the handshake completes. The dial must
+                    // continue without its callers, or it would never finish.
                     self.inner.drive(link.clone());
                     link
                 }
@@ -348,7 +349,7 @@ impl Inner {
     fn drive(&self, link: Shared<BoxFuture<'static, Result<Link, DialError>>>) {
         let stopping = self.tasks.stopping().clone();
         self.tasks.spawn("peer-dial", OnEnd::Continue, async move {
-            // Whoever calls is told why it failed.
+            // Callers receive the error through the shared future.
             let _ = stopping.run_until_cancelled(link).await;
             Ok::<_, Infallible>(())
         });
@@ -374,7 +375,7 @@ impl Inner {
         Ok(link)
     }
 
-    /// Connects and exchanges hellos. Whoever wants no certain node takes the one that answers.
+    /// Connects and exchanges hellos. If no particular node is expected, any node is accepted.
     async fn dial(
         &self,
         address: &str,

@@ -1,4 +1,4 @@
-//! The serving side.
+//! Incoming connections, and the dispatch of their requests to handlers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,7 +33,7 @@ const HANDSHAKES: usize = 512;
 /// Pause after a connection could not be accepted, as when file descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Who calls.
+/// The identity of a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The node, by its certificate.
@@ -44,8 +44,8 @@ pub struct Caller {
 
 /// Answers the calls of one channel. Closures of the same shape are handlers.
 pub trait Handler: Send + Sync + 'static {
-    /// Answers `request`. Several run at once, within the channel's limits. When the connection is lost the
-    /// call goes on, and its answer is dropped.
+    /// Handles `request`. Calls run concurrently within the channel's limits. If the connection is lost, the
+    /// call continues and its response is dropped.
     ///
     /// # Errors
     /// [`Declined`] only if the request was not and will not be acted upon.
@@ -62,9 +62,9 @@ where
     }
 }
 
-/// Takes the streams of one channel. Closures of the same shape are handlers.
+/// Accepts the streams of one channel. Closures of the same shape are handlers.
 pub trait StreamHandler: Send + Sync + 'static {
-    /// Looks at the stream's first word.
+    /// Accepts or declines a stream, based on its opening message.
     ///
     /// # Errors
     /// [`Declined`]: there will be no stream.
@@ -154,13 +154,13 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
                     tracing::info!(peer, "closed a connection to the internal port: too many handshakes are in progress");
                     return Ok(());
                 }
-                // Nobody is known to be there who would be told.
+                // The caller is not identified yet, so no goodbye is sent.
                 () = stopping.cancelled() => return Ok(()),
             };
             drop(slot);
             match welcomed {
                 Ok(Ok(welcomed)) => inner.converse(welcomed).await,
-                // Strangers and port scans are no failure of ours.
+                // Unknown clients and port scans are not errors of this node.
                 Ok(Err(error)) => tracing::info!(peer, %error, "rejected a connection to the internal port"),
                 Err(_) => tracing::info!(peer, "closed a connection to the internal port: the handshake timed out"),
             }
@@ -169,7 +169,7 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
     }
 }
 
-/// A caller that has proven who it is.
+/// An authenticated incoming connection.
 struct AcceptedConnection {
     hello: Hello,
     reader: Reader,
@@ -199,7 +199,7 @@ impl Inner {
                 "the connecting node claims to be node {} but presented the certificate of node {proven}",
                 hello.node
             )),
-            // A node that looks for the others may find itself.
+            // During discovery, a node may connect to itself.
             _ if hello.node == self.node && hello.instance != self.instance => {
                 Some(format!("both nodes have node.id {}; node.id must be different on each node", self.node))
             }
@@ -219,7 +219,7 @@ impl Inner {
         let caller = Caller { node: hello.node, instance: hello.instance };
         let report = Report { news: self.news.clone(), node: caller.node, instance: caller.instance };
         match hello.form {
-            // It has its answer.
+            // The hello has already answered the probe.
             ConnectionType::Probe => {}
             ConnectionType::Calls => match self.answer_calls(caller, reader, writer).await {
                 Ok(Closed::Here) => {}
@@ -316,7 +316,7 @@ impl Inner {
                 }
                 Err(Declined(why)) => Frame::new(Kind::Declined, header.channel, header.id, reason(&why)),
             };
-            // The connection may be gone: then nobody waits.
+            // If the connection has closed, no caller waits for the response.
             let _ = put(&replies, frame, Some(Arc::new(room))).await;
             Ok::<_, io::Error>(())
         });

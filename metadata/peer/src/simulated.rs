@@ -23,12 +23,12 @@ use tokio::time::{Instant, Sleep};
 use crate::error::DialError;
 use crate::transport::{Arrival, Transport, Wire};
 
-/// Bytes on their way in one direction of a connection before its writer waits.
+/// Bytes in flight in one direction of a connection, above which the writer waits.
 const PIPE_BYTES: usize = 256 << 10;
 /// Connections that wait to be accepted.
 const BACKLOG: usize = 64;
 
-/// All nodes of a simulation and what is between them. Cheap to clone.
+/// All nodes of a simulation and the links between them. Cheap to clone.
 ///
 /// As TCP does, a connection delivers its bytes complete and in order: while a link is cut they wait, and a lost
 /// connection is lost for both ends. With one thread, paused time and a seed, every run is the same.
@@ -41,17 +41,17 @@ pub struct SimulatedNetwork {
 #[derive(Default)]
 struct World {
     listeners: BTreeMap<String, Listening>,
-    /// Counts the processes that attached. Those in `dead` are cut off for good.
+    /// Counts the processes that attached. Those in `dead` are disconnected permanently.
     processes: u64,
     dead: BTreeSet<u64>,
     pipes: BTreeMap<u64, Pipe>,
     next: u64,
     /// Directed links over which nothing arrives.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Told when a link is mended: dials that wait.
+    /// Pending dials, which are woken when a link is restored.
     dialling: Vec<Waker>,
     delay: (Duration, Duration),
-    /// One of so many writes breaks its connection; 0 means none.
+    /// On average, one in this many writes breaks its connection. 0 disables the fault.
     break_one_in: u64,
 }
 
@@ -77,14 +77,14 @@ struct Pipe {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PipeEnd {
-    /// After the bytes that were written.
+    /// The reader sees the end after the bytes that were written.
     Closed,
-    /// At once.
+    /// The reader fails immediately.
     Reset,
 }
 
 impl SimulatedNetwork {
-    /// No nodes yet, all links whole and without delay.
+    /// Creates a network without nodes, faults or delays.
     pub fn new(random: Random) -> Self {
         Self { world: Arc::default(), random }
     }
@@ -100,7 +100,7 @@ impl SimulatedNetwork {
         Arc::new(Endpoint { network: self.clone(), node, process, address: address.to_owned(), arrivals })
     }
 
-    /// Cuts or mends the link from one node to another, in this direction only.
+    /// Cuts or restores the link from one node to another, in this direction only.
     pub fn set_cut(&self, from: NodeId, to: NodeId, cut: bool) {
         let mut world = self.world.lock();
         if cut {
@@ -111,7 +111,7 @@ impl SimulatedNetwork {
         }
     }
 
-    /// Mends every link.
+    /// Restores every link.
     pub fn heal(&self) {
         let mut world = self.world.lock();
         world.cut.clear();
@@ -128,7 +128,8 @@ impl SimulatedNetwork {
         self.world.lock().break_one_in = n;
     }
 
-    /// Breaks every connection of `node`, as when its process dies. It listens on unless its transport is dropped.
+    /// Breaks every connection of `node`, as when its process dies. The node keeps listening unless its
+    /// transport is dropped.
     pub fn reset(&self, node: NodeId) {
         let mut world = self.world.lock();
         for pipe in world.pipes.values_mut().filter(|pipe| pipe.from == node || pipe.to == node) {
@@ -136,8 +137,8 @@ impl SimulatedNetwork {
         }
     }
 
-    /// The process that listens at `address` dies: its connections break, nobody is accepted there, and what is left of it
-    /// in a test reaches nobody. A next process may listen there at once.
+    /// Simulates the death of the process at `address`: its connections break, new connections are refused,
+    /// and its remaining tasks cannot reach any node. Another process can use the address immediately.
     pub fn kill(&self, address: &str) {
         let Some(killed) = self.world.lock().listeners.remove(address) else { return };
         self.world.lock().dead.insert(killed.process);
@@ -328,7 +329,8 @@ impl AsyncWrite for SimulatedIo {
         }
         let World { pipes, cut, .. } = &mut *world;
         let Some(pipe) = pipes.get_mut(&self.write) else {
-            // The other end has closed, which cannot be known here while its word does not arrive.
+            // The peer has closed the connection, but this end cannot notice while the link from the peer is
+            // cut.
             let (near, far) = self.link;
             return if cut.contains(&(far, near)) { Poll::Ready(Ok(bytes.len())) } else { broken() };
         };
@@ -341,7 +343,7 @@ impl AsyncWrite for SimulatedIo {
             return Poll::Pending;
         }
         let arrives = Instant::now() + network.draw_delay(delay);
-        // Never before what was written earlier.
+        // Preserve the order of writes.
         let arrives = pipe.pieces.back().map_or(arrives, |(before, _)| arrives.max(*before));
         pipe.pieces.push_back((arrives, Bytes::copy_from_slice(&bytes[..count])));
         pipe.bytes += count;
@@ -364,7 +366,7 @@ impl AsyncWrite for SimulatedIo {
 impl Drop for SimulatedIo {
     fn drop(&mut self) {
         let mut world = self.network.world.lock();
-        // What the other end wrote is lost, what this end wrote still arrives; the other end forgets the rest.
+        // Unread incoming bytes are lost, but outgoing bytes still arrive. The peer removes the other pipe.
         world.pipes.remove(&self.read).into_iter().for_each(|mut pipe| pipe.wake());
         if let Some(pipe) = world.pipes.get_mut(&self.write) {
             pipe.finish(PipeEnd::Closed);

@@ -20,7 +20,7 @@ pub struct StreamSender {
     pub(crate) node: NodeId,
     pub(crate) channel: Channel,
     pub(crate) writer: Writer,
-    /// A write was begun and did not end: the other end would take the next frame for the rest of it.
+    /// A write was interrupted, so the peer would mistake the next frame for its remainder.
     pub(crate) torn: bool,
     /// The other end knows [`Kind::Checked`].
     pub(crate) checked: bool,
@@ -38,12 +38,12 @@ impl StreamSender {
     /// stream is broken.
     ///
     /// # Errors
-    /// [`StreamError::Broken`], and for ever after.
+    /// [`StreamError::Broken`]. All later calls fail too.
     pub async fn send(&mut self, pieces: &[Bytes]) -> Result<(), StreamError> {
         self.send_as(Kind::Data, Payload::Many(pieces.to_vec())).await
     }
 
-    /// As [`StreamSender::send`], of one piece that has its own checksum: damage on the way is for the receiver to find.
+    /// Like [`StreamSender::send`], for a piece with its own checksum, which the receiver must verify.
     ///
     /// # Errors
     /// As [`StreamSender::send`].
@@ -60,7 +60,7 @@ impl StreamSender {
         self.write(Frame { kind, channel: self.channel.id, id: 0, payload }).await
     }
 
-    /// Says that nothing more will come: the other end's [`StreamReceiver::receive`] gives `None`.
+    /// Ends this direction of the stream: the peer's [`StreamReceiver::receive`] returns `None`.
     ///
     /// # Errors
     /// As [`StreamSender::send`].
@@ -100,7 +100,7 @@ impl StreamReceiver {
     /// [`StreamSender::end`]. Cancel-safe.
     ///
     /// # Errors
-    /// [`StreamError::Broken`]. What had arrived before was given.
+    /// [`StreamError::Broken`], after the frames that arrived earlier have been returned.
     pub async fn receive(&mut self) -> Result<Option<Bytes>, StreamError> {
         if self.ended {
             return Ok(None);

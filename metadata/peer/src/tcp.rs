@@ -19,14 +19,15 @@ use crate::error::{DialError, SetupError};
 use crate::tls::{self, NodeTls, TlsFiles};
 use crate::transport::{Arrival, Transport, Wire};
 
-/// A connection over which nothing came for so long is asked whether it is still there.
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(2);
-/// It is asked so often before it is given up.
+/// The number of unanswered keepalive probes that breaks a connection.
 const KEEPALIVE_TRIES: u32 = 3;
-/// Bytes that are not acknowledged for so long break the connection.
+/// Bytes that are not acknowledged for this long break the connection.
 const UNACKNOWLEDGED_MS: u32 = 5_000;
 
-/// How long a port in use is waited for: a process that was killed keeps its ports until the kernel has taken it apart.
+/// How long to wait for a port that is in use. A killed process keeps its ports until the kernel has cleaned
+/// it up.
 const FREE_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// Connections that wait to be accepted.
@@ -34,22 +35,23 @@ const BACKLOG: u32 = 1_024;
 /// TLS encrypts this much before it writes to the socket.
 const SEND_BYTES: Option<usize> = Some(256 << 10);
 
-/// Listens on an address, also if a process that was killed a moment ago has not let go of it yet.
+/// Listens on an address, and waits briefly if a killed process has not released it yet.
 ///
 /// # Errors
-/// The system's.
+/// The operating system's error.
 pub async fn listen_on(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
     reserve(address).await?.listen()
 }
 
-/// An address that is taken, and where nobody can connect yet.
+/// An address that is bound, but not yet listening.
 #[derive(Debug)]
 pub struct Reserved(TcpSocket);
 
-/// Takes an address as [`listen_on`] does, to listen later: until then connections are refused, and other processes find it in use.
+/// Binds an address like [`listen_on`], but does not listen yet. Meanwhile, connections are refused and other
+/// processes cannot bind the address.
 ///
 /// # Errors
-/// The system's.
+/// The operating system's error.
 pub async fn reserve(address: impl ToSocketAddrs) -> io::Result<Reserved> {
     let deadline = Instant::now() + FREE_WITHIN;
     loop {
@@ -70,8 +72,8 @@ pub async fn reserve(address: impl ToSocketAddrs) -> io::Result<Reserved> {
 
 impl Reserved {
     fn bind(address: SocketAddr) -> io::Result<Self> {
-        // Two sockets that may both be reused share an address until one of them listens. So this one may not, unless only connections
-        // of an earlier process are left there.
+        // Two sockets with `SO_REUSEADDR` can share an address until one listens. So bind without it, unless
+        // only an earlier process's connections occupy the address.
         let bind = |reused: bool| {
             let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
             socket.set_reuseaddr(reused)?;
@@ -84,15 +86,15 @@ impl Reserved {
     /// The address, with the port that the system chose if none was asked for.
     ///
     /// # Errors
-    /// The system's.
+    /// The operating system's error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
 
-    /// Lets others connect.
+    /// Starts listening.
     ///
     /// # Errors
-    /// The system's.
+    /// The operating system's error.
     pub fn listen(self) -> io::Result<TcpListener> {
         // Its connections must not keep the address from the next process.
         self.0.set_reuseaddr(true)?;
@@ -103,13 +105,13 @@ impl Reserved {
 /// How connections are protected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Security {
-    /// Not at all: for loopback addresses only.
+    /// No protection. Allowed only on loopback addresses.
     Plain,
     /// Mutual TLS 1.3.
     Tls(TlsFiles),
 }
 
-/// TCP.
+/// The transport over TCP.
 pub struct TcpTransport {
     listener: TcpListener,
     tls: Option<Arc<NodeTls>>,
@@ -119,7 +121,7 @@ impl TcpTransport {
     /// Listens on `address` (`host:port`) as `node`.
     ///
     /// # Errors
-    /// Each with what to do.
+    /// The address or the TLS files cannot be used.
     pub fn bind<'a>(
         address: &'a str,
         node: NodeId,
@@ -145,10 +147,10 @@ impl TcpTransport {
         self.tls.clone()
     }
 
-    /// The port, also if it was asked for as 0.
+    /// The bound address, with the actual port if port 0 was requested.
     ///
     /// # Errors
-    /// The system's.
+    /// The operating system's error.
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
@@ -170,7 +172,7 @@ impl Transport for TcpTransport {
                 }
                 return Ok(Wire { io: Box::new(socket), proven: None, sealed: false });
             };
-            // Only fills a field of the protocol: the certificate is not looked at for it.
+            // The protocol requires a server name, but the certificate is not checked against it.
             let name = ServerName::try_from("aquifer").expect("a legal name");
             let connecting = tls
                 .connector()
@@ -211,7 +213,7 @@ fn proven(certificates: Option<&[CertificateDer<'_>]>) -> Result<NodeId, String>
     tls::node_of(certificate).map_err(|reason| format!("the peer's certificate {reason}"))
 }
 
-/// Small frames go out at once, and a host that is gone is noticed.
+/// Configures the socket to send small frames immediately, and to detect a dead host.
 fn prepare(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(socket, true)?;
@@ -250,7 +252,8 @@ mod tests {
         assert_eq!(second.kind(), io::ErrorKind::AddrInUse);
         let listening = reserved.listen().expect("it is ours");
         let client = TcpStream::connect(address).await.expect("it listens");
-        // What the server closed first stays for a minute, and is not in the way of its next process.
+        // A connection that the server closed first stays in `TIME_WAIT`, which must not block its next
+        // process.
         drop((listening.accept().await.expect("a connection"), listening));
         drop(client);
         Reserved::bind(address).expect("nobody listens").listen().expect("it is free");

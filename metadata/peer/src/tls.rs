@@ -1,7 +1,8 @@
 //! Mutual TLS in which a node's name is its id.
 //!
-//! Both ends verify the other's certificate against the cluster's CA, at any address: what counts is the URI name
-//! `aquifer://node/ID`. A certificate of the same CA without it, such as a client's, opens nothing.
+//! Each end verifies the other's certificate against the cluster's CA. The URI name `aquifer://node/ID`
+//! identifies the node, regardless of its address. A certificate without this name, such as a client's, is
+//! rejected even if the same CA signed it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +25,7 @@ const SCHEME: &str = "aquifer://node/";
 /// The PEM files of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The node's certificate, and those between it and the CA.
+    /// The node's certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
@@ -38,10 +39,10 @@ pub fn node_uri(node: NodeId) -> String {
 }
 
 impl TlsFiles {
-    /// Whether the internal port of `node` could use them.
+    /// Checks that the internal port of `node` can use these files.
     ///
     /// # Errors
-    /// What is wrong, with what to do.
+    /// A file is unreadable or invalid, or the certificate does not belong to `node`.
     pub fn check(&self, node: NodeId) -> Result<(), SetupError> {
         load(self, node).map(drop)
     }
@@ -72,7 +73,7 @@ impl NodeTls {
     /// Reads the files of `node`. Blocks.
     ///
     /// # Errors
-    /// What is wrong, with what to do.
+    /// As [`TlsFiles::check`].
     pub fn load(files: &TlsFiles, node: NodeId) -> Result<Self, SetupError> {
         Ok(Self { files: files.clone(), node, loaded: Mutex::new(Arc::new(load(files, node)?)) })
     }
@@ -153,12 +154,12 @@ fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
         .map_err(unfit)?
         .with_client_cert_verifier(Arc::new(ClientVerifier::new(trusted, true)))
         .with_cert_resolver(own);
-    // Connections live long: resuming sessions would only keep old proofs alive.
+    // Connections are long-lived, so session resumption would only prolong old authentications.
     server.send_tls13_tickets = 0;
     Ok(Loaded { client: Arc::new(client), server: Arc::new(server), validity, own_rejection, versions })
 }
 
-/// Whose certificate this is, or what is wrong with it.
+/// The node that a certificate identifies, or the reason why it identifies none.
 pub(crate) fn node_of(certificate: &CertificateDer<'_>) -> Result<NodeId, String> {
     let certificate =
         webpki::EndEntityCert::try_from(certificate).map_err(|error| format!("is damaged: {error}"))?;

@@ -1,7 +1,7 @@
-//! The seam: byte streams between nodes.
+//! The replaceable interface for byte streams between nodes.
 //!
-//! Everything above (handshake, frames, limits, streams, the news of lost connections) is the same code over
-//! real TCP and over the simulated network.
+//! Everything above (handshake, frames, limits, streams, notifications of closed connections) is the same
+//! code over real TCP and over the simulated network.
 
 use std::io;
 use std::net::IpAddr;
@@ -12,34 +12,35 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::error::DialError;
 
-/// Bytes both ways.
+/// A bidirectional byte stream.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Io for T {}
 
 /// One open connection.
 pub struct Wire {
-    /// Its bytes.
+    /// The byte stream.
     pub io: Box<dyn Io>,
-    /// The node at the other end, if its certificate proves one. `None`: nothing is proven, and what it says of
-    /// itself is believed (loopback only).
+    /// The peer's node id from its certificate. With `None`, the id that the peer claims is trusted (loopback
+    /// only).
     pub proven: Option<NodeId>,
     /// The bytes are protected against damage, so that frames need no checksum.
     pub sealed: bool,
 }
 
-/// A connection that was accepted and has yet to prove who it is.
+/// An accepted connection whose handshake is pending.
 pub type Arrival = BoxFuture<'static, io::Result<Wire>>;
 
 /// Makes and accepts connections.
 ///
-/// Bytes of one connection arrive complete and in order or not at all; it breaks at once for both ends when a
-/// process dies, and stays silent when a host or a link does.
+/// A connection delivers bytes in order and without gaps. It breaks immediately when a process dies, and goes
+/// silent when a host or a link fails.
 pub trait Transport: Send + Sync + 'static {
     /// Connects to `address`. May hang when the host is silent; the caller limits it.
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Wire, DialError>>;
 
-    /// The next connection, with its address if the network has any. The handshake is in the future that it gives, so that a slow one delays nobody.
+    /// Accepts the next connection, with the peer's address if the network has addresses. The handshake runs
+    /// in the returned future, so a slow handshake does not delay other connections.
     ///
     /// # Errors
     /// This one connection failed; the next call may succeed.

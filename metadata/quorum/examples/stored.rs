@@ -1,4 +1,5 @@
-//! Writes what `tests/quorum/stored.rs` opens: the directory of an only voter, and those of three voters of one cluster.
+//! Writes the fixtures of `tests/quorum/stored.rs`: the directories of a sole voter, and of a cluster of
+//! three voters.
 //!
 //! `cargo run -p aquifer-quorum --example stored DIR`, in a checkout of the release whose directories later ones must open.
 
@@ -19,7 +20,7 @@ type Failure = Box<dyn std::error::Error>;
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let dir = std::env::args().nth(1).ok_or("say which directory to write")?;
-    // So many that some are purged behind a snapshot.
+    // Enough entries that some are purged after a snapshot.
     write(&[1], 300, &Path::new(&dir).join("alone")).await?;
     write(&[1, 2, 3], 60, &Path::new(&dir).join("three")).await
 }
@@ -60,7 +61,7 @@ async fn write(nodes: &[u32], commands: u64, dir: &Path) -> Result<(), Failure> 
     }
     for (member, node) in members.iter().zip(voters.keys()) {
         member.shutdown().await;
-        // The end of sled's file is room for more.
+        // The end of sled's file is unused space.
         let pages = dir.join(format!("node-{node}/log/db"));
         let bytes = fs::read(&pages)?;
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
@@ -77,7 +78,7 @@ async fn propose(members: &[Quorum], command: Command) -> Result<(), Failure> {
             None => sleep(Duration::from_millis(10)).await,
         }
     };
-    // What the image refuses stands in the log all the same.
+    // A rejected command is stored in the log too.
     let _ = leader.propose(command).await?;
     Ok(())
 }

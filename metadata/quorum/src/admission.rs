@@ -1,4 +1,4 @@
-//! Who is let in as a voter, and who is not.
+//! Decides whether a node is admitted as a voter.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use tokio::time::timeout;
 use crate::transport::raft_id;
 use crate::{CallError, Joining, NotJoined, Peer, Quorum};
 
-/// A voter that answered within this time is there.
+/// A voter that responded within this time is considered alive.
 const SILENCE: Duration = Duration::from_secs(1);
 /// How long a joining member may take to catch up.
 const JOIN_LIMIT: Duration = Duration::from_secs(30);
 
 impl Quorum {
-    /// On the leader: makes a member that asks for it a voter.
+    /// Handles a member's request to become a voter. Runs on the leader.
     pub(crate) async fn admit(&self, joining: Joining) -> Result<Result<(), NotJoined>, CallError> {
         let Joining { peer, supported, origin } = joining;
         let node = peer.node;
@@ -28,12 +28,12 @@ impl Quorum {
             );
             return Ok(Err(NotJoined::Refused(Rejection::Precondition { reason })));
         }
-        // It could not read the log.
+        // Reject a member whose release could not read the log.
         if let Err(too_old) = self.image().check_release(node, &supported) {
             return Ok(Err(NotJoined::Refused(too_old)));
         }
         if self.image().is_decommissioned(node) {
-            // It will not ask again. A new leader may have yet to apply that the node was taken back.
+            // A rejection is final, and a new leader may not have applied the node's resumption yet.
             let current = self.inner().raft.ensure_linearizable(ReadPolicy::ReadIndex);
             match timeout(JOIN_LIMIT, current).await {
                 Ok(Ok(_)) => {}
@@ -73,7 +73,7 @@ impl Quorum {
         is_older.then(|| "is from before the last `aquifer restore` or `aquifer quorum force`".to_owned())
     }
 
-    /// Whether another storage of the same node votes and is there. It must not lose its vote to an old one.
+    /// Whether another storage of the same node is a live voter. An old storage must not displace it.
     fn votes_elsewhere(&self, peer: &Peer) -> bool {
         let asking = raft_id(peer.node, peer.directory);
         let membership = self.inner().raft.metrics().borrow_watched().membership_config.clone();

@@ -1,4 +1,4 @@
-//! What a member is told at its start, and the limits that are not options.
+//! A member's configuration, and the fixed limits.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,11 +24,12 @@ pub const FEED_CHUNK: usize = 1_024;
 pub(crate) const FEED_CHUNK_BYTES: usize = 4 << 20;
 /// Bytes of log after which a snapshot is written, unless half of the last snapshot's size is more.
 pub const SNAPSHOT_BYTES: usize = 64 << 20;
-/// Free bytes under which proposals are refused, so that elections, snapshots and a restart still have room.
+/// Proposals are rejected below this much free space, which is reserved for elections, snapshots and
+/// restarts.
 pub const DISK_RESERVE_BYTES: u64 = 16 << 20;
 /// Entries that a new member may still lack when it becomes a voter. Commits may have to wait for these entries.
 pub(crate) const NEW_VOTER_LAG: u64 = 500;
-/// Entries sent to another member at once.
+/// Maximum number of entries in one append request.
 pub(crate) const MAX_APPEND_ENTRIES: u64 = 64;
 /// How long the start of a single voter may make no progress before it is an error.
 pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
@@ -38,11 +39,11 @@ pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
 pub enum Storage {
     /// `metadata.dir`: sled and files, durable.
     Directory(PathBuf),
-    /// Memory that forgets what was not synced when it is crashed: for the simulator.
+    /// In-memory storage for the simulator. A crash discards unsynced writes.
     Memory(MemoryStorage),
 }
 
-/// What a member with an empty directory does. With a log present it goes on from there and ignores this.
+/// How a member with an empty directory enters a cluster. Ignored if the member already has a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Formation {
     /// Forms a new cluster of these voters (node -> address of the internal port), which must contain the
@@ -59,29 +60,34 @@ pub struct QuorumConfig {
     pub node: NodeId,
     /// Where the log and the snapshots are.
     pub storage: Storage,
-    /// The cluster this node must belong to. `None`: whatever the storage says, or a new id at bootstrap.
+    /// The cluster that this node must belong to. `None` accepts the stored id, or generates an id at
+    /// bootstrap.
     pub cluster_id: Option<ClusterId>,
-    /// For an empty storage.
+    /// Applies only if the storage is empty.
     pub formation: Formation,
-    /// A snapshot is written every so many entries, or after [`SNAPSHOT_BYTES`]. Both intervals grow with large snapshots.
+    /// A snapshot is written after this many entries, or after [`SNAPSHOT_BYTES`]. Both intervals grow with
+    /// large snapshots.
     pub snapshot_every: u64,
-    /// Entries kept behind the latest snapshot, so that a voter that was briefly away needs no snapshot.
+    /// Entries kept behind the latest snapshot, so that a voter that was briefly unavailable needs no
+    /// snapshot.
     pub log_keep: u64,
     /// Bytes of a snapshot in one message to another node.
     pub snapshot_part_bytes: usize,
     /// Encoded bytes of the commands kept in memory for the feed.
     pub feed_bytes: usize,
-    /// Bound of one proposal, from hand-over to applied.
+    /// Time limit of a proposal, from its submission until it is applied.
     pub propose_limit: Duration,
-    /// How often a leader is heard. Elections begin after 13 to 16 of these without a word: 8 are the leader's lease, then 5 to 8
-    /// drawn at random. A follower's answer is awaited for one.
+    /// The leader's heartbeat interval, which is also the timeout for a follower's response.
+    ///
+    /// An election starts after 13 to 16 silent intervals: 8 for the leader's lease, and a random 5 to 8
+    /// more.
     pub heartbeat: Duration,
     /// The levels of features that a cluster begins with if it is founded here.
     pub features: Vec<(String, i16)>,
-    /// What is kept of the passwords of its first users, if it is founded here.
+    /// The SCRAM credentials of the initial users, if this member bootstraps the cluster.
     pub credentials: Vec<ScramChange>,
-    /// A bug that a simulation plants to see it found: a leader that restarts leads on in its term. It may have lost entries that
-    /// others have. Never set anywhere else.
+    /// A planted bug for the simulation only: a restarted leader continues its term, although it may have
+    /// lost entries that other members have.
     pub leads_on_after_restart: bool,
 }
 
@@ -95,7 +101,7 @@ impl QuorumConfig {
         )
     }
 
-    /// The defaults for everything else.
+    /// Creates a configuration with defaults for all other settings.
     pub fn new(node: NodeId, storage: Storage, formation: Formation) -> Self {
         Self {
             node,

@@ -1,4 +1,4 @@
-//! The quorum as its leader sees it, for those who look after it.
+//! The leader's description of the quorum, for administrative tools.
 
 use std::time::Duration;
 
@@ -23,15 +23,15 @@ const MEMBER_LIMIT: Duration = Duration::from_millis(400);
 /// What the leader knows of the members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Described {
-    /// Itself.
+    /// The leader's node id.
     pub leader: NodeId,
     /// Raft's term.
     pub term: u64,
     /// The last entry in its image, which is committed.
     pub applied: LogIndex,
-    /// All members, itself among them.
+    /// All members, including the leader.
     pub members: Vec<DescribedMember>,
-    /// Brokers that are no members and follow the log.
+    /// Brokers that are not members and follow the log.
     #[serde(default)]
     pub observers: Vec<Observer>,
 }
@@ -41,7 +41,7 @@ pub struct Described {
 pub struct DescribedMember {
     /// Its node.
     pub node: NodeId,
-    /// Which of the node's storages it is.
+    /// The id of the member's storage.
     pub directory: u32,
     /// Its internal port.
     pub address: String,
@@ -51,13 +51,13 @@ pub struct DescribedMember {
     pub end: Option<LogIndex>,
     /// For how long it has not answered.
     pub silent: Option<Duration>,
-    /// What its release supports; `None` if it does not say, as it is away, or its release is older than features are.
+    /// The member's supported features, or `None` if it is unavailable or its release predates features.
     #[serde(default)]
     pub supported: Option<Supported>,
 }
 
 impl Quorum {
-    /// The members and how far they are, from the leader wherever it is, and the brokers that follow.
+    /// Requests the members, their replication progress and the observing brokers from the leader.
     ///
     /// # Errors
     /// No leader is known, or it does not answer. Ends within a second.

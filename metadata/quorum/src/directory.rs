@@ -1,4 +1,4 @@
-//! `metadata.dir`: who may use it and whose it is.
+//! The lock and the identity of `metadata.dir`.
 //!
 //! ```text
 //!   lock                    held while the process lives
@@ -23,29 +23,29 @@ use crate::snapshot::UNFINISHED;
 const LOCK: &str = "lock";
 const FORMAT: u32 = 1;
 
-/// A directory that is ours until it is released or this is dropped.
+/// A directory that stays locked until it is released or dropped.
 #[derive(Debug)]
 pub(crate) struct Directory {
     dir: PathBuf,
     lock: Mutex<Option<File>>,
 }
 
-/// What is written about the directory's owner.
+/// The content of `identity.json`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     format: u32,
     node: NodeId,
     /// `None` until a joining member has learnt it.
     pub(crate) cluster: Option<ClusterId>,
-    /// Drawn when the directory was first used, so that a wiped one is told from it.
+    /// A random id from the directory's first use, which distinguishes it from a wiped directory.
     #[serde(default)]
     pub(crate) directory: u32,
-    /// The cluster that begins here is not founded yet: nobody can have joined it.
+    /// This member has not finished bootstrapping the cluster, so no other node can have joined.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) founding: bool,
 }
 
-/// Whether a member of a quorum has begun in `dir`. One that ended while it founded its cluster has not.
+/// Whether a quorum member has initialized `dir`. An interrupted bootstrap does not count.
 pub fn has_begun(dir: &Path) -> bool {
     let identity = fs::read(dir.join("identity.json")).ok();
     let identity = identity.and_then(|bytes| serde_json::from_slice::<Identity>(&bytes).ok());
@@ -53,7 +53,7 @@ pub fn has_begun(dir: &Path) -> bool {
     has_log && !identity.is_some_and(|identity| identity.founding)
 }
 
-/// Whether a process has `dir` now.
+/// Whether a process holds the lock on `dir`.
 pub fn is_in_use(dir: &Path) -> bool {
     let lock = File::open(dir.join(LOCK));
     lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
@@ -66,7 +66,8 @@ impl Identity {
 }
 
 impl Directory {
-    /// Creates the directory if need be and locks it. Blocks, but not for another process.
+    /// Creates the directory if necessary, and locks it. Performs blocking I/O, but does not wait for the
+    /// lock.
     pub(crate) fn open(dir: &Path) -> Result<Self, StartError> {
         fs::create_dir_all(dir).map_err(io_error("create", dir))?;
         let path = dir.join(LOCK);
@@ -82,7 +83,7 @@ impl Directory {
             Err(TryLockError::Error(error)) => return Err(io_error("lock", &path)(error)),
         }
         crate::survivor::complete_force(dir).map_err(io_error("replace the metadata in", dir))?;
-        // What a crash left of a snapshot is no reason to be without room.
+        // Free the space of a snapshot that a crash left unfinished.
         let _ = fs::remove_file(dir.join(UNFINISHED));
         let free = free_bytes(dir).map_err(io_error("determine the free space of", dir))?;
         if free < DISK_RESERVE_BYTES {
@@ -91,7 +92,7 @@ impl Directory {
         Ok(Self { dir: dir.to_owned(), lock: Mutex::new(Some(lock)) })
     }
 
-    /// Lets the next one have it, although handles of this member may live on.
+    /// Releases the lock, even if handles of this member still exist.
     pub(crate) fn release(&self) {
         self.lock.lock().take();
     }
@@ -104,7 +105,7 @@ impl Directory {
         self.dir.join("log")
     }
 
-    /// Whose the directory is, after checking that it is this node's. `None` if it is new.
+    /// Reads the directory's identity, and checks that it matches this node. `None` for a new directory.
     pub(crate) fn identity(
         &self,
         node: NodeId,
@@ -116,7 +117,7 @@ impl Directory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(io_error("read", &path)(error)),
         };
-        // The format first: a later one may have other fields.
+        // Read the format version first, because a later format may have other fields.
         #[derive(Deserialize)]
         struct Format {
             format: u32,
@@ -139,7 +140,7 @@ impl Directory {
         }
     }
 
-    /// Notes that the cluster is founded, if it was being.
+    /// Records that a bootstrap in progress has completed.
     pub(crate) fn founded(&self, node: NodeId) -> Result<(), StartError> {
         match self.identity(node, None)? {
             Some(identity) if identity.founding => {
@@ -149,7 +150,7 @@ impl Directory {
         }
     }
 
-    /// Durably writes whose directory this is.
+    /// Writes the directory's identity durably.
     pub(crate) fn set_identity(&self, identity: &Identity) -> Result<(), StartError> {
         let path = self.dir.join("identity.json");
         self.replace(&path, identity).map_err(io_error("write", &path))

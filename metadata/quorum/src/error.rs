@@ -1,4 +1,4 @@
-//! What can go wrong at the start, in a proposal and in the feed. Each says what, where and what to do.
+//! Errors of startup, proposals and the feed.
 
 use std::io;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ pub enum StartError {
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// Another process holds the directory.
@@ -32,7 +32,7 @@ pub enum StartError {
         /// `metadata.dir`.
         dir: PathBuf,
     },
-    /// Too little room to work safely.
+    /// Too little free space to work safely.
     #[error(
         "metadata.dir {} has {free} bytes free and needs at least {needed}; free some space or move it to a larger file system",
         dir.display()
@@ -42,7 +42,7 @@ pub enum StartError {
         dir: PathBuf,
         /// Bytes available to this user.
         free: u64,
-        /// Bytes that a member wants to see at its start.
+        /// The free bytes that a member needs at startup.
         needed: u64,
     },
     /// The directory belongs to another cluster.
@@ -103,7 +103,7 @@ pub enum StartError {
     Raft {
         /// `metadata.dir`.
         dir: PathBuf,
-        /// openraft's words.
+        /// openraft's error message.
         reason: String,
     },
     /// The only voter was not elected, which takes two syncs.
@@ -121,9 +121,9 @@ pub enum StartError {
 /// Whether the command may have taken effect although the proposal failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It did not and never will: propose again as you like.
+    /// The command had no effect and never will. It is safe to retry.
     None,
-    /// It may have, or may still: look at the image before you propose again.
+    /// The command may have taken effect, or may do so later. Check the image before retrying.
     Unknown,
 }
 
@@ -175,10 +175,10 @@ pub enum ProposeError {
     Stopped {
         /// The node.
         node: NodeId,
-        /// Why.
+        /// Why the member stopped.
         reason: String,
     },
-    /// The command was handed over and its fate is not known.
+    /// The command was submitted, and its outcome is unknown.
     #[error("the outcome of the metadata change is unknown: {reason}; it may or may not have taken effect")]
     Unknown {
         /// What happened.
@@ -200,7 +200,7 @@ impl ProposeError {
     }
 }
 
-/// Nobody could say up to where the log is committed.
+/// The commit index could not be determined.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("the metadata quorum has no leader that a majority follows: {0}")]
 pub struct ReadIndexError(pub String);
@@ -211,7 +211,7 @@ pub struct ReadIndexError(pub String);
 pub struct FeedEnded {
     /// The node.
     pub node: NodeId,
-    /// Why.
+    /// Why the member stopped.
     pub reason: String,
 }
 

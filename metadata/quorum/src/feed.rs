@@ -101,7 +101,7 @@ impl Quorum {
         })
     }
 
-    /// What follows entry `after` in the log, as soon as there is something. Start with [`LogIndex`] 0.
+    /// Waits for entries after `after`, and returns them or a snapshot. A new reader passes [`LogIndex`] 0.
     ///
     /// # Errors
     /// When the member has stopped.

@@ -10,15 +10,16 @@ use crate::quorum::{Quorum, refused};
 use crate::raft::{LogId, TypeConfig, Vote};
 
 impl Quorum {
-    /// Takes what a leader sends: entries, or nothing but its word that it leads.
+    /// Handles entries or a heartbeat from a leader.
     pub(crate) async fn follow(
         &self,
         sent: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, CallError> {
         if !sent.entries.is_empty() {
-            // Who sends entries sends no snapshot: its room is not needed any more.
+            // A leader that sends entries is no longer sending a snapshot, so release the snapshot's space.
             self.abandon_snapshot();
-            // Without room for them this member is as good as away; dying of a full disk is worse.
+            // Rejecting the entries makes this member unavailable, which is better than crashing on a full
+            // disk.
             if let Err(full) = self.check_space() {
                 self.tell_full(&full);
                 return Err(CallError::NotDelivered(full.to_string()));
@@ -27,7 +28,7 @@ impl Quorum {
         let (vote, matching, is_heartbeat) = (sent.vote, sent.prev_log_id, sent.entries.is_empty());
         let mut answer = pin!(self.inner().raft.append_entries(sent));
         let answer = tokio::select! {
-            // Raft hears of it before it is asked below.
+            // Raft must receive the request before the check below queries its state.
             biased;
             answer = &mut answer => answer.map_err(refused)?,
             true = self.has(vote, matching), if is_heartbeat => AppendEntriesResponse::Success,
@@ -40,8 +41,9 @@ impl Quorum {
 
     /// Whether this member follows the leader of `vote`, and has its log up to `matching` on its disk.
     ///
-    /// Raft answers a heartbeat only when all is on the disk that it has taken by then, also entries that came after those which the
-    /// heartbeat is about. With a slow disk that is too late: the leader would miss its majority, and refuse proposals.
+    /// Raft responds to a heartbeat only after syncing all accepted entries, even those after the heartbeat's
+    /// position. With a slow disk, that delay would cost the leader its majority, and it would reject
+    /// proposals.
     async fn has(&self, vote: Vote, matching: Option<LogId>) -> bool {
         let raft = &self.inner().raft;
         let (tell, told) = oneshot::channel();

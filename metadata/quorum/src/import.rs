@@ -30,7 +30,7 @@ pub fn create_from_image(dir: &Path, node: NodeId, address: &str, image: &Image)
     write_directory(dir, Founder::new(node, address, image), image)
 }
 
-/// The same for the simulation's storage, which must be empty.
+/// Like [`create_from_image`], for the simulation's storage, which must be empty.
 ///
 /// # Errors
 /// The storage has crashed.

@@ -1,4 +1,4 @@
-//! The lead: handed over, run for, and waited for.
+//! Leadership: transfers, campaigns, and waiting for changes.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -14,20 +14,20 @@ use crate::network::Peer;
 use crate::quorum::{Quorum, Role, raft_id_of};
 use crate::transport::{node_id, peer};
 
-/// A voter that was heard within so long, and lacks no more entries than that, takes over the lead without a wait.
+/// A voter can take over leadership immediately if its silence and its lag are within these limits.
 const HEIR_SILENCE: Duration = Duration::from_secs(1);
 const HEIR_LAG: u64 = 100;
-/// How often a member looks whether its disk still takes what it would have to write as the leader.
+/// How often a member checks that it has enough free space to lead.
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(2);
 
 impl Quorum {
-    /// Asks `node` to take over the lead, if this member has it; nobody who could not take it.
+    /// Requests a leadership transfer to `node`, if this member leads and `node` is another voter.
     pub fn transfer_lead(&self, node: NodeId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if node == self.inner().node || !self.status().voters.contains(&node) {
                 return;
             }
-            // A member that has stopped has no lead to give.
+            // A stopped member is not the leader, so errors can be ignored.
             let heir = self.members().iter().filter(|peer| peer.node == node).map(raft_id_of).next();
             if let Some(heir) = heir {
                 let _ = self.inner().raft.trigger().transfer_leader(heir).await;
@@ -35,8 +35,8 @@ impl Quorum {
         })
     }
 
-    /// Hands the lead to another voter, if this member has it, and waits until another one leads: before a stop, so
-    /// that nobody has to wait for an election. Gives up after `limit`.
+    /// If this member leads, transfers leadership and waits up to `limit` for a new leader. This avoids an
+    /// election timeout at shutdown.
     pub fn resign(&self, limit: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let status = self.status();
@@ -59,7 +59,7 @@ impl Quorum {
         })
     }
 
-    /// Waits until this member knows of another leader than `than`, and tells which.
+    /// Waits for a leader other than `than`, and returns it.
     pub(crate) async fn other_leader(&self, than: NodeId) -> NodeId {
         let mut metrics = self.inner().raft.server_metrics();
         loop {
@@ -73,8 +73,8 @@ impl Quorum {
         }
     }
 
-    /// Gives the lead away, for as long as this member lives, whenever its disk is full: it would refuse every proposal, and its
-    /// heartbeats would keep the others from an election.
+    /// Resigns whenever this member leads with a full disk. It would otherwise reject every proposal, while
+    /// its heartbeats prevent an election.
     pub(crate) async fn lead_with_room_only(self) -> Result<(), Infallible> {
         let stopped = self.inner().stopped.clone();
         let watch = async {
@@ -97,7 +97,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// The leader that this member follows, another one than itself, and its term.
+    /// The leader and its term, if the leader is another member.
     pub(crate) fn followed(&self) -> Option<(Peer, u64)> {
         let receiver = self.inner().raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -106,7 +106,7 @@ impl Quorum {
         Some((peer(id, node), metrics.current_term))
     }
 
-    /// Who votes, in raft's own order.
+    /// The voters, in Raft's order.
     pub(crate) fn voters(&self) -> Vec<Peer> {
         let receiver = self.inner().raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -120,8 +120,8 @@ impl Quorum {
         Peer { node: self.node(), directory: self.directory(), address: String::new() }
     }
 
-    /// Runs for the lead now, whatever faith this member and the others have in the leader of `term`. Not if it knows of a later
-    /// term, and not with a full disk: it could lead and take nothing.
+    /// Starts an election immediately, ignoring the lease of the leader of `term`. Does nothing if a later
+    /// term is known, or if the disk is too full to accept proposals.
     pub(crate) async fn campaign(&self, term: u64) {
         let (vote, known, state) = {
             let receiver = self.inner().raft.metrics();
@@ -135,20 +135,20 @@ impl Quorum {
         let request = TransferLeaderRequest::new(vote, self.inner().member, None);
         let refused = match self.inner().raft.handle_transfer_leader(request).await {
             Ok(Ok(())) => return,
-            // The vote is another one by now: somebody else runs already.
+            // The vote has changed, because another member is already campaigning.
             Ok(Err(error)) => error.to_string(),
-            // A member that has stopped runs for nothing.
+            // The member has stopped.
             Err(error) => error.to_string(),
         };
         tracing::debug!(refused, "could not start an election");
     }
 
-    /// This member's part, as [`Self::status`] tells it with everything else.
+    /// This member's role, as in [`Self::status`].
     pub fn role(&self) -> Role {
         Role::of(self.inner().raft.server_metrics().borrow_watched().state)
     }
 
-    /// Waits until this member's part is another one; for ever if that never happens.
+    /// Waits until this member's role differs from `than`, without a time limit.
     pub fn other_role(&self, than: Role) -> BoxFuture<'_, Role> {
         Box::pin(async move {
             let mut metrics = self.inner().raft.server_metrics();

@@ -1,4 +1,4 @@
-//! What may go into the log: nothing that a member could not read.
+//! Keeps commands out of the log if a member could not read them.
 
 use aquifer_image::{Command, Level, Rejection};
 use futures::FutureExt as _;
@@ -9,7 +9,8 @@ use tokio::time::timeout;
 use crate::quorum::Quorum;
 
 impl Quorum {
-    /// On the leader, before a command is written: members of an older release would have to decline it, and with it all that follows.
+    /// Runs on the leader before it appends a command. A member of an older release would reject an unknown
+    /// command and all later entries.
     pub(crate) async fn check_level(&self, command: &Command) -> Result<(), Rejection> {
         if command.level() == Level::FIRST {
             return Ok(());

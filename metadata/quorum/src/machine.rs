@@ -1,4 +1,5 @@
-//! The state machine: committed entries go into the image, the feed and the answers to their proposers.
+//! The state machine: applies committed entries to the image, adds them to the feed, and responds to their
+//! proposers.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ pub(crate) struct Machine {
 
 struct Shared {
     state: Mutex<State>,
-    /// The index of the last applied entry, for those who wait. Sent after the state has changed.
+    /// The index of the last applied entry. Sent after the state has changed.
     applied: watch::Sender<LogIndex>,
     snapshots: Snapshots,
 }
@@ -38,7 +39,6 @@ struct State {
 }
 
 impl Machine {
-    /// Where its snapshots go.
     pub(crate) fn snapshots(&self) -> &Snapshots {
         &self.shared.snapshots
     }
@@ -71,7 +71,7 @@ impl Machine {
         self.state().image.clone()
     }
 
-    /// The index of the last applied entry, and a wait for the next.
+    /// Watches the index of the last applied entry.
     pub(crate) fn applied(&self) -> watch::Receiver<LogIndex> {
         self.shared.applied.subscribe()
     }
@@ -93,7 +93,8 @@ impl Machine {
         (after >= state.loaded).then(|| state.image.applied())
     }
 
-    /// Ends a member whose release does not support the levels in force: it would misread what follows.
+    /// Stops a member whose release does not support the active levels, because it would misread later
+    /// entries.
     fn check_release(&self) -> io::Result<()> {
         let lack = self.state().image.lacking(&Supported::here());
         lack.map_or(Ok(()), |lack| {
@@ -126,7 +127,7 @@ impl Machine {
 }
 
 impl State {
-    /// Notes one of raft's own entries. The very first one has index 0, which is where an empty image stands.
+    /// Advances past one of Raft's own entries. The first has index 0, which an empty image already covers.
     fn pass(&mut self, index: LogIndex) {
         if index > self.image.applied() {
             self.image.advance(index);
@@ -191,7 +192,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// The image at one moment, to be written while entries go on being applied.
+/// A point-in-time image, which is written while further entries are applied.
 pub(crate) struct View {
     meta: SnapshotMeta,
     /// Taken by the build, which releases the image as early as possible.

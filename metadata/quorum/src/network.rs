@@ -1,4 +1,4 @@
-//! The seam to the other voters: one call, request in, answer out.
+//! The replaceable interface for requests between quorum members.
 //!
 //! The peer port implements it over mutual TLS between processes; [`crate::Router`] within one.
 
@@ -26,17 +26,17 @@ use crate::transfer::SnapshotPart;
 pub struct Peer {
     /// Its node id.
     pub node: NodeId,
-    /// Which of the node's storages it is, see [`crate::Quorum::directory`]: one that was wiped comes back as
-    /// another member.
+    /// The id of the member's storage; see [`crate::Quorum::directory`]. A wiped node returns as a different
+    /// member.
     pub directory: u32,
     /// The address of its internal port.
     pub address: String,
 }
 
-/// A member that asks for a vote.
+/// A member that requests admission as a voter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joining {
-    /// Which one.
+    /// The joining member.
     #[serde(flatten)]
     pub peer: Peer,
     /// What its release supports.
@@ -48,14 +48,14 @@ pub struct Joining {
     pub origin: Option<(ClusterId, u64)>,
 }
 
-/// What one member asks of another.
+/// A request from one member to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Entries, or a heartbeat.
     Append(AppendEntriesRequest<TypeConfig>),
-    /// "Vote for me."
+    /// Requests a vote.
     Vote(VoteRequest<TypeConfig>),
-    /// "Would you vote for me?"
+    /// Checks whether the member would grant a vote.
     PreVote(VoteRequest<TypeConfig>),
     /// The whole image, for a member whose entries were purged.
     Snapshot {
@@ -63,23 +63,23 @@ pub enum Request {
         vote: Vote,
         /// What the image covers.
         meta: SnapshotMeta,
-        /// The encoded image. Large: it travels beside the rest.
+        /// The encoded image. It is large, so it is sent outside the serialized fields.
         #[serde(skip)]
         image: Bytes,
     },
-    /// "Take over the lead."
+    /// Transfers leadership.
     TransferLeader(TransferLeaderRequest<TypeConfig>),
     /// A command, forwarded once to the leader.
     Propose(Proposal),
-    /// "Up to where is the log committed?" Only the leader can tell.
+    /// Requests the commit index from the leader.
     ReadIndex,
-    /// "Make me a voter." Only the leader can.
+    /// Requests admission as a voter from the leader.
     Join(Joining),
-    /// "How far are the members?" Only the leader knows.
+    /// Requests the members' replication progress from the leader.
     Describe,
-    /// "Which features does your release support?"
+    /// Requests the features that the member's release supports.
     Supported,
-    /// "Which brokers that are no members follow the log through you?"
+    /// Requests the non-member brokers that follow the log through this member.
     Observers,
     /// One part of a large image, for a member whose release supports [`aquifer_image::features::Level::SCALE`].
     SnapshotPart {
@@ -98,36 +98,36 @@ pub enum Request {
 /// The answer to a [`Request`] of the same name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {
-    /// To entries.
+    /// The response to entries or a heartbeat.
     Append(AppendEntriesResponse<TypeConfig>),
-    /// To a vote, real or not.
+    /// The response to a vote or a pre-vote.
     Vote(VoteResponse<TypeConfig>),
     /// The image is installed, or refused by a higher vote.
     Snapshot(SnapshotResponse<TypeConfig>),
-    /// To a transfer.
+    /// The response to a leadership transfer.
     TransferLeader(TransferLeaderResponse<TypeConfig>),
-    /// To a forwarded command.
+    /// The result of a forwarded command.
     Propose(Result<(LogIndex, Result<Outcome, Rejection>), ProposeError>),
     /// The last committed entry.
     ReadIndex(Result<LogIndex, ReadIndexError>),
-    /// It is a voter now, or why not.
+    /// Whether the member is now a voter.
     Join(Result<(), NotJoined>),
     /// All members.
     Describe(Result<Described, ReadIndexError>),
     /// Levels of features.
     Supported(Supported),
-    /// Those that ask this member.
+    /// The brokers that fetch from this member.
     Observers(Vec<Observer>),
     /// The offset at which the member expects the next part. The last part is answered with [`Response::Snapshot`].
     SnapshotPart(u64),
 }
 
-/// Why a member that asked for a vote has none.
+/// Why a member was not admitted as a voter.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum NotJoined {
-    /// Only the leader gives votes: who that is, as far as known.
+    /// The recipient is not the leader. Carries the leader, if known.
     Leads(Option<Peer>),
-    /// It gets none, however often it asks.
+    /// The request is rejected permanently.
     Refused(Rejection),
 }
 
@@ -144,8 +144,8 @@ pub enum CallError {
 
 /// Calls to other members.
 ///
-/// A call ends by itself within `limit`. Calls to one peer may overtake each other; raft copes. An
-/// implementation says [`CallError::NotDelivered`] only when it is sure.
+/// A call completes within `limit`. Calls to one peer may be reordered, which Raft tolerates. An
+/// implementation returns [`CallError::NotDelivered`] only if the request certainly did not arrive.
 pub trait Network: Send + Sync + 'static {
     /// Sends `request` to `peer` and waits for the answer, at most `limit`.
     fn call<'a>(

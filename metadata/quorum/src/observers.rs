@@ -1,4 +1,5 @@
-//! Brokers that are no members of the quorum and follow its log: each controller knows those that ask it.
+//! Observers: brokers that follow the log without being quorum members. Each controller tracks those that
+//! fetch from it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +13,10 @@ use tokio::time::Instant;
 use crate::network::{Peer, Request, Response};
 use crate::quorum::Quorum;
 
-/// Who has not asked for so long does not follow any more. As in Kafka.
+/// As in Kafka, an observer is removed after this long without a fetch.
 const FORGET_AFTER: Duration = Duration::from_secs(300);
-/// Observers that one controller remembers, and that are told at once: so many fit an answer on the internal port. Beyond, the one
-/// that has been silent for longest is dropped.
+/// The maximum number of observers that are tracked or reported, so that they fit in one response. Above the
+/// limit, the longest silent observer is dropped.
 const MOST: usize = 1_000;
 /// How long another controller may take to name its observers.
 const ANSWER_LIMIT: Duration = Duration::from_millis(300);
@@ -27,11 +28,11 @@ pub struct Observer {
     pub node: NodeId,
     /// The last entry that it has.
     pub end: LogIndex,
-    /// For how long it has not asked for more. While nothing happens it asks every few seconds.
+    /// The time since its last fetch. An idle observer fetches every few seconds.
     pub silent: Duration,
 }
 
-/// The observers that ask this controller.
+/// The observers that fetch from this controller.
 #[derive(Debug, Default)]
 pub(crate) struct Observers(Mutex<BTreeMap<NodeId, LastFetch>>);
 
@@ -42,7 +43,7 @@ struct LastFetch {
 }
 
 impl Observers {
-    /// `node` asks for what follows entry `end`.
+    /// Records that `node` has fetched the entries after `end`.
     pub(crate) fn asks(&self, node: NodeId, end: LogIndex) {
         let mut observers = self.lock();
         observers.insert(node, LastFetch { end, at: Instant::now() });
@@ -52,7 +53,7 @@ impl Observers {
         }
     }
 
-    /// Who follows.
+    /// The current observers.
     pub(crate) fn list(&self) -> Vec<Observer> {
         let mut observers = self.lock();
         observers.retain(|_, fetch| fetch.at.elapsed() < FORGET_AFTER);
@@ -63,7 +64,6 @@ impl Observers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, LastFetch>> {
-        // Only a map that is whole between two statements.
         self.0.lock()
     }
 }
@@ -82,13 +82,13 @@ impl Quorum {
     async fn observers_of(&self, member: &Peer) -> Vec<Observer> {
         match self.inner().network.call(member, Request::Observers, ANSWER_LIMIT).await {
             Ok(Response::Observers(observers)) => observers,
-            // It is away, or of an earlier release that does not know them.
+            // The controller is unavailable, or its release does not track observers.
             Ok(_) | Err(_) => Vec::new(),
         }
     }
 }
 
-/// A broker that has left a controller for another is known to both: what it asked last counts.
+/// Keeps each broker's latest fetch. A broker that has switched controllers is known to both.
 fn latest(found: impl Iterator<Item = Observer>) -> Vec<Observer> {
     let mut latest = BTreeMap::<NodeId, Observer>::new();
     for observer in found {

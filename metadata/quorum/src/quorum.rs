@@ -31,7 +31,7 @@ use crate::transport::{directory_of, node_id, peer, raft_id};
 /// How long the tasks of a member may take to end after raft has.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
-/// What an entry of the log did: where it stands, and the image's verdict on it.
+/// A committed entry's index, and the result of applying it.
 pub type Committed = (LogIndex, Result<Outcome, Rejection>);
 
 /// One member of the metadata quorum. Cheap to clone; [`Quorum::start`] makes it, [`Quorum::shutdown`] ends it.
@@ -64,18 +64,18 @@ pub(crate) struct Inner {
     pub(crate) tasks: TaskGroup,
     /// Cancelled when raft has stopped, for whatever reason.
     pub(crate) stopped: CancellationToken,
-    /// When it was last told that the disk is too full to follow.
+    /// When the member last logged that its disk is too full to follow.
     pub(crate) full_told: Mutex<Option<Instant>>,
-    /// Bytes of the image that the leader tries to send; 0 once it is here.
+    /// The size of the image that the leader is trying to send, or 0 once it has arrived.
     pub(crate) snapshot_bytes: AtomicU64,
-    /// When a leader was last followed here, or the start.
+    /// The time of the last contact with a leader, or of the start.
     pub(crate) heard: Mutex<Instant>,
-    /// Cancelled when a leader says that this node has left for good.
+    /// Cancelled when a leader reports that this node was decommissioned.
     pub(crate) forgotten: CancellationToken,
     pub(crate) observers: Observers,
 }
 
-/// A member's part in the quorum at the moment.
+/// A member's current role in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Takes proposals.
@@ -107,15 +107,15 @@ impl Role {
 pub struct QuorumStatus {
     /// This member.
     pub node: NodeId,
-    /// Its part.
+    /// Its role.
     pub role: Role,
     /// The leader, as far as known here.
     pub leader: Option<NodeId>,
     /// Raft's term.
     pub term: u64,
-    /// Who votes.
+    /// The voters.
     pub voters: Vec<NodeId>,
-    /// Who follows without a vote.
+    /// The members without a vote.
     pub learners: Vec<NodeId>,
     /// The last entry in the log here.
     pub last_log: LogIndex,
@@ -133,7 +133,7 @@ pub struct QuorumStatus {
     pub purged: Option<LogIndex>,
     /// Why the member stopped by itself, if it did.
     pub failure: Option<String>,
-    /// Bytes free under `metadata.dir`; `None` for storage in memory, or if the system does not say.
+    /// Bytes free under `metadata.dir`; `None` for storage in memory, or if the query fails.
     pub free_bytes: Option<u64>,
 }
 
@@ -155,8 +155,7 @@ impl Quorum {
         self.inner.node
     }
 
-    /// Which of the node's storages this member's is: drawn when it was blank, so that after a wipe the node comes
-    /// back as another member.
+    /// The random id of this member's storage. A wiped node gets a new id, and returns as a different member.
     pub fn directory(&self) -> u32 {
         directory_of(self.inner.member)
     }
@@ -168,8 +167,8 @@ impl Quorum {
 
     /// Puts `command` into the log, here or at the leader, and waits until it is applied there.
     ///
-    /// The outer error says that there is no outcome, and by [`ProposeError::effect`] whether there may yet be an
-    /// effect. The inner result is the image's verdict. Ends within `propose_limit`.
+    /// The outer error means that there is no outcome; [`ProposeError::effect`] indicates whether the command
+    /// may still take effect. The inner result is the image's verdict. Returns within `propose_limit`.
     pub async fn propose(&self, command: impl Into<Arc<Command>>) -> Result<Committed, ProposeError> {
         self.propose_anywhere(Proposal::new(command.into())).await
     }
@@ -180,7 +179,7 @@ impl Quorum {
             match self.propose_here(proposal.clone()).await {
                 Err(ProposeError::NoLeader { leader: Some(leader) }) if leader != self.inner.node => {
                     match self.forward(leader, proposal).await {
-                        // It took nothing, and another one will lead.
+                        // The stopped leader did not accept the command, and another member will lead.
                         Err(ProposeError::Stopped { .. }) => {
                             Err(ProposeError::NoLeader { leader: Some(leader) })
                         }
@@ -208,7 +207,7 @@ impl Quorum {
                     self.receive_part(vote, meta, part, data).await
                 }
                 Request::TransferLeader(request) => {
-                    // It could lead and take nothing.
+                    // With a full disk, this member would lead but reject every proposal.
                     if *request.to_node_id() == self.inner.member {
                         self.check_space().map_err(|full| CallError::NotDelivered(full.to_string()))?;
                     }
@@ -269,8 +268,10 @@ impl Quorum {
         Ok(())
     }
 
-    /// For how long no leader was heard; on the leader itself, no majority. A member that is cut off goes on to know its last
-    /// leader, and a leader that is goes on to think that it leads.
+    /// The time since the last contact with a leader or, on the leader, with a majority.
+    ///
+    /// This reveals isolation: an isolated member still reports its last leader, and an isolated leader still
+    /// considers itself the leader.
     pub fn silence(&self) -> Duration {
         let acked = {
             let receiver = self.inner.raft.metrics();
@@ -285,7 +286,7 @@ impl Quorum {
         };
         let mut heard = self.inner.heard.lock();
         if let Some(at) = acked.and_then(|acked| Instant::now().checked_sub(acked)) {
-            // Once it does not lead any more, it counts from here.
+            // After this member loses leadership, the silence is measured from this time.
             *heard = at.max(*heard);
         }
         heard.elapsed()
@@ -315,7 +316,7 @@ impl Quorum {
         self.inner.forgotten.cancelled().await;
     }
 
-    /// Whether this very member votes, by the latest membership it knows, and no change of the voters is half done.
+    /// Whether this member is a voter in its latest membership, and no membership change is in progress.
     pub fn is_voter(&self) -> bool {
         let receiver = self.inner.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -323,8 +324,8 @@ impl Quorum {
         matches!(&configs[..], [voters] if voters.contains(&self.inner.member))
     }
 
-    /// On the leader: the voters that answered within `silence` and whose log ends at most `lag` entries before its own,
-    /// and the leader itself. Nobody elsewhere.
+    /// The leader and the voters that responded within `silence` and are at most `lag` entries behind. Empty
+    /// unless this member leads.
     pub fn current_voters(&self, silence: Duration, lag: u64) -> Vec<NodeId> {
         let receiver = self.inner.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -340,7 +341,7 @@ impl Quorum {
         in_order(metrics.membership_config.membership().voter_ids().filter(is_current))
     }
 
-    /// On the leader: learners that did not answer within `silence`. Nobody elsewhere.
+    /// The learners that did not respond within `silence`. Empty unless this member leads.
     pub fn silent_learners(&self, silence: Duration) -> Vec<NodeId> {
         let receiver = self.inner.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -370,7 +371,8 @@ impl Quorum {
             let node = BasicNode { addr: peer.address };
             let raft = &self.inner.raft;
             if half_done {
-                // Who began it was lost before its second step. Until that, the voters of before must agree too, dead ones among them.
+                // Finish a membership change whose leader failed before the second step. Until then, commits
+                // also need a majority of the former voters, some of which may be dead.
                 let retain = self.excludes_a_decommissioned_voter(&voters);
                 let rest = ChangeMembers::ReplaceAllVoters(voters);
                 return self.changed(raft.change_membership(rest, retain), limit).await;
@@ -415,7 +417,7 @@ impl Quorum {
         })
     }
 
-    /// Takes a voter's vote: it follows on as a learner. Only the leader can.
+    /// Demotes a voter to a learner. Only the leader can do this.
     ///
     /// # Errors
     /// With raft's reason, or when it is not committed within `limit`.
@@ -448,7 +450,7 @@ impl Quorum {
     /// Begins a snapshot now instead of after `snapshot_every` entries.
     pub fn begin_snapshot(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // A member that has stopped writes none.
+            // Fails only if the member has stopped.
             let _ = self.inner.raft.trigger().snapshot().await;
         })
     }
@@ -492,7 +494,7 @@ impl Quorum {
         let Ok(_permit) = inner.pending.try_acquire() else {
             return Err(ProposeError::Busy { node: inner.node, limit: MAX_PENDING_PROPOSALS });
         };
-        // Another one leads, and may have room.
+        // If another member leads, it may have free space.
         if self.role() == Role::Leader {
             self.check_space()?;
             if let Err(refused) = self.check_level(proposal.command()).await {
@@ -522,7 +524,7 @@ impl Quorum {
         let asked = self.inner.network.call(&peer, Request::Propose(proposal), self.inner.propose_limit);
         let answer = tokio::select! {
             answer = asked => answer,
-            // A host that is gone says nothing for seconds, and its successor is there.
+            // A call to a dead host hangs for seconds, so stop waiting once there is a new leader.
             other = self.other_leader(leader) => {
                 let reason = format!("the quorum leader changed from node {leader} to node {other} before a response arrived");
                 return Err(ProposeError::Unknown { reason });
@@ -591,6 +593,6 @@ pub(crate) fn failure_of(running: &Result<(), Fatal<TypeConfig>>) -> Option<Stri
 }
 
 pub(crate) fn refused(error: impl fmt::Display) -> CallError {
-    // Raft took nothing: it has stopped, or the request was of a past leader.
+    // Raft did not process the request: it has stopped, or the request came from a former leader.
     CallError::NotDelivered(error.to_string())
 }

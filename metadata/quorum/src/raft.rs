@@ -1,4 +1,4 @@
-//! What openraft is told about our types, and short names for its generics.
+//! The type configuration for openraft, and aliases for its generic types.
 
 use std::fmt;
 use std::sync::Arc;

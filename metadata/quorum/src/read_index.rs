@@ -1,4 +1,5 @@
-//! Reads that miss nothing (Raft thesis, 6.4): up to where an image has to go to know all that has happened.
+//! Linearizable reads (Raft thesis, 6.4): the index that an image must reach to contain all committed
+//! changes.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::error::ReadIndexError;
 use crate::network::{Request, Response};
 use crate::quorum::Quorum;
 
-/// How long a leader may take to hear from a majority. Longer than that it may have been succeeded.
+/// How long a leader may take to hear from a majority. After this time, it may have been replaced.
 const MAJORITY_LIMIT: Duration = Duration::from_millis(400);
 
 impl Quorum {

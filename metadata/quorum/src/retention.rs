@@ -21,7 +21,7 @@ use crate::transfer::load_limit;
 
 /// The interval in entries is `snapshot_every` for each such amount of snapshot.
 const SNAPSHOT_BYTES_PER_COUNT: u64 = 16 << 20;
-/// Holds are overridden when the log exceeds so many snapshot intervals.
+/// Holds are overridden when the log exceeds this many snapshot intervals.
 const MAX_HELD_INTERVALS: u64 = 8;
 /// The limits of one purge. Raft appends nothing while it purges.
 const PURGE_BYTES: u64 = 4 << 20;

@@ -1,4 +1,4 @@
-//! Room in `metadata.dir`: a member without it refuses what it would have to write, and lives on.
+//! Free space in `metadata.dir`. A member with a full disk rejects writes, but keeps running.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,18 +10,18 @@ use crate::directory::free_bytes;
 use crate::error::ProposeError;
 use crate::quorum::Quorum;
 
-/// How often a member says that it cannot follow.
+/// How often a member logs that it cannot follow.
 const TELL_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Quorum {
-    /// Whether there is room for entries, and for a snapshot that was sent and refused.
+    /// Checks that there is enough free space for entries, and for a previously rejected snapshot.
     ///
     /// # Errors
-    /// [`ProposeError::DiskFull`]: this member takes nothing, and so learns of nothing.
+    /// [`ProposeError::DiskFull`]: this member accepts no entries, so its image falls behind.
     pub fn check_space(&self) -> Result<(), ProposeError> {
         let needed = DISK_RESERVE_BYTES + self.inner().snapshot_bytes.load(Ordering::Relaxed);
         let Some(directory) = &self.inner().directory else { return Ok(()) };
-        // A system that does not answer is no reason to refuse; a write will tell.
+        // If the query fails, continue: a write will report any real problem.
         let free = free_bytes(directory.path()).unwrap_or(u64::MAX);
         if free >= needed {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Members in one process: the network whose links a test cuts.
+//! An in-process network for quorum members, with links that tests can cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::quorum::{Quorum, WeakQuorum};
 
 /// Connects the members of one process. Cheap to clone.
 ///
-/// A link that is cut swallows what is sent: the caller learns nothing until its limit, as with a real partition.
+/// A cut link drops messages silently, so the caller times out, as in a real network partition.
 #[derive(Clone)]
 pub struct Router {
     wires: Arc<Mutex<Wires>>,
@@ -26,14 +26,14 @@ pub struct Router {
 #[derive(Default)]
 struct Wires {
     members: BTreeMap<NodeId, WeakQuorum>,
-    /// Directed links that swallow everything.
+    /// Directed links that drop all messages.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// One of so many requests and one of so many answers is lost; 0 means none.
+    /// One in this many requests and responses is lost. 0 disables the fault.
     lose_one_in: u64,
 }
 
 impl Router {
-    /// No members yet, all links whole.
+    /// Creates a router without members or faults.
     pub fn new(random: Random) -> Self {
         Self { wires: Arc::default(), random }
     }
@@ -48,7 +48,7 @@ impl Router {
         self.wires().members.insert(member.node(), member.downgrade());
     }
 
-    /// Cuts or mends the link from one node to another, in this direction only.
+    /// Cuts or restores the link from one node to another, in this direction only.
     pub fn set_cut(&self, from: NodeId, to: NodeId, cut: bool) {
         let mut wires = self.wires();
         if cut {
@@ -72,7 +72,7 @@ impl Router {
         self.wires().lose_one_in = n;
     }
 
-    /// Mends every link and loses nothing any more.
+    /// Restores every link, and stops losing messages.
     pub fn heal(&self) {
         let mut wires = self.wires();
         wires.cut.clear();
@@ -80,7 +80,6 @@ impl Router {
     }
 
     fn wires(&self) -> MutexGuard<'_, Wires> {
-        // Only collections that are whole between two statements.
         self.wires.lock()
     }
 
@@ -112,7 +111,7 @@ impl fmt::Debug for Router {
 
 enum Delivery {
     To(Quorum),
-    /// Nobody listens there.
+    /// No member is attached under this node id.
     Refused,
     Lost,
 }

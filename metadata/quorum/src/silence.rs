@@ -1,4 +1,4 @@
-//! Members that do not answer their leader: told once when it lasts, and once when it is over.
+//! Tracks unresponsive members, so that the leader logs the start and the end of an outage once each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-/// Silence that is told: a restart is over sooner.
+/// Shorter silences, such as a restart, are not logged.
 const TOLD_AFTER: Duration = Duration::from_secs(3);
 
 /// The members, by raft's id, whose last call had no answer.
@@ -21,7 +21,7 @@ struct Silence {
 }
 
 impl Silences {
-    /// `member` did not answer. For how long it has not, if that is to be told now.
+    /// Records a failed call to `member`. Returns the duration of its silence if that should be logged now.
     pub(crate) fn goes_on(&self, member: u64) -> Option<Duration> {
         let mut silences = self.lock();
         let silence = silences.entry(member).or_insert(Silence { since: Instant::now(), told: false });
@@ -33,7 +33,7 @@ impl Silences {
         Some(lasted)
     }
 
-    /// `member` answered. For how long it had not, if that was told.
+    /// Records a response from `member`. Returns the duration of its silence if that was logged.
     pub(crate) fn ends(&self, member: u64) -> Option<Duration> {
         let silence = self.lock().remove(&member)?;
         silence.told.then(|| silence.since.elapsed())

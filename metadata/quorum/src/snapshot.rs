@@ -27,7 +27,8 @@ const HEADER: usize = 16;
 const TRAILER: usize = 4;
 const PREFIX: &str = "snapshot-";
 const SUFFIX: &str = ".aqfsnap";
-/// The name under which a snapshot is written before it is renamed; what a crash leaves is removed when the directory is opened.
+/// The temporary name of a snapshot that is being written. A leftover file is removed when the directory is
+/// opened.
 pub(crate) const UNFINISHED: &str = "snapshot.unfinished";
 /// A snapshot is synced in steps of this size, so that a sync of the log never waits behind a whole snapshot.
 const SYNC_BYTES: usize = 8 << 20;
@@ -177,7 +178,7 @@ impl SnapshotPlace for SnapshotFiles {
             Ok(file)
         };
         let file = write().inspect_err(|_| {
-            // On a full disk it would be in the way of the next start.
+            // On a full disk, the partial file could prevent the next start.
             let _ = fs::remove_file(&unfinished);
         })?;
         fs::rename(&unfinished, self.dir.join(format!("{PREFIX}{index:020}{SUFFIX}")))?;
@@ -287,7 +288,7 @@ impl Snapshots {
         self.closed.is_locked()
     }
 
-    /// Waits for a snapshot that is being written, and writes none any more. Blocks.
+    /// Waits for a snapshot that is being written, and prevents further snapshots. Blocks.
     pub(crate) fn close(&self) {
         *self.closed.lock() = true;
     }

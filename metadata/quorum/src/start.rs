@@ -1,4 +1,4 @@
-//! From a directory to a running member.
+//! Opens the storage and starts a quorum member.
 
 use std::fs;
 use std::io;
@@ -33,16 +33,18 @@ use crate::snapshot::{SnapshotFiles, SnapshotPlace, Snapshots};
 use crate::transfer::SnapshotSender;
 use crate::transport::{Transports, raft_id};
 
-/// Where there are other voters, a member ends whose disk keeps a write for so long. It would follow no more, and be taken for well.
+/// If there are other voters, a member stops when a write hangs for this long. It would otherwise appear
+/// healthy without replicating.
 const SILENT_DISK: Duration = Duration::from_secs(20);
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// So many looks must find it silent: after a pause of the whole process the first one does.
+/// The number of checks that must find the disk hung. One is not enough, because the whole process may have
+/// been paused.
 const LOOKS: u32 = 3;
 
 /// What was found in the storage.
 struct Opened {
     directory: Option<Directory>,
-    /// For messages.
+    /// The path in error messages.
     path: PathBuf,
     backend: Watched,
     log: RaftLog,
@@ -52,15 +54,17 @@ struct Opened {
 }
 
 impl Quorum {
-    /// Opens the storage and starts the member. When this returns, an only voter leads a cluster with an id and its
-    /// image has everything that was ever acknowledged. Among several voters, wait for [`Quorum::ready`]; a
-    /// proposal is then the barrier behind which the image is up to date.
+    /// Opens the storage and starts the member.
     ///
-    /// A member that stops by itself, as when its disk fails, stops `tasks` with the reason. When `tasks` is told to
-    /// stop the member does; to stop it earlier or later than the rest, call [`Quorum::shutdown`].
+    /// On return, a sole voter leads a bootstrapped cluster, and its image contains every acknowledged entry.
+    /// With several voters, wait for [`Quorum::ready`]; the image is up to date after the next successful
+    /// proposal.
+    ///
+    /// If the member fails, for example because of its disk, it stops `tasks` with the reason. Stopping
+    /// `tasks` stops the member; call [`Quorum::shutdown`] to stop it separately.
     ///
     /// # Errors
-    /// Each with what to do. Nothing is left running.
+    /// See [`StartError`]. No tasks are left running.
     pub fn start<'a>(
         config: QuorumConfig,
         network: Arc<dyn Network>,
@@ -180,8 +184,8 @@ impl Quorum {
         self.inner().backend.silence() >= SILENT_DISK && voters() > 1
     }
 
-    /// Initializes an empty member and, if it is alone, sees to its election and waits until the image has all
-    /// of the log that was `found`: what was acknowledged before must be there when the start returns.
+    /// Initializes an empty member. A sole voter also elects itself and applies the log up to `found`, so
+    /// that all acknowledged entries are in the image when startup returns.
     async fn form(&self, config: &QuorumConfig, path: &Path, found: LogIndex) -> Result<(), StartError> {
         let raft = &self.inner().raft;
         let failed = |reason: String| StartError::Raft { dir: path.to_owned(), reason };
@@ -197,7 +201,7 @@ impl Quorum {
                 Err(error) => return Err(failed(error.to_string())),
             }
         }
-        // Asked of the core, because its metrics may not have been published since.
+        // Query Raft's core directly, because its metrics may be stale.
         let me = self.inner().member;
         let state = raft.with_raft_state(move |state| {
             let mut voters = state.membership_state.effective().voter_ids();
@@ -241,8 +245,8 @@ impl Quorum {
     }
 }
 
-/// What tells this storage from the node's next one, if this one is wiped. Several first voters must know each other's
-/// beforehand, and whoever starts them so vouches that all their storages are blank together.
+/// Generates the id that distinguishes this storage from its replacement after a wipe. Several initial voters
+/// must know each other's ids in advance, so their caller must guarantee that all their storages are empty.
 fn draw_directory(formation: &Formation, random: &Random) -> u32 {
     match formation {
         Formation::Bootstrap(voters) if voters.len() > 1 => 0,
@@ -259,18 +263,18 @@ fn open(config: &QuorumConfig, drawn: ClusterId, drawn_directory: u32) -> Result
             let log_path = directory.log_path();
             let mut found = directory.identity(config.node, config.cluster_id)?;
             if found.is_some_and(|identity| identity.founding) {
-                // It ended before anybody could join what it founded: as if it had never begun.
+                // The bootstrap was interrupted before any node could join, so start from scratch.
                 fs::remove_dir_all(&log_path).or_else(absent).map_err(io_error("remove", &log_path))?;
                 found = None;
             }
             let fresh = !log_path.exists();
             let cluster = found.and_then(|identity| identity.cluster).or(match config.formation {
-                // The only voter decides; among several, whoever leads first does.
+                // A sole voter chooses the cluster id. With several voters, the first leader chooses it.
                 Formation::Bootstrap(ref voters) if fresh && voters.len() == 1 => Some(drawn),
                 _ => config.cluster_id,
             });
-            // Without a log it is a new storage, whatever else was left in the directory. With a log and without an
-            // identity of its own it is from before directories were told apart.
+            // Without a log, the storage is new, regardless of other files. A log without a directory id was
+            // written by a release that had no such ids.
             let directory_id = match fresh {
                 true => drawn_directory,
                 false => found.map_or(0, |identity| identity.directory),
@@ -337,7 +341,8 @@ async fn bootstrap(quorum: Quorum, mine: Bootstrap) -> Result<(), String> {
             break cluster;
         }
         if metrics.borrow_and_update().state == ServerState::Leader {
-            // A refusal means that another leader was first, and shows in the image.
+            // A rejection means that another leader bootstrapped the cluster first. The image then shows its
+            // id.
             if let Err(error) = quorum.propose(aquifer_image::Command::from(mine.clone())).await {
                 tracing::debug!(%error, "could not set the cluster id yet");
             }
@@ -386,7 +391,7 @@ async fn watch_member(quorum: Quorum, stopping: CancellationToken) -> Result<(),
         }
     };
     inner.stopped.cancel();
-    // If its disk is silent, it would lead on until the process ends.
+    // With a hung disk, the member would otherwise keep leading until the process exits.
     let _ = timeout(LOOK_INTERVAL, inner.raft.shutdown()).await;
     Err(format!("the metadata quorum member on node {} has stopped: {failure}", inner.node))
 }
@@ -413,8 +418,9 @@ fn raft_config(config: &QuorumConfig) -> Result<Config, StartError> {
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: config.snapshot_every.saturating_add(config.log_keep).min(NEW_VOTER_LAG),
         enable_pre_vote: Some(true),
-        // Entries go to the others while the leader's own sync is under way. A process that was killed may have lost some that
-        // they have; leading on in its term it would give their ids to other entries, and nobody could tell the difference.
+        // Entries are replicated concurrently with the leader's own sync, so a killed leader may lose entries
+        // that followers have. If it continued its term, it would reuse their ids for other entries,
+        // undetectably.
         enable_leader_restore: Some(config.leads_on_after_restart),
         // Entries are small on the whole; with the largest ones a batch still fits a frame.
         max_payload_entries: MAX_APPEND_ENTRIES,

@@ -21,7 +21,8 @@ use crate::snapshot::{EncodedImage, StoredSnapshot};
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 /// The time limit of a request, before the time for its bytes is added.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
-/// A transfer is abandoned after so many consecutive failures. Raft then starts again with the newest snapshot.
+/// A transfer is abandoned after this many consecutive failures. Raft then starts again with the newest
+/// snapshot.
 const PART_ATTEMPTS: u32 = 4;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 

@@ -1,4 +1,4 @@
-//! openraft's network over the [`Network`] seam.
+//! Adapts the [`Network`] trait to openraft's network interface.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use crate::silence::Silences;
 use crate::snapshot::{EncodedImage, StoredSnapshot};
 use crate::transfer::SnapshotSender;
 
-/// How long another member's disk may take for entries. Given up sooner, they would be sent again with newer ones, which that disk has to
-/// write first, and so on. A member that is gone is noticed by its connection.
+/// Time limit for another member to sync entries. With a shorter limit, retries would add ever more work to a
+/// slow disk. A dead member is detected through its connection instead.
 const SYNC_LIMIT: Duration = Duration::from_secs(5);
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -30,7 +30,7 @@ type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 /// Makes the [`Transport`]s: raft wants several per peer.
 pub(crate) struct Transports {
     network: Arc<dyn Network>,
-    /// This member's.
+    /// This member's term.
     term: Arc<AtomicU64>,
     silences: Silences,
     snapshots: SnapshotSender,
@@ -56,7 +56,7 @@ impl RaftNetworkFactory<TypeConfig> for Transports {
     type Network = Transport;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Transport {
-        // Who did not answer under an earlier lead may have answered another leader since.
+        // A member that was silent in an earlier term may have responded to another leader since.
         self.silences.ends(target);
         Transport {
             network: self.network.clone(),
@@ -74,18 +74,18 @@ pub(crate) fn peer(id: u64, node: &BasicNode) -> Peer {
     Peer { node: node_id(id), directory: directory_of(id), address: node.addr.clone() }
 }
 
-/// Raft's id of a member: its storage above, its node below. A node whose storage was wiped is nobody that raft knows,
-/// so it can never vote with the memory of a blank one.
+/// Raft's id of a member: the storage id in the high half, and the node id in the low half. A wiped node is
+/// unknown to Raft, so it cannot vote after it has lost its state.
 pub(crate) fn raft_id(node: NodeId, directory: u32) -> u64 {
     u64::from(directory) << 32 | u64::from(node.0)
 }
 
-/// The storage in raft's id.
+/// Extracts the storage id from a Raft id.
 pub(crate) fn directory_of(id: u64) -> u32 {
     u32::try_from(id >> 32).expect("half of 64 bits")
 }
 
-/// Our id for raft's.
+/// Extracts the node id from a Raft id.
 pub(crate) fn node_id(id: u64) -> NodeId {
     NodeId(u32::try_from(id & u64::from(u32::MAX)).expect("half of 64 bits"))
 }
@@ -95,7 +95,7 @@ impl Transport {
         self.network.call(&self.peer, request, limit).await.map_err(rpc_error)
     }
 
-    /// What a leader says all the time, and raft logs each time that it fails: the log has one line for all of them.
+    /// Sends entries or a heartbeat. These calls are frequent, so a series of failures is logged only once.
     async fn append(&self, entries: Request, limit: Duration) -> RpcResult<Response> {
         let answer = self.call(entries, limit).await;
         let Peer { node, address, .. } = &self.peer;
@@ -123,7 +123,7 @@ fn rpc_error(error: CallError) -> RPCError<TypeConfig> {
     }
 }
 
-/// The network layer pairs requests and answers; another kind is a bug there, told as a lost answer.
+/// A response of the wrong kind is a bug in the network layer, and is reported as a lost response.
 fn mismatch(asked: &str) -> RPCError<TypeConfig> {
     NetworkError::from_string(format!("unexpected response type for {asked}")).into()
 }
@@ -144,13 +144,13 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-        // Raft reads how far the log is committed after it has seen that it leads still. A lead that ended in between, with another one
-        // of this member's after it, must not pass on what only that other one committed.
+        // Raft reads the commit index after checking that it still leads. If this member lost and regained
+        // leadership in between, a request of the old term must not carry the new term's commit index.
         if rpc.vote.leader_id.term < self.term.load(Ordering::SeqCst) {
             return Err(Unreachable::from_string("this node is no longer the leader for this term").into());
         }
-        // Raft gives a heartbeat's time to whatever it sends. Large entries would never get through a slow or busy link: a second
-        // more for each megabyte.
+        // Raft's timeout is one heartbeat interval, which is too short for large entries on a slow or busy
+        // link. Add one second per megabyte.
         let bytes: usize = rpc.entries.iter().map(encoded_bytes).sum();
         let sync_limit = if rpc.entries.is_empty() { Duration::ZERO } else { SYNC_LIMIT };
         let limit = option.soft_ttl() + Duration::from_micros(bytes as u64) + sync_limit;

@@ -1,4 +1,4 @@
-//! What the active controller does about brokers that leave, and about balance.
+//! The active controller's task for leaving brokers and load balancing.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -16,17 +16,17 @@ use tracing::{debug, info, warn};
 use crate::handle::BalancerHandle;
 use crate::sampling::Sampler;
 
-/// How often it looks: what a broker that stops waits for at most.
+/// The polling interval, which bounds how long a stopping broker waits for its moves to start.
 const LOOK: Duration = Duration::from_millis(200);
-/// A member that was not heard for so long is not there.
+/// A member that is silent for this long is considered unavailable.
 const SILENCE: Duration = Duration::from_secs(2);
-/// Entries that a voter may lack and still count: what is on its way.
+/// The number of entries by which a current voter may lag, to allow for entries in flight.
 const LAG: u64 = 500;
-/// How long a new leader takes to hear all members.
+/// The time that a new leader needs to contact all members.
 const SETTLING: Duration = Duration::from_secs(10);
 /// How long a voter's removal may take to be committed.
 const REMOVE_LIMIT: Duration = Duration::from_secs(10);
-/// How long the lead may take to be handed over by a node that leaves.
+/// Time limit for a leaving node to transfer leadership.
 const RESIGN_LIMIT: Duration = Duration::from_secs(3);
 
 /// Checks that a decommissioned broker has handed over what the metadata does not list. An error says what is still missing.
@@ -101,12 +101,12 @@ impl Rebalancer {
         }
     }
 
-    /// Takes the next step with each node that leaves for good and leads nothing: it loses its vote but follows on, it is
-    /// forgotten, it sees that and ends, and then nobody waits for it any more.
+    /// Advances the decommission of each node that leads no partition. The node becomes a learner, is
+    /// unregistered, exits when it sees that entry, and is finally removed from the quorum.
     async fn retire(&self, image: &Image, settled: bool) {
         let leaves = image.brokers().filter(|broker| broker.leaving == Some(Leaving::Decommission));
         let empty = leaves.map(|broker| broker.node).filter(|node| image.led_count(*node) == 0);
-        // A node that is no broker is forgotten first, so that it asks for no new vote.
+        // A node without a broker is unregistered first, so that it cannot become a voter again.
         let nodes: Vec<NodeId> = empty.chain(image.decommissioned()).collect();
         for node in nodes {
             let voters = voters(&self.quorum);
@@ -157,7 +157,7 @@ pub(crate) async fn propose(quorum: &Quorum, command: impl Into<Command>) -> boo
         Ok((_, Err(rejection))) => {
             info!(%rejection, "a rebalancing change was rejected because the brokers have changed; planning again");
         }
-        // Whoever leads next looks again.
+        // The next check retries, on this leader or its successor.
         Err(error) => warn!(%error, "could not propose a rebalancing change; retrying"),
     }
     false

@@ -1,4 +1,4 @@
-//! Leaving the others with everything that this broker led, before it stops.
+//! Hands all of a broker's partitions over to other brokers before it shuts down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
-/// How long the controllers may take to hear that this broker stops.
+/// Time limit for announcing the shutdown to the controllers.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
-/// After what pause they are asked again.
+/// The pause before the announcement is retried.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
-/// How long the others may take to take over. What they have not taken then is out of service until they take it from the
-/// stopped broker, or it is back.
+/// Time limit for the handovers. Any remaining partitions are unavailable until a takeover, or until this
+/// broker returns.
 const DRAIN_LIMIT: Duration = Duration::from_secs(60);
-/// How long it stays for others that are stopping too.
+/// How long the broker waits for other brokers that are also stopping.
 const TOGETHER_LIMIT: Duration = Duration::from_secs(30);
-/// How long it answers on, so that clients hear from it who leads now.
+/// How long the broker keeps responding, so that clients learn the new leaders from it.
 const FAREWELL: Duration = Duration::from_secs(1);
 /// How long after the last forwarded request the broker assumes that its clients have found the new leaders.
 const FORWARDING_SILENCE: Duration = Duration::from_secs(3);
@@ -60,8 +60,10 @@ impl ForwardingActivity {
     }
 }
 
-/// Has others lead what `node` leads, still serving; returns when it leads nothing, or will not be rid of more. `failed` ends
-/// the wait. False if the controllers did not answer: without them nothing can be handed over or offloaded.
+/// Moves the partitions of `node` to other brokers while it keeps serving.
+///
+/// Returns when no more partitions can be moved, or on `failed`. Returns false if the controllers did not
+/// respond, in which case neither a handover nor an offload is possible.
 pub fn depart<'a>(
     metadata: &'a MetadataClient,
     node: NodeId,
@@ -73,7 +75,7 @@ pub fn depart<'a>(
         let asking = async {
             loop {
                 match metadata.propose(StopBroker { node, broker_epoch }).await {
-                    // The controllers' leader may have changed just now. That it is said twice does no harm.
+                    // The quorum's leader may have just changed. The command is idempotent.
                     Err(ProposeError::Unavailable { .. } | ProposeError::Unknown { .. }) => {
                         sleep(ASK_AGAIN).await;
                     }
@@ -129,8 +131,8 @@ pub fn depart<'a>(
     })
 }
 
-/// Waits for others that are stopping at this time, as when a whole cluster is: they still need this node's vote and its copies
-/// of their WAL to put into the store what they have.
+/// Waits for other brokers that are stopping, as in a cluster shutdown. They need this node's vote and WAL
+/// mirrors to finish their uploads.
 pub fn until_others_have_stopped(metadata: &MetadataClient, node: NodeId) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let stopping = |image: &Image| -> Vec<NodeId> {

@@ -1,4 +1,4 @@
-//! The conversation between the active controller and the brokers about load.
+//! The load-balancing requests from the active controller to the brokers.
 
 use std::future::ready;
 

@@ -12,9 +12,9 @@ use uuid::Uuid;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not a valid {kind}: expected 22 characters of URL-safe base64 without padding")]
 pub struct InvalidId {
-    /// What the text was meant to be.
+    /// The expected kind of id.
     pub kind: &'static str,
-    /// The text, cut to a length fit for a message.
+    /// The text, truncated for use in messages.
     pub text: String,
 }
 
@@ -30,7 +30,7 @@ macro_rules! uuid_id {
             /// All bits zero: Kafka's way to say "no id".
             pub const ZERO: Self = Self(Uuid::nil());
 
-            /// The bare UUID, for the places where it leaves the typed world.
+            /// The raw UUID.
             pub const fn get(self) -> Uuid {
                 self.0
             }

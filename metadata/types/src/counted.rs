@@ -1,6 +1,6 @@
 use std::fmt;
 
-/// So many of something, for people: `1 partition`, `5 partitions`.
+/// Formats a count with its noun: `1 partition`, `5 partitions`.
 ///
 /// ```
 /// # use aquifer_types::Counted;

@@ -13,7 +13,7 @@ macro_rules! number_id {
         pub struct $name(pub $inner);
 
         impl $name {
-            /// The bare number, for the places where it leaves the typed world (wire, file names, metrics).
+            /// The raw number, for wire formats, file names and metrics.
             pub const fn get(self) -> $inner {
                 self.0
             }

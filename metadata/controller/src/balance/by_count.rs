@@ -12,16 +12,17 @@ use super::shares::{Band, Mobility, NEGLIGIBLE_LOAD, Standing, shift};
 use crate::PartitionKey;
 use crate::placement::InternalTopics;
 
-/// The most partitions that move for their number in one round.
+/// The maximum number of partitions that move in one round to even out the counts.
 pub(super) const MOST_MOVES: usize = 1_000;
 
-/// The number of a donor's lightest partitions among which the topic decides.
+/// The number of a donor's lightest partitions from which one is chosen by topic.
 const CHOICES: usize = 16;
 
 /// Partitions below this load are equally light.
 const LIGHT_LOAD: f64 = NEGLIGIBLE_LOAD / 20.0;
 
-/// Partitions with traffic move for their number if two brokers differ by more than this fraction of a fair count, and two more.
+/// Partitions with traffic move to even out the counts if two brokers differ by more than this fraction of a
+/// fair count, and two more.
 const TOLERATED_GAP: f64 = 0.5;
 
 /// Some clients rebalance their group when its coordinator moves. Internal topics are therefore spread only if one broker leads

@@ -1,4 +1,4 @@
-//! The balancer's account of itself: what it sees, what it would do, and why it does nothing.
+//! The balancer's status reports: the observed load, the planned moves, and the reasons for waiting.
 
 use std::collections::{BTreeMap, VecDeque};
 

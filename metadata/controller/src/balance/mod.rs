@@ -44,8 +44,8 @@ use crate::report::LoadReport;
 /// The time between two calls of [`Balancer::observe`].
 pub const SAMPLE_INTERVAL_MS: u64 = 2_000;
 
-/// How long the brokers must have been unchanged before anything moves for balance. A broker that restarts again and again never
-/// runs for so long.
+/// How long the brokers must have been unchanged before anything moves for balance. A broker in a restart
+/// loop never runs for this long.
 const QUIET_MS: u64 = 10_000;
 
 /// The active controller's knowledge of the load, and its memory of past moves. A new active controller starts a new one.
@@ -269,7 +269,8 @@ impl Balancer {
     }
 }
 
-/// Whether partitions are on their way. A move to a dead broker waits for that broker, and nothing waits for such a move.
+/// Whether partitions are moving. A move to a dead broker waits for that broker, and nothing waits for such a
+/// move.
 fn anything_moves(image: &Image) -> bool {
     image.moving().any(|(_, to)| image.is_live(to))
 }

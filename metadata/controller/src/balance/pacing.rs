@@ -26,7 +26,7 @@ const CORRECTION_MS: u64 = 60_000;
 /// How long a step must last if it is small, or if too many have preceded it. That exceeds half of the period of a short wave.
 const LASTING_STEP_MS: u64 = 80_000;
 
-/// A step of this duration is probably no wave.
+/// A step of this duration is probably not a wave.
 const NEARLY_LASTING_MS: u64 = 46_000;
 
 /// How long the averages must be uneven.

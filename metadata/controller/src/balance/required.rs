@@ -9,7 +9,7 @@ use crate::PartitionKey;
 use crate::evacuation::{LoadDigest, evacuate};
 use crate::placement::is_healthy_taker;
 
-/// The moves that wait for nothing. Degraded brokers are emptied only with `empties_degraded`.
+/// The moves that are due immediately. Degraded brokers are emptied only with `empties_degraded`.
 pub(super) fn urgent(image: &Image, loads: &Loads, empties_degraded: bool) -> Vec<Transfer> {
     let reason = |broker: &Broker| match (broker.leaving, image.degraded(broker.node)) {
         (Some(_), _) => Some(MoveReason::Drain),

@@ -21,13 +21,13 @@ pub(super) struct Band {
 }
 
 impl Band {
-    /// What a plan aims at.
+    /// The band that a plan aims for.
     pub(super) const TARGET: Self = Self { low: 0.95, high: 1.05 };
 
-    /// What is accepted for any length of time.
+    /// The band that is tolerated indefinitely.
     pub(super) const TOLERATED: Self = Self { low: 0.8, high: 1.15 };
 
-    /// What is accepted for a minute or two.
+    /// The band that is tolerated for a minute or two.
     pub(super) const TOLERATED_BRIEFLY: Self = Self { low: 0.7, high: 1.25 };
 
     /// How far `ratio` lies outside the band.
@@ -85,7 +85,7 @@ fn side(load: f64, share: f64, band: Band) -> Option<Side> {
     is_outside.then_some(if load > share { Side::Above } else { Side::Below })
 }
 
-/// Tells the partitions that may move for balance from the others.
+/// Determines which partitions may move for balance.
 pub(super) struct Mobility<'a> {
     image: &'a Image,
     internal: InternalTopics,

@@ -1,6 +1,7 @@
-//! Levels of features, as an operator changes them.
+//! Changes of feature levels.
 //!
-//! What is decided here rests on names and numbers in the image alone, because nodes of several releases decide it.
+//! These decisions depend only on names and numbers in the image, because nodes of different releases must
+//! agree on them.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +55,7 @@ fn check(image: &Image, update: &FeatureUpdate) -> Result<(), String> {
         FeatureChange::SafeDowngrade | FeatureChange::UnsafeDowngrade if level > present => {
             Err("A downgrade cannot raise the version.".to_owned())
         }
-        // Each level of it brought something that releases before cannot read.
+        // Each level of this feature adds data that earlier releases cannot read.
         _ if level < present && feature == AQUIFER_VERSION => Err(format!(
             "The metadata may contain data that version {level} cannot represent, so a downgrade from version {present} is not supported."
         )),

@@ -1,4 +1,4 @@
-//! Brokers on their way out of service, and nodes that are forgotten.
+//! Commands that take brokers out of service and unregister nodes.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) fn drain(image: &mut Image, command: &DrainBroker) -> Result<Outcome,
     let DrainBroker { node, for_good } = *command;
     if image.broker(node).is_none() {
         return match for_good && image.is_decommissioned(node) {
-            // Who asks again had no answer.
+            // A retry after a lost response.
             true => Ok(Outcome::Done),
             false => Err(Rejection::UnknownBroker { node }),
         };
@@ -31,12 +31,12 @@ pub(super) fn drain(image: &mut Image, command: &DrainBroker) -> Result<Outcome,
     Ok(Outcome::Done)
 }
 
-/// The broker is known.
+/// Marks a registered broker as leaving.
 fn leave(image: &mut Image, node: NodeId, how: Leaving) {
     let broker = Arc::make_mut(image.brokers.get_mut(&node).expect("it was checked"));
     broker.leaving = broker.leaving.max(Some(how));
     image.changed.brokers = image.applied;
-    // What is on its way there stays where it is.
+    // Cancel the moves to this broker.
     let coming: Vec<(TopicId, i32)> =
         image.moving().filter(|(_, to)| *to == node).map(|(key, _)| key).collect();
     for key in coming {
@@ -122,8 +122,9 @@ fn forget(image: &mut Image, node: NodeId) {
     take_out_of_assignments(image, node);
 }
 
-/// A partition that has no other replica assigned is balanced like those that never had any; one that was reassigned to this node alone
-/// has its former replicas again.
+/// Removes `node` from all assignments. A partition without another assigned replica is balanced
+/// automatically again; a partition that was being reassigned to this node alone gets its former replicas
+/// back.
 fn take_out_of_assignments(image: &mut Image, node: NodeId) {
     let others = |replicas: &Arc<[NodeId]>| -> Option<Arc<[NodeId]>> {
         let others: Vec<_> = replicas.iter().copied().filter(|other| *other != node).collect();

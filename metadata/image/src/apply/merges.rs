@@ -1,5 +1,7 @@
-//! Ranges that become one, in another object. Each upload adds a range to every stream that was written: without this an
-//! image would grow for as long as its records are kept. Log compaction is a merge that leaves records out.
+//! Merges of adjacent ranges into one range in another object.
+//!
+//! Each upload adds a range to every stream that was written, so without merges the image would grow for as
+//! long as records are retained. Log compaction is a merge that omits records.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +35,7 @@ pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome,
     Ok(Outcome::Done)
 }
 
-/// What a merged range says. One without new fields gives what releases without them take it for.
+/// The fingerprint input of a merged range. Without the newer fields, it equals the input in older releases.
 fn words(range: &MergedRange) -> impl Iterator<Item = u64> + use<> {
     let MergedRange { stream, first, end, read, kept } = *range;
     let kept = kept.map(|kept| [kept.records, kept.bytes, kept.max_timestamp_ms.cast_unsigned()]);
@@ -60,7 +62,7 @@ fn check(command: &MergeRanges) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Puts one range in the place of the live ones that it is made of, unless these are others by now.
+/// Replaces the source ranges with the merged range, unless they have changed meanwhile.
 fn replace(image: &mut Image, command: &MergeRanges, merged: MergedRange) {
     let MergedRange { stream: id, first, end, read, kept } = merged;
     let old = image.ranges.range((id, first)..(id, end.max(first)));
@@ -78,7 +80,7 @@ fn replace(image: &mut Image, command: &MergeRanges, merged: MergedRange) {
     }
     let mut sum = RangeMeta { end, object: command.object, records: 0, bytes: 0, max_timestamp_ms: -1 };
     for &(key, range) in &old {
-        // Records without a time are as old as their commit, which is not the merge's.
+        // Records without timestamps age from their original commit, not from the merge.
         let time_ms = time_ms(image, &range.at(&key));
         sum.records += range.records;
         sum.bytes += range.bytes;
@@ -91,7 +93,7 @@ fn replace(image: &mut Image, command: &MergeRanges, merged: MergedRange) {
         stream.records = stream.records - sum.records + records;
         stream.bytes = stream.bytes - sum.bytes + bytes;
         (sum.records, sum.bytes) = (records, bytes);
-        // What has no time would be as old as this command.
+        // Without a timestamp, the range would otherwise age from this command.
         if max_timestamp_ms >= 0 {
             sum.max_timestamp_ms = max_timestamp_ms;
         }

@@ -1,7 +1,7 @@
-//! One command of the metadata log, carried out.
+//! Applies the commands of the metadata log.
 //!
-//! Each command is first checked against the image, then carried out without a way to fail: so a refused
-//! one changes nothing.
+//! Each command is validated against the image first and cannot fail afterwards, so a rejected command
+//! changes nothing.
 
 mod balancing;
 mod deleted;
@@ -33,12 +33,11 @@ use crate::image::Image;
 use crate::rejection::Rejection;
 
 impl Image {
-    /// Carries out the log entry at `index`. Deterministic: equal images and equal entries give equal
-    /// images and equal answers. A refused command changes nothing but [`Image::applied`].
+    /// Applies the log entry at `index`. Equal images and entries produce equal images and results. A
+    /// rejected command changes only [`Image::applied`].
     ///
     /// # Panics
-    /// If `index` is not larger than that of the entry before: the log is replayed wrongly, and every
-    /// answer from here on would be wrong.
+    /// If `index` is not above the previous entry's index, because all later results would be wrong.
     pub fn apply(&mut self, index: LogIndex, command: &Command) -> Result<Outcome, Rejection> {
         self.advance(index);
         if self.cluster_id.is_none() && !matches!(command, Command::Bootstrap(_)) {
@@ -101,7 +100,7 @@ impl Image {
         }
     }
 
-    /// Notes that a log entry without a command (raft's own) was passed.
+    /// Advances past one of Raft's own entries, which carry no command.
     ///
     /// # Panics
     /// As [`Image::apply`].
@@ -111,7 +110,7 @@ impl Image {
     }
 }
 
-/// The proposer is the present process of its node.
+/// Checks that the proposer is the current process of its node.
 fn check_epoch(image: &Image, node: NodeId, given: BrokerEpoch) -> Result<(), Rejection> {
     let Some(broker) = image.broker(node) else { return Err(Rejection::UnknownBroker { node }) };
     if broker.epoch != given {
@@ -123,7 +122,7 @@ fn check_epoch(image: &Image, node: NodeId, given: BrokerEpoch) -> Result<(), Re
     }
 }
 
-/// A count in a command is within its named limits.
+/// Checks that a count in a command is within its limits.
 fn check_count(what: &str, given: usize, least: usize, most: usize) -> Result<(), Rejection> {
     if (least..=most).contains(&given) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Partitions that go from one broker to another. No data goes with them: it is in the store.
+//! Partition moves between brokers. No records are copied, because they are in the store.
 
 use aquifer_types::{NodeId, TopicId};
 
@@ -62,7 +62,8 @@ fn begin(image: &mut Image, asked: &MovePartition) {
     };
 }
 
-/// The partition is reassigned until one of the replicas leads it. Who asks again meanwhile changes where it ends, not where it began.
+/// Starts a reassignment, which lasts until one of `replicas` leads the partition. Another request meanwhile
+/// changes the target, but keeps the original former replicas.
 fn assign(image: &mut Image, key: (TopicId, i32), replicas: &[NodeId]) {
     let former = image.assigned.insert(key, replicas.into());
     if image.partitions[&key].leader.is_some_and(|leader| replicas.contains(&leader)) {
@@ -72,7 +73,7 @@ fn assign(image: &mut Image, key: (TopicId, i32), replicas: &[NodeId]) {
     }
 }
 
-/// The former replicas are assigned again: if none of them leads by now, the partition goes back to them.
+/// Restores the former replicas. If none of them leads the partition now, it moves back to them.
 pub(super) fn cancel(image: &mut Image, key: (TopicId, i32)) {
     match image.reassignments.get(&key).cloned() {
         Some(Reassignment { former: Some(former) }) => assign(image, key, &former),
@@ -97,8 +98,8 @@ pub(super) fn hand_over(image: &mut Image, command: &HandOver) -> Result<Outcome
     Ok(Outcome::HandedOver { kept })
 }
 
-/// Whether the proposer leads the partition, is still asked to give it away, and left nothing of it in its WAL
-/// (invariant L).
+/// The next leader, if the proposer leads the partition, the move is still pending, and all of the
+/// partition's records are offloaded (invariant L).
 fn may_go(image: &Image, node: NodeId, asked: &HandedOver) -> Option<NodeId> {
     let partition = *image.partition(asked.topic, asked.index)?;
     let moving = partition.moving.filter(|moving| moving.asked_at == asked.asked_at)?;

@@ -21,7 +21,7 @@ use crate::rejection::Rejection;
 pub(super) fn adopt_store(image: &mut Image, command: &AdoptStore) -> Result<Outcome, Rejection> {
     let AdoptStore { node, broker_epoch, store: seen } = *command;
     check_epoch(image, node, broker_epoch)?;
-    // The current store is from before store ids, so a broker that sees an id has looked at the other store.
+    // The current store predates store ids, so a broker that reports an id has read it from the other store.
     if image.store.is_none() && image.has_had_second_store() {
         return Ok(Outcome::StoreAdopted { store: StoreId::default() });
     }
@@ -61,13 +61,13 @@ pub(super) fn commit(image: &mut Image, command: &CommitObject) -> Result<Outcom
 
 /// Whether a valid commit is new or a repetition.
 pub(super) enum CommitStatus {
-    /// Carried out before.
+    /// The commit was already applied.
     Repeated,
-    /// To be carried out.
+    /// The commit has not been applied yet.
     New { deadline_ms: i64 },
 }
 
-/// Checks a commit of ranges of streams that `leader` leads, in all that does not depend on who proposes it.
+/// Runs the checks of a commit that do not depend on its proposer. `leader` must lead the streams.
 pub(super) fn check_commit(
     image: &Image,
     command: &CommitObject,
@@ -81,7 +81,7 @@ pub(super) fn check_commit(
     Ok(standing)
 }
 
-/// What it is to commit this content as an object, `by` the process that must have prepared it.
+/// Determines whether a commit is new or a retry. The process `by` must have prepared the object.
 pub(super) fn standing(
     image: &Image,
     object: ObjectId,
@@ -129,7 +129,8 @@ pub(super) fn carry_out(image: &mut Image, command: &CommitObject, deadline_ms: 
     review(image, object, now_ms);
 }
 
-/// Notes which records lie behind their partition's newest checkpoint. A checkpoint covers all records up to those of its own commit.
+/// Tracks the records that follow their partition's newest checkpoint. A checkpoint covers all records up to
+/// those of its own commit.
 fn note_replay(image: &mut Image, ranges: &[StreamRange]) {
     // A checkpoint that refers to earlier entries of its stream does not replace them.
     let is_meta = |id| image.stream(id).is_some_and(|stream| stream.kind == StreamKind::Meta);
@@ -151,7 +152,7 @@ fn note_replay(image: &mut Image, ranges: &[StreamRange]) {
     }
 }
 
-/// A prepared object is committed; its ranges come next.
+/// Marks a prepared object as committed. The caller adds its ranges.
 pub(super) fn enter(image: &mut Image, object: ObjectId, deadline_ms: i64, commit: Commit) {
     image.prepared.remove(&(deadline_ms, object));
     let sealed = Share::default();
@@ -162,7 +163,7 @@ fn gone(image: &Image, command: &CommitObject) -> Vec<StreamId> {
     command.ranges.iter().map(|range| range.stream).filter(|id| image.stream(*id).is_none()).collect()
 }
 
-/// Every range makes sense in itself, and those of streams that exist continue them (invariant O).
+/// Checks that each range is valid, and continues its stream if the stream exists (invariant O).
 fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result<(), Rejection> {
     let (object, ranges) = (command.object, &command.ranges);
     check_count("ranges in an object", ranges.len(), 0, MAX_RANGES_PER_OBJECT)?;
@@ -209,7 +210,7 @@ fn check_leads(image: &Image, node: NodeId, stream: &Stream) -> Result<(), Rejec
     Err(Rejection::NotStreamLeader { node, stream: id, topic, partition, leader })
 }
 
-/// Moves the stream's end over a checked range, which lives unless all of it is trimmed already.
+/// Advances the stream's end past a validated range. The range is live unless it is already fully trimmed.
 fn add_range(image: &mut Image, object: ObjectId, range: &StreamRange, now_ms: i64) {
     let StreamRange { stream: id, first, end, records, bytes, max_timestamp_ms, replaces_older } = *range;
     let Some(stream) = image.streams.get_mut(&id) else { return };
@@ -225,7 +226,7 @@ fn add_range(image: &mut Image, object: ObjectId, range: &StreamRange, now_ms: i
     }
 }
 
-/// A live range lies in the object that is being committed.
+/// Records a live range of the object that is being committed.
 pub(super) fn put_range(image: &mut Image, key: (StreamId, u64), range: RangeMeta) {
     image.ranges.insert(key, range);
     let Some(ObjectState::Committed { live_ranges, live_bytes, .. }) = image.objects.get_mut(&range.object)
@@ -236,7 +237,7 @@ pub(super) fn put_range(image: &mut Image, key: (StreamId, u64), range: RangeMet
     *live_bytes += range.bytes;
 }
 
-/// A range that was live is no more, or lies elsewhere by now: its object may be needed by nobody.
+/// Removes a range that was trimmed or merged. Its object may become unreferenced.
 pub(super) fn take_range(image: &mut Image, key: (StreamId, u64), range: RangeMeta, now_ms: i64) {
     image.ranges.remove(&key);
     release(image, range.object, range.bytes, now_ms);
@@ -290,7 +291,7 @@ pub(super) fn release_all(image: &mut Image, id: StreamId, now_ms: i64) {
     }
 }
 
-/// Releases a stream's ranges from the oldest on, as long as they are not wanted.
+/// Releases a stream's ranges, oldest first, while `unwanted` returns true.
 fn release_while(image: &mut Image, id: StreamId, now_ms: i64, unwanted: impl Fn(&RangeMeta) -> bool) {
     while let Some((&key, &range)) = image.ranges.get_next(&(id, 0)) {
         if key.0 != id || !unwanted(&range) {
@@ -368,8 +369,8 @@ fn fingerprint_of(command: &CommitObject) -> u64 {
     fingerprint(command.size_bytes, words)
 }
 
-/// FNV-1a over all that a commit says. It only has to tell a retry from a mistake, but for ever and on every
-/// platform alike, which std's hashers do not promise.
+/// FNV-1a over the content of a commit, to distinguish a retry from a conflicting commit. It must be stable
+/// across releases and platforms, which std's hashers do not guarantee.
 pub(crate) fn fingerprint(size_bytes: u64, words: impl Iterator<Item = u64>) -> u64 {
     let bytes = std::iter::once(size_bytes).chain(words).flat_map(u64::to_be_bytes);
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

@@ -32,7 +32,7 @@ pub(super) fn bootstrap(image: &mut Image, command: &Bootstrap) -> Result<Outcom
                 image.changed.security = image.applied;
             }
             image.cluster_id = Some(command.cluster_id);
-            // 0 is no stream and no object, so that zeroed bytes never name one.
+            // Ids start at 1, so that zeroed bytes never identify a stream or an object.
             image.next_stream = 1;
             image.next_object = 1;
             for (feature, level) in &command.features {
@@ -62,10 +62,10 @@ pub(super) fn register_broker(image: &mut Image, command: &RegisterBroker) -> Re
 
     let present = image.broker(node).filter(|present| present.incarnation == command.incarnation);
     let (epoch, new_process, mirror_disk, store, leaving) = match present {
-        // What was taken for dead does not come back to life: a process that is alive starts over.
+        // A fenced process stays fenced: it must restart before it can register.
         Some(Broker { fenced: Some(at), .. }) => return Err(Rejection::BrokerFenced { node, at: *at }),
         Some(present) => (present.epoch, false, present.mirror_disk, present.store, leaving),
-        // Who was stopping has stopped; what an operator asked for holds on.
+        // A new process ends the shutdown state, but a drain or decommission persists.
         None => {
             let leaving = leaving.filter(|leaving| *leaving != Leaving::Stop);
             (BrokerEpoch::from(image.applied), true, None, None, leaving)
@@ -114,8 +114,8 @@ pub(super) fn fence_broker(image: &mut Image, command: &FenceBroker) -> Result<O
     Ok(Outcome::Done)
 }
 
-/// The node's earlier process is dead: others find out where its mirrored segments end. A segment without mirrors
-/// can only be closed by who has its disk.
+/// Seals the mirrored segments of the node's dead process, so that recoverers can determine their ends. Only
+/// the node with the disk can close an unmirrored segment.
 fn seal_segments(image: &mut Image, owner: NodeId) {
     let at = image.applied;
     let of_owner = |segment: &Segment| {
@@ -131,7 +131,8 @@ fn seal_segments(image: &mut Image, owner: NodeId) {
     }
 }
 
-/// What the node's earlier process may still append must not pass for the new one's.
+/// Raises the leader epochs, so that late appends of the node's earlier process are not mistaken for appends
+/// of the new process.
 fn grant_leadership_again(image: &mut Image, node: NodeId) {
     let Some(led) = image.led.get(&node).cloned() else { return };
     for key in &led {
@@ -204,7 +205,7 @@ fn keep_configs(image: &mut Image, resource: &ConfigResource, configs: Configs) 
     }
 }
 
-/// A config's name and value can be kept.
+/// Checks that a config's name and value can be stored.
 pub(super) fn check_config(name: &str, value: Option<&str>) -> Result<(), Rejection> {
     let reason = if name.is_empty() {
         "the config name must not be empty".to_owned()

@@ -1,4 +1,4 @@
-//! Rules of access and credentials.
+//! ACLs and credentials.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) fn alter_acls(image: &mut Image, command: &AlterAcls) -> Result<Outco
     Ok(if by_filter.is_empty() { Outcome::Done } else { Outcome::AclsRemoved { by_filter } })
 }
 
-/// The rules that each filter means.
+/// The ACLs that each filter matches.
 fn meant(acls: &OrdSet<Acl>, filters: &[AclFilter]) -> Result<Vec<Vec<Acl>>, Rejection> {
     let looks = filters.iter().filter(|filter| filter.looks_at_all()).count();
     let comparisons = looks.saturating_mul(acls.len());
@@ -59,7 +59,8 @@ pub(super) fn alter_scram(image: &mut Image, command: &AlterScram) -> Result<Out
 
 type Scram = OrdMap<(String, i8), Arc<ScramKeys>>;
 
-/// The credentials after these changes, and users who have not what was to be removed: nothing of them changes.
+/// Returns the updated credentials, and the users who lack a credential that was to be removed. Those users
+/// are left unchanged.
 pub(super) fn altered(image: &Image, changes: &[ScramChange]) -> Result<(Scram, Vec<String>), Rejection> {
     let present = &image.security.scram;
     let is_missing = |change: &&ScramChange| {

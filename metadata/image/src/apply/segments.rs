@@ -69,7 +69,8 @@ fn insert(image: &mut Image, opening: NewSegment<'_>) -> SegmentId {
     id
 }
 
-/// Mirrors are other brokers, each once, and an acknowledgement takes one to all of the copies.
+/// Checks that the mirrors are distinct brokers other than the owner, and that an acknowledgement needs
+/// between one and all of the copies.
 fn check_members(
     image: &Image,
     owner: NodeId,
@@ -124,7 +125,7 @@ pub(super) fn release(image: &mut Image, command: &ReleaseSegment) -> Result<Out
     }
 }
 
-/// The segment if it exists, refused if it is another node's.
+/// The segment, if it exists. Fails if another node owns it.
 fn owned(image: &Image, id: SegmentId, node: NodeId) -> Result<Option<&Segment>, Rejection> {
     match image.segment(id) {
         Some(segment) if segment.owner != node => {

@@ -1,4 +1,4 @@
-//! Parked objects: which brokers hold them, until the object store does.
+//! Tracks the brokers that hold replicas of spooled (parked) objects, until the objects are in the store.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub(super) fn park(image: &mut Image, command: &ParkObject) -> Result<Outcome, R
             }
             Parked { size_bytes, holders: Vec::new(), changed_at: image.applied }
         }
-        // It is in the store, or its commit will be refused.
+        // The object is already in the store, or its commit will be rejected.
         (None, _) => return Ok(Outcome::Done),
     };
     for holder in holders {
@@ -62,8 +62,8 @@ pub(super) fn mark_stored(image: &mut Image, command: &MarkStored) -> Result<Out
     Ok(Outcome::Done)
 }
 
-/// Number of parked objects for which `node` may not be forgotten yet. One that lives waits until two others hold each of them. A dead
-/// one only waits for objects that no live broker has.
+/// The number of spooled objects that prevent unregistering `node`. A live broker waits until each object has
+/// two other replicas. A dead broker waits only for objects without a live replica.
 pub(super) fn needing(image: &Image, node: NodeId) -> usize {
     let wanted = if image.is_live(node) { 2 } else { 1 };
     let needs = |parked: &Parked| {
@@ -73,7 +73,7 @@ pub(super) fn needing(image: &Image, node: NodeId) -> usize {
     image.backlog().filter(|(_, parked)| needs(parked)).count()
 }
 
-/// Takes a broker that is forgotten off all lists of holders.
+/// Removes an unregistered broker from the replica lists of all spooled objects.
 pub(super) fn forget_holder(image: &mut Image, node: NodeId) {
     let held = image.all_parked().filter(|(_, parked)| parked.holders.contains(&node));
     for object in held.map(|(object, _)| object).collect::<Vec<_>>() {

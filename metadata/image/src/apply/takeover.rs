@@ -1,4 +1,4 @@
-//! The end of what a broker left in the WAL.
+//! The takeover of a dead broker's WAL.
 //!
 //! The order is the safety rule. The segments end in one entry, which is checked against the seals of their copies. All their records
 //! are committed by that entry or by earlier ones. Partitions get other leaders in that entry or in later ones.
@@ -30,7 +30,7 @@ pub(super) fn take_over(image: &mut Image, command: &TakeOver) -> Result<Outcome
     for (commit, deadline_ms) in commits.iter().zip(deadlines) {
         objects::carry_out(image, commit, deadline_ms);
     }
-    // Closed, and nothing of them is in the WAL alone any more.
+    // The segments are closed, and all of their records are committed.
     for end in &command.segments {
         image.segments.remove(&end.segment);
     }
@@ -72,7 +72,8 @@ fn commit_of(command: &TakeOver, recovered: &RecoveredObject) -> CommitObject {
     CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges: ranges.clone(), index_bytes: 0 }
 }
 
-/// Whether this is a repetition: the segments are gone, and the objects are committed as they are named.
+/// Whether the command is a retry: its segments are gone, and its objects are committed with the same
+/// content.
 fn done_before(image: &Image, command: &TakeOver, commits: &[CommitObject]) -> Result<bool, Rejection> {
     let gone = command.segments.iter().all(|end| image.segment(end.segment).is_none());
     if !gone || commits.is_empty() {
@@ -86,7 +87,7 @@ fn done_before(image: &Image, command: &TakeOver, commits: &[CommitObject]) -> R
     Ok(true)
 }
 
-/// The segments that only a takeover can end: mirrored ones of processes of the owner that are dead.
+/// The mirrored segments of the owner's dead processes. Only a takeover can close them.
 pub(crate) fn left_by(image: &Image, owner: NodeId) -> impl Iterator<Item = &Segment> {
     let present = image.broker(owner).filter(|broker| broker.fenced.is_none()).map(|broker| broker.epoch);
     image
@@ -94,7 +95,7 @@ pub(crate) fn left_by(image: &Image, owner: NodeId) -> impl Iterator<Item = &Seg
         .filter(move |segment| !segment.members.is_empty() && Some(segment.broker_epoch) != present)
 }
 
-/// All that was left is named, each with the seal that its end was found under, or the end that it has.
+/// Checks that the command lists every remaining segment, each with its current seal or its decided end.
 fn check_segments(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
     let named: BTreeSet<_> = command.segments.iter().map(|end| end.segment).collect();
     let left: BTreeSet<_> = left_by(image, command.owner).map(|segment| segment.id).collect();
@@ -125,7 +126,8 @@ fn check_segments(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Each range continues its stream, which the owner leads; no stream is in two objects, so that the order does not matter.
+/// Checks that each range continues a stream that the owner leads. No stream may be in two objects, so that
+/// their order does not matter.
 fn check_commits(image: &Image, command: &TakeOver, commits: &[CommitObject]) -> Result<Vec<i64>, Rejection> {
     let (mut streams, mut ids, mut deadlines) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for commit in commits {
@@ -145,10 +147,11 @@ fn check_commits(image: &Image, command: &TakeOver, commits: &[CommitObject]) ->
     Ok(deadlines)
 }
 
-/// Partitions move from an owner that is fenced to brokers that live, each once.
+/// Checks that partitions move only from a fenced owner to live brokers, and each only once.
 ///
-/// One that came back leads on, and may have acknowledged what is in a segment of its new process by now. No seal tells
-/// that: there need not be a segment that both entries name.
+/// An owner that has registered again keeps its partitions, because its new process may already have
+/// acknowledged records. The seals cannot detect this, because the two entries need not have a segment in
+/// common.
 fn check_leaders(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
     let live = image.broker(command.owner).is_some_and(|owner| owner.fenced.is_none());
     if live && !command.leaders.is_empty() {
@@ -170,7 +173,7 @@ fn check_leaders(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
             return Err(conflict(command, format!("broker {leader} cannot lead {topic}-{partition}")));
         }
     }
-    // Without mirrors the tail is on the owner's disk alone: its partitions wait for it.
+    // Without mirrors, the tail is only on the owner's disk, so the partitions wait for the owner.
     let local = image.segments_of(command.owner).find(|segment| segment.members.is_empty());
     match local {
         Some(segment) if !command.leaders.is_empty() => Err(conflict(
@@ -181,8 +184,8 @@ fn check_leaders(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
     }
 }
 
-/// Gives a partition that exists another leader. A move that was asked of the old one is over: it would be the new
-/// one's to do, which nobody asked. A reassignment is over once one of the assigned replicas leads.
+/// Changes the leader of an existing partition. A pending move is cancelled, because it applied only to the
+/// former leader. A reassignment completes once an assigned replica leads.
 pub(super) fn lead(image: &mut Image, key: (TopicId, i32), leader: NodeId) {
     let partition = image.partitions.get_mut(&key).expect("it was checked");
     if let Some(old) = partition.leader.replace(leader) {

@@ -1,6 +1,6 @@
 use serde::{Deserialize, Serialize};
 
-/// See [`Command::UpdateFeatures`](crate::Command::UpdateFeatures). All of it or nothing.
+/// See [`Command::UpdateFeatures`](crate::Command::UpdateFeatures). The updates are atomic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateFeatures {
     /// Each feature at most once.
@@ -12,19 +12,19 @@ pub struct UpdateFeatures {
 pub struct FeatureUpdate {
     /// Its name.
     pub feature: String,
-    /// The level that it shall have.
+    /// The requested level.
     pub level: i16,
-    /// In which direction.
+    /// The direction of the change.
     pub change: FeatureChange,
 }
 
-/// What the proposer expects of a [`FeatureUpdate`]. The level that is in force already fits each of them.
+/// The expected direction of a [`FeatureUpdate`]. Requesting the current level is valid in any direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FeatureChange {
     /// To a higher level.
     Upgrade,
-    /// To a lower one, if nothing is lost by it.
+    /// To a lower level, only if no metadata is lost.
     SafeDowngrade,
-    /// To a lower one, whatever is lost.
+    /// To a lower level, even if metadata is lost.
     UnsafeDowngrade,
 }

@@ -1,4 +1,4 @@
-//! Commands that put new objects in the place of old ones: merges and log compaction.
+//! Commands that replace objects: merges and log compaction.
 
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, StreamId};
 use serde::{Deserialize, Serialize};
@@ -7,11 +7,11 @@ use crate::entities::is_default;
 
 /// See [`Command::MergeRanges`](crate::Command::MergeRanges).
 ///
-/// It may be proposed by whoever has read the records, leader or not. A range that was trimmed, deleted, merged or compacted by
-/// somebody else meanwhile is left out: nothing of its stream changes. A retry is answered as success.
+/// Any broker that has read the records may propose it. A range that was concurrently trimmed, deleted,
+/// merged or compacted is skipped, and its stream is unchanged. A retry succeeds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeRanges {
-    /// Who wrote the object.
+    /// The broker that wrote the object.
     pub node: NodeId,
     /// Its registration, which must also be the one that prepared the object.
     pub broker_epoch: BrokerEpoch,
@@ -21,14 +21,14 @@ pub struct MergeRanges {
     pub size_bytes: u64,
     /// The proposer's wall clock.
     pub now_ms: i64,
-    /// At most one range per stream. It begins where a live one begins, and ends where that one or a later one ends.
+    /// At most one range per stream. Each must cover one or more whole live ranges.
     pub ranges: Vec<MergedRange>,
     /// See [`Commit::index_bytes`](crate::Commit::index_bytes). It must be 0 below [`Level::SCALE`](crate::Level::SCALE).
     #[serde(default, skip_serializing_if = "is_default")]
     pub index_bytes: u32,
 }
 
-/// A part of [`MergeRanges`]. Its time is that of the youngest of the ranges that it takes the place of.
+/// A part of [`MergeRanges`]. Its timestamp is the newest timestamp of the ranges that it replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergedRange {
     /// The stream.
@@ -37,8 +37,9 @@ pub struct MergedRange {
     pub first: u64,
     /// Offset after the last one.
     pub end: u64,
-    /// The [`objects_read`] for it: if the ranges lie in others by now, records that were compacted away would come back.
-    /// 0 below [`Level::TRANSACTIONS`](crate::Level::TRANSACTIONS), where nothing is compacted.
+    /// The [`objects_read`] of the source ranges. If these have moved to other objects, the merge could
+    /// restore records that compaction has removed. 0 below
+    /// [`Level::TRANSACTIONS`](crate::Level::TRANSACTIONS), where nothing is compacted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub read: u64,
     /// What compaction left; `None` if all records are still there.
@@ -64,7 +65,7 @@ pub struct KeptRecords {
     pub max_timestamp_ms: i64,
 }
 
-/// The objects that adjacent ranges lie in, one for each range and in their order, as one number that is not 0.
+/// A non-zero fingerprint of the objects that contain adjacent ranges, one object per range, in order.
 pub fn objects_read(objects: impl IntoIterator<Item = ObjectId>) -> u64 {
     crate::apply::fingerprint(0, objects.into_iter().map(ObjectId::get)).max(1)
 }
@@ -78,6 +79,7 @@ pub struct MarkCompacted {
     pub node: NodeId,
     /// Its registration.
     pub broker_epoch: BrokerEpoch,
-    /// Streams, each with the offset before which it is compacted. It never goes back, and lies below the committed end.
+    /// Streams, each with the offset before which it is compacted. That offset never decreases, and is
+    /// bounded by the committed end.
     pub streams: Vec<(StreamId, u64)>,
 }

@@ -1,5 +1,7 @@
-//! What can be asked of the replicated state. A command carries every fact that `apply` needs, the time
-//! included, because `apply` has neither clock nor randomness.
+//! The commands of the replicated state machine.
+//!
+//! A command carries every input that `apply` needs, including the time, because `apply` has no clock or
+//! randomness.
 
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, LogIndex, NodeId, ObjectId, SegmentId, TopicId};
 use serde::{Deserialize, Serialize};
@@ -35,10 +37,10 @@ use crate::supported::Supported;
 
 /// One entry of the metadata log. Fields may be added later with a default; none may change its meaning.
 ///
-/// Older releases cannot read what is added: [`Command::level`] says from which level on it may be used.
+/// Older releases cannot read additions, so [`Command::level`] returns the level that a command requires.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// First entry of a new cluster. The same cluster id again is answered as success.
+    /// The first entry of a new cluster. A retry with the same cluster id succeeds.
     Bootstrap(Bootstrap),
     /// A broker process starts serving. Fences every earlier registration of the node.
     RegisterBroker(RegisterBroker),
@@ -52,65 +54,67 @@ pub enum Command {
     AlterConfigs(AlterConfigs),
     /// Hands a block of producer ids to a broker.
     AllocateProducerIds(AllocateProducerIds),
-    /// A broker keeps mirrors of others' WAL segments on this disk.
+    /// Offers a broker's disk for mirrors of other brokers' WAL segments.
     OfferMirror(OfferMirror),
-    /// Takes a broker for dead: what it proposes is refused, and its mirrored WAL segments are sealed.
+    /// Declares a broker dead: its proposals are rejected, and its mirrored WAL segments are sealed.
     FenceBroker(FenceBroker),
-    /// A broker says that its process is about to stop: nothing new for it until the node registers anew.
+    /// Announces a broker's shutdown. It receives no new partitions until the node registers again.
     StopBroker(StopBroker),
-    /// Takes a broker out of service until it is resumed, or for good.
+    /// Takes a broker out of service until it is resumed, or permanently.
     DrainBroker(DrainBroker),
-    /// Takes back [`Command::DrainBroker`] and [`Command::UnregisterBroker`], and removes the mark of [`Command::MarkDegraded`].
+    /// Reverts [`Command::DrainBroker`] and [`Command::UnregisterBroker`], and removes the mark of
+    /// [`Command::MarkDegraded`].
     ResumeBroker(ResumeBroker),
-    /// Forgets a node of which nothing is left; it does not come back by itself.
+    /// Removes a node that nothing depends on. The node cannot rejoin until it is resumed.
     UnregisterBroker(UnregisterBroker),
-    /// Asks for partitions to be led by other brokers, or withdraws that: all of it or nothing.
+    /// Requests or cancels partition moves, atomically.
     MovePartitions(MovePartitions),
-    /// The leader gives partitions away that were asked to move.
+    /// The leader hands over partitions that have a pending move.
     HandOver(HandOver),
     /// Opens a WAL segment.
     OpenSegment(OpenSegment),
     /// Closes a WAL segment and opens the one that continues it.
     RollSegment(RollSegment),
-    /// Fixes the end of a WAL segment, for ever.
+    /// Sets the final end of a WAL segment.
     CloseSegment(CloseSegment),
-    /// Forgets a closed WAL segment whose records are all offloaded.
+    /// Removes a closed WAL segment whose records are all offloaded.
     ReleaseSegment(ReleaseSegment),
-    /// Ends what a broker left in the WAL: commits its tail, decides the ends of its segments, moves its partitions.
+    /// Takes over a dead broker's WAL: commits its tail, decides the ends of its segments, and moves its
+    /// partitions.
     TakeOver(TakeOver),
     /// Commits some of the records of a takeover that is too large for one [`Command::TakeOver`].
     CommitRecovered(CommitRecovered),
-    /// Says which object store a broker sees, and learns which one the cluster uses.
+    /// Reports a broker's object store, and returns the store that the cluster uses.
     AdoptStore(AdoptStore),
     /// Hands out object ids before the uploads begin.
     PrepareObjects(PrepareObjects),
-    /// Makes one upload part of its streams, all of its ranges or none.
+    /// Adds the ranges of an upload to their streams, atomically.
     CommitObject(CommitObject),
-    /// Puts an object in the place of others that hold the same offsets of streams.
+    /// Replaces ranges with merged ranges that cover the same offsets in a new object.
     MergeRanges(MergeRanges),
     /// Notes how far streams are compacted.
     MarkCompacted(MarkCompacted),
     /// Raises the start of streams (retention, DeleteRecords).
     TrimStreams(TrimStreams),
-    /// Marks what was prepared and not committed in time.
+    /// Marks prepared objects for deletion if they were not committed in time.
     ExpirePrepared(ExpirePrepared),
-    /// Forgets marked objects after their bytes were deleted.
+    /// Removes marked objects from the image after their deletion from the store.
     RemoveObjects(RemoveObjects),
     /// Changes the levels of features.
     UpdateFeatures(UpdateFeatures),
-    /// Adds and removes rules of access.
+    /// Adds and removes ACLs.
     AlterAcls(AlterAcls),
-    /// Changes what is kept of passwords.
+    /// Changes SCRAM credentials.
     AlterScram(AlterScram),
     /// Changes quotas of users, client ids and addresses.
     AlterQuotas(AlterQuotas),
-    /// Makes, prolongs and ends delegation tokens.
+    /// Creates, renews and expires delegation tokens.
     AlterTokens(AlterTokens),
-    /// Notes that an object lies on the disks of these brokers, and perhaps not in the store.
+    /// Records that an object is in these brokers' spools, and may not be in the store.
     ParkObject(ParkObject),
-    /// A broker says that it lacks its copies of parked objects.
+    /// Reports that a broker has lost its replicas of spooled objects.
     DropCopies(DropCopies),
-    /// The store has a parked object now: its copies may be deleted.
+    /// Records that a spooled object is in the store, so its replicas may be deleted.
     MarkStored(MarkStored),
     /// Announces the next generation of the object store, before it is written there.
     ReserveGeneration(ReserveGeneration),
@@ -141,12 +145,12 @@ pub enum Command {
 /// See [`Command::Bootstrap`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bootstrap {
-    /// Drawn at random by whoever formats the cluster.
+    /// Generated randomly when the cluster is formatted.
     pub cluster_id: ClusterId,
-    /// Features with the levels that they begin at; those of the first release where they are not named.
+    /// The initial feature levels. An omitted feature has the level of the first release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub features: Vec<(String, i16)>,
-    /// What is kept of the passwords of its first users.
+    /// The SCRAM credentials of the initial users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub credentials: Vec<ScramChange>,
 }
@@ -168,20 +172,21 @@ pub struct RegisterBroker {
     pub node: NodeId,
     /// Drawn at random by each start of the process.
     pub incarnation: Uuid,
-    /// Where clients reach it, at least one; and what its release supports.
+    /// At least one client endpoint, and pseudo-endpoints for the supported features.
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
 }
 
 impl RegisterBroker {
-    /// A process of this release: what that supports is added to the endpoints.
+    /// Creates a registration, and adds this release's supported features to the endpoints.
     pub fn new(node: NodeId, incarnation: Uuid, mut endpoints: Vec<Endpoint>, rack: Option<String>) -> Self {
         endpoints.extend(Supported::here().endpoints());
         Self { node, incarnation, endpoints, rack }
     }
 
-    /// A process that cannot answer clients yet: none are sent to it, and nothing new is given to it. It registers again when it can.
+    /// Marks the broker as starting, so that it receives no clients or new partitions. It registers again
+    /// when it can serve.
     pub fn starting(mut self) -> Self {
         self.endpoints.push(Endpoint::starting());
         self
@@ -205,7 +210,7 @@ pub struct CreateTopic {
     pub name: String,
     /// Drawn at random by the proposer.
     pub id: TopicId,
-    /// Nominal: shown as asked, never acted upon.
+    /// Reported to clients as requested, but has no effect.
     pub replication_factor: i16,
     /// Configs that differ from the broker's defaults, validated by the proposer.
     pub configs: Vec<(String, String)>,
@@ -271,11 +276,11 @@ pub enum ConfigResource {
 /// See [`Command::AlterConfigs`]. Values are validated by the proposer; here only lengths are.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterConfigs {
-    /// Whose configs.
+    /// The resource to configure.
     pub resource: ConfigResource,
     /// Name and new value; `None` deletes. Applied in order.
     pub changes: Vec<(String, Option<String>)>,
-    /// What the changes were made from, by name; `None`: it was not set. If that is no longer so, nothing changes.
+    /// The expected current values by name, with `None` for unset. If any value differs, nothing changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expected: Vec<(String, Option<String>)>,
 }
@@ -283,7 +288,7 @@ pub struct AlterConfigs {
 /// See [`Command::AllocateProducerIds`]. Answered by [`Outcome::ProducerIds`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllocateProducerIds {
-    /// The asking broker.
+    /// The requesting broker.
     pub node: NodeId,
     /// Its registration.
     pub broker_epoch: BrokerEpoch,
@@ -302,16 +307,16 @@ pub struct OfferMirror {
     pub disk: DiskId,
 }
 
-/// See [`Command::FenceBroker`]. Another registration than the given one is left alone: it came back.
+/// See [`Command::FenceBroker`]. A broker that has registered again meanwhile is not fenced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FenceBroker {
     /// The broker.
     pub node: NodeId,
-    /// The registration that is taken for dead.
+    /// The registration to fence.
     pub broker_epoch: BrokerEpoch,
 }
 
-/// See [`Command::StopBroker`]. Moves to the broker end.
+/// See [`Command::StopBroker`]. Cancels the moves to the broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopBroker {
     /// The broker.
@@ -320,25 +325,27 @@ pub struct StopBroker {
     pub broker_epoch: BrokerEpoch,
 }
 
-/// See [`Command::DrainBroker`]. Moves to the broker end. It holds over restarts of the node.
+/// See [`Command::DrainBroker`]. Cancels the moves to the broker. The state persists across restarts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainBroker {
     /// The broker, whatever its registration.
     pub node: NodeId,
-    /// It shall be forgotten as soon as nothing is left of it.
+    /// Whether to decommission the broker: it is unregistered once nothing depends on it.
     pub for_good: bool,
 }
 
-/// See [`Command::ResumeBroker`]. A process that is stopping goes on stopping.
+/// See [`Command::ResumeBroker`]. Does not cancel a shutdown in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumeBroker {
     /// The broker.
     pub node: NodeId,
 }
 
-/// See [`Command::UnregisterBroker`]. Of a broker that is registered: refused unless it was drained for good, leads nothing,
-/// mirrors nothing, and left nothing in a mirrored WAL. Its own segments go with it: what they hold belongs to streams
-/// that it leads, or is committed.
+/// See [`Command::UnregisterBroker`].
+///
+/// A registered broker must be decommissioning, lead no partition, mirror no segment, and have no mirrored
+/// WAL that awaits a takeover. Its own segments are removed with it, which is safe because uncommitted
+/// records can belong only to streams that it leads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnregisterBroker {
     /// The node.
@@ -348,7 +355,7 @@ pub struct UnregisterBroker {
 /// See [`Command::OpenSegment`]. Answered by [`Outcome::SegmentOpened`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSegment {
-    /// The owner: the only one who ever writes it.
+    /// The owner, which is the segment's only writer.
     pub node: NodeId,
     /// Its registration.
     pub broker_epoch: BrokerEpoch,
@@ -356,19 +363,19 @@ pub struct OpenSegment {
     pub disk: DiskId,
     /// The mirrors, without the owner itself; empty in mode `local`.
     pub members: Vec<SegmentMember>,
-    /// Copies, the owner's included, that hold whatever is acknowledged; 0: all of them.
+    /// The number of copies that an acknowledgement needs, including the owner's. 0 means all copies.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub needed: u32,
 }
 
-/// What is not written in the form that releases without the field wrote.
+/// Zero is omitted, so that the encoding matches that of releases without the field.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
 fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-/// See [`Command::RollSegment`]. Answered by [`Outcome::SegmentOpened`]. A repeated command is answered by the segment
-/// that the first one opened, as long as that is not released.
+/// See [`Command::RollSegment`]. Answered by [`Outcome::SegmentOpened`]. A retry returns the same new
+/// segment, unless that segment has been released.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RollSegment {
     /// The segment that ends; it must be open.
@@ -387,7 +394,7 @@ pub struct RollSegment {
     pub needed: u32,
 }
 
-/// See [`Command::CloseSegment`]. The same end again is answered as success, another one is refused.
+/// See [`Command::CloseSegment`]. A retry with the same end succeeds; a different end is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CloseSegment {
     /// The segment.
@@ -400,7 +407,7 @@ pub struct CloseSegment {
     pub end_lsn: u64,
 }
 
-/// See [`Command::ReleaseSegment`]. A segment that is unknown was released before: success.
+/// See [`Command::ReleaseSegment`]. Succeeds for an unknown segment, which counts as already released.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseSegment {
     /// The segment.
@@ -411,20 +418,20 @@ pub struct ReleaseSegment {
     pub broker_epoch: BrokerEpoch,
 }
 
-/// See [`Command::TakeOver`]. All of it or nothing; a repeated command is answered as success.
+/// See [`Command::TakeOver`]. The command is atomic and idempotent.
 ///
-/// It names every segment of earlier registrations that the owner left, so that nothing of its partitions can be missed.
+/// It must list every remaining segment of the owner's earlier registrations, so that no record is missed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TakeOver {
     /// The recoverer.
     pub node: NodeId,
     /// Its registration, which must have prepared the objects.
     pub broker_epoch: BrokerEpoch,
-    /// Whose segments they are: fenced, or registered anew.
+    /// The owner of the segments, which is fenced or has registered again.
     pub owner: NodeId,
-    /// Its segments, each with what was found to be its end.
+    /// The owner's segments, with their recovered ends.
     pub segments: Vec<SegmentEnd>,
-    /// Uploads of what was past the committed ends.
+    /// The objects with the records beyond the committed ends.
     pub objects: Vec<RecoveredObject>,
     /// Partitions of the owner, each with its next leader. The others stay with the owner.
     pub leaders: Vec<(TopicId, i32, NodeId)>,
@@ -437,7 +444,8 @@ pub struct TakeOver {
 pub struct SegmentEnd {
     /// The segment.
     pub segment: SegmentId,
-    /// The entry that sealed it, which the recoverer sealed its members for; `None` if it was closed before.
+    /// The sealing entry under which the recoverer sealed the members, or `None` if the segment was already
+    /// closed.
     pub sealed_at: Option<LogIndex>,
     /// The LSN after its last record.
     pub end_lsn: u64,

@@ -22,10 +22,10 @@ pub struct MovePartition {
     pub topic: TopicId,
     /// The partition's index.
     pub index: i32,
-    /// The next leader; `None`, or the one that leads, ends a move that was asked for.
+    /// The next leader. `None` or the current leader cancels a pending move.
     pub to: Option<NodeId>,
-    /// The replicas that clients shall be shown from now on; `None` leaves them as they are, and with neither these nor a next leader
-    /// a reassignment is cancelled: its partition has the replicas from before it again.
+    /// The replicas to report to clients; `None` leaves them unchanged. If `to` is also `None`, the
+    /// reassignment is cancelled and the former replicas are restored.
     pub replicas: Option<Vec<NodeId>>,
 }
 

@@ -7,14 +7,14 @@ use crate::entities::is_default;
 
 /// See [`Command::AdoptStore`](crate::Command::AdoptStore). Answered by [`Outcome::StoreAdopted`](crate::Outcome::StoreAdopted).
 ///
-/// The first one stays as long as something is in it, or another live broker sees it.
+/// The cluster keeps its first store while that store contains objects or another live broker uses it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdoptStore {
     /// The broker.
     pub node: NodeId,
     /// Its registration.
     pub broker_epoch: BrokerEpoch,
-    /// What the marker in its store says.
+    /// The id in the marker of the broker's store.
     pub store: StoreId,
 }
 
@@ -86,8 +86,8 @@ pub struct TrimStreams {
     pub broker_epoch: BrokerEpoch,
     /// The proposer's wall clock.
     pub now_ms: i64,
-    /// Streams and their new starts. A start never goes back: a lower one changes nothing. It may lie
-    /// above the committed end, when records are deleted that are still in the WAL.
+    /// Streams and their new starts. A start below the current one is ignored. A start may exceed the
+    /// committed end if the deleted records are still in the WAL.
     pub trims: Vec<(StreamId, u64)>,
 }
 

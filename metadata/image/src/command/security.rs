@@ -2,13 +2,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::security::{Acl, AclFilter, DelegationToken, QuotaEntity, ScramKeys};
 
-/// See [`Command::AlterAcls`](crate::Command::AlterAcls). What is there already, or not there, is no error. With filters it is
-/// answered by [`Outcome::AclsRemoved`](crate::Outcome::AclsRemoved).
+/// See [`Command::AlterAcls`](crate::Command::AlterAcls). Adding an existing ACL or removing a missing ACL is
+/// not an error. With filters it is answered by [`Outcome::AclsRemoved`](crate::Outcome::AclsRemoved).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterAcls {
-    /// Rules that shall be there.
+    /// The ACLs to add.
     pub add: Vec<Acl>,
-    /// Which rules shall not: all that are there when the command is applied.
+    /// Filters for the ACLs to remove, evaluated when the command is applied.
     pub remove: Vec<AclFilter>,
 }
 
@@ -27,7 +27,7 @@ pub struct ScramChange {
     pub user: String,
     /// Kafka's number of the mechanism.
     pub mechanism: i8,
-    /// What the password becomes; `None`: the user cannot log in by this mechanism any more.
+    /// The new credential. `None` removes the user's credential for this mechanism.
     pub keys: Option<ScramKeys>,
 }
 
@@ -41,39 +41,39 @@ pub struct AlterQuotas {
 /// One of [`AlterQuotas`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaChange {
-    /// Whose quotas.
+    /// The entity that the quotas apply to.
     pub entity: QuotaEntity,
-    /// Names with their new values; `None` takes one away.
+    /// Names with their new values; `None` removes a quota.
     pub values: Vec<(String, Option<String>)>,
 }
 
 /// See [`Command::AlterTokens`](crate::Command::AlterTokens).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterTokens {
-    /// Applied in order. What concerns a token that is not there changes nothing: it has ended.
+    /// Applied in order. A change to a token that no longer exists is ignored.
     pub changes: Vec<TokenChange>,
 }
 
 /// One of [`AlterTokens`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenChange {
-    /// Makes a token.
+    /// Creates a token.
     Issue {
         /// Drawn at random by the proposer.
         id: String,
-        /// All of it.
+        /// The token.
         token: DelegationToken,
     },
-    /// Moves the end of a token.
+    /// Changes a token's expiry time.
     EndAt {
-        /// Which one.
+        /// The token's id.
         id: String,
         /// Milliseconds since 1970.
         until_ms: i64,
     },
-    /// Ends a token.
+    /// Removes a token.
     Remove {
-        /// Which one.
+        /// The token's id.
         id: String,
     },
 }

@@ -1,12 +1,12 @@
-//! Commands about parked objects: those that lie on brokers' disks until the object store has them.
+//! Commands for spooled (parked) objects, which are stored on brokers' disks until the object store has them.
 
 use aquifer_types::{BrokerEpoch, LogIndex, NodeId, ObjectId};
 use serde::{Deserialize, Serialize};
 
 /// See [`Command::ParkObject`](crate::Command::ParkObject).
 ///
-/// The writer of an object proposes it before the commit. Later anybody may add holders. It changes nothing once the object is in the
-/// store or marked: its copies may be deleted by then.
+/// An object's writer proposes this before the commit, and any broker may add replicas later. It has no
+/// effect once the object is stored or marked, because its replicas may have been deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParkObject {
     /// The proposer.
@@ -17,10 +17,10 @@ pub struct ParkObject {
     pub object: ObjectId,
     /// Its size.
     pub size_bytes: u64,
-    /// Brokers that have synced a copy. Those that were forgotten meanwhile make it fail.
+    /// The brokers that have synced a replica. The command fails if one of them has been unregistered.
     pub holders: Vec<NodeId>,
-    /// The last entry that the proposer knew before it asked for the copies. If the holders were changed since, nothing happens: a command
-    /// that comes late must not list a copy that is lost by now.
+    /// The proposer's last applied entry before it requested the replicas. The command is ignored if the
+    /// replica list has changed since, so that a late command cannot list a lost replica.
     pub seen: LogIndex,
 }
 
@@ -31,10 +31,10 @@ pub struct DropCopies {
     pub node: NodeId,
     /// Its registration.
     pub broker_epoch: BrokerEpoch,
-    /// The objects. They stay parked, also without any holder.
+    /// The objects. They remain spooled even if no replica is left.
     pub objects: Vec<ObjectId>,
-    /// The last entry that the broker knew before it looked at its disk. Objects whose holders were changed since are left out: it may
-    /// have got them again.
+    /// The broker's last applied entry before it checked its disk. Objects whose replica list has changed
+    /// since are skipped, because the broker may have received them again.
     pub seen: LogIndex,
 }
 

@@ -96,7 +96,7 @@ fn an_update_is_checked_as_kafka_checks_it() {
         let reason = reason(&mut cluster, update(feature, level, change));
         assert!(reason.contains(expected), "{feature}={level}: {reason}");
     }
-    // What is in force already can be asked for in any way.
+    // The current level can be requested in any direction.
     for change in [Upgrade, SafeDowngrade, UnsafeDowngrade] {
         let before = cluster.image.changed().features;
         cluster.ok(update(AQUIFER_VERSION, newest, change));
@@ -136,7 +136,7 @@ fn features_have_names_of_their_own() {
     assert_eq!(names.len(), FEATURES.len());
 }
 
-/// Why a level is refused when [`NODE`], a broker, and node 9, which is none, are controllers.
+/// Why a level is rejected when the controllers are the broker [`NODE`] and the dedicated controller 9.
 fn refusal(level: i16, said: [Option<Supported>; 2]) -> Option<String> {
     let [first, second] = said;
     let controllers = [(NODE, first), (NodeId(9), second)];

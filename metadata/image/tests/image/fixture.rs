@@ -19,7 +19,7 @@ impl Cluster {
         Self::begun_by(Bootstrap::new(CLUSTER), register)
     }
 
-    /// The same, by nodes of the first release.
+    /// The same cluster, with nodes of the first release.
     pub(crate) fn of_first_release() -> Self {
         Self::begun_by(Bootstrap { features: Vec::new(), ..Bootstrap::new(CLUSTER) }, register_first_release)
     }
@@ -117,7 +117,7 @@ impl Cluster {
         MergeRanges { node, broker_epoch, object, size_bytes: 10_000, now_ms: 15, ranges, index_bytes: 0 }
     }
 
-    /// The same, of which compaction left only `kept`.
+    /// A merge in which compaction leaves only `kept`.
     pub(crate) fn compaction_of(&mut self, range: (StreamId, u64, u64), kept: KeptRecords) -> MergeRanges {
         let mut compaction = self.merge_of(&[range]);
         compaction.ranges[0].kept = Some(kept);
@@ -144,7 +144,7 @@ pub(crate) fn register(node: NodeId, incarnation: u128) -> RegisterBroker {
     RegisterBroker::new(node, incarnation, endpoints, rack)
 }
 
-/// It names no features.
+/// A registration without features.
 pub(crate) fn register_first_release(node: NodeId, incarnation: u128) -> RegisterBroker {
     let endpoint = Endpoint {
         listener: "PLAINTEXT".to_owned(),

@@ -1,6 +1,7 @@
-//! The bytes that a later release must still read. The golden files are those that releases wrote: when a
-//! field is added on purpose, keep the old file and add one for the new release beside it. Older releases cannot read
-//! it, so `Command::level` must ask for a level of its own.
+//! Encodings that later releases must still read.
+//!
+//! The golden files were written by releases. When you add a field, keep the old file and add one for the new
+//! release. Older releases cannot read the field, so `Command::level` must return a new level for it.
 
 use std::fmt::Write as _;
 
@@ -69,7 +70,7 @@ fn one_of_each() -> Vec<Command> {
     ]
 }
 
-/// The same for what the release with mirrored segments added.
+/// The commands that were added for mirrored segments.
 fn one_of_each_added() -> Vec<Command> {
     let (node, owner, broker_epoch, now_ms) = (NODE, OTHER, BrokerEpoch(2), 1_700_000_000_000);
     let disk = DiskId(Uuid::from_u128(5));
@@ -97,7 +98,7 @@ fn one_of_each_added() -> Vec<Command> {
     ]
 }
 
-/// The same for what the release in which brokers leave gracefully added.
+/// The commands that were added for brokers that leave gracefully.
 fn one_of_each_leaving() -> Vec<Command> {
     let (node, broker_epoch) = (NODE, BrokerEpoch(2));
     vec![
@@ -108,7 +109,7 @@ fn one_of_each_leaving() -> Vec<Command> {
     ]
 }
 
-/// The same for what the release that merges ranges added.
+/// The commands that were added for merging ranges.
 fn one_of_each_merging() -> Vec<Command> {
     let (node, broker_epoch, now_ms) = (NODE, BrokerEpoch(2), 1_700_000_000_000);
     let ranges = vec![MergedRange { stream: StreamId(1), first: 20, end: 300, read: 0, kept: None }];
@@ -126,12 +127,12 @@ fn one_of_each_merging() -> Vec<Command> {
     ]
 }
 
-/// The same for what the release that tells stores apart added.
+/// The commands that were added for store ids.
 fn one_of_each_of_stores() -> Vec<Command> {
     vec![AdoptStore { node: NODE, broker_epoch: BrokerEpoch(2), store: StoreId(Uuid::from_u128(9)) }.into()]
 }
 
-/// The same for what the release with log compaction added.
+/// The commands that were added for log compaction.
 fn one_of_each_of_compaction() -> Vec<Command> {
     let (node, broker_epoch, now_ms) = (NODE, BrokerEpoch(2), 1_700_000_000_000);
     let kept = KeptRecords { records: 7, bytes: 900, max_timestamp_ms: now_ms };
@@ -159,7 +160,7 @@ fn one_of_each_of_compaction() -> Vec<Command> {
     ]
 }
 
-/// The same for what the release with the spool added.
+/// The commands that were added for the spool.
 fn one_of_each_of_spools() -> Vec<Command> {
     let (node, broker_epoch, object, seen) = (NODE, BrokerEpoch(2), ObjectId(5), LogIndex(40));
     vec![
@@ -169,7 +170,7 @@ fn one_of_each_of_spools() -> Vec<Command> {
     ]
 }
 
-/// The same for store generations.
+/// The commands that were added for store generations.
 fn one_of_each_of_generations() -> Vec<Command> {
     let (node, broker_epoch) = (NODE, BrokerEpoch(2));
     let generation = Generation { number: 7, token: Uuid::from_u128(9) };
@@ -184,7 +185,7 @@ fn alter(resource: ConfigResource) -> Command {
     AlterConfigs { resource, changes, expected: Vec::new() }.into()
 }
 
-/// The same for what the release with features added.
+/// The commands that were added for feature levels.
 fn one_of_each_with_features() -> Vec<Command> {
     let update = |feature: &str, level, change| FeatureUpdate { feature: feature.to_owned(), level, change };
     let features = vec![("aquifer.version".to_owned(), 2)];
@@ -201,7 +202,7 @@ fn one_of_each_with_features() -> Vec<Command> {
     ]
 }
 
-/// The same for what the release with security added.
+/// The commands that were added for security.
 fn one_of_each_of_security() -> Vec<Command> {
     let acl = Acl {
         resource_type: 2,
@@ -354,7 +355,6 @@ fn a_snapshot_is_written_as_in_the_first_release() {
     assert!(written == GOLDEN_SNAPSHOT.trim(), "the snapshot format changed; it is now:\n{written}");
 }
 
-/// The same with what the release that remembers reassignments added.
 #[test]
 fn a_snapshot_with_reassignments_stays_as_it_is() {
     let mut image = one_of_everything();
@@ -374,7 +374,7 @@ fn a_field_that_this_release_does_not_know_is_passed_over() {
     // {"ExpirePrepared": {"now_ms": 5, "why": "x"}}
     let mut bytes = b"C\x01\x81\xaeExpirePrepared\x82\xa6now_ms\x05\xa3why\xa1x".to_vec();
     assert_eq!(decode_command(&bytes), Ok(ExpirePrepared { now_ms: 5 }.into()));
-    // A kind of command that it does not know cannot be passed over.
+    // An unknown kind of command cannot be skipped.
     bytes[4] = b'X';
     let error = decode_command(&bytes).unwrap_err();
     assert!(error.to_string().contains("unknown variant `XxpirePrepared`"), "{error}");
@@ -415,7 +415,7 @@ fn every_damaged_byte_of_a_snapshot_is_noticed() {
 #[test]
 fn a_snapshot_that_contradicts_itself_is_refused() {
     let mut bytes = encode_snapshot(&one_of_everything());
-    // The count of stream ids goes back to zero, and the checksum agrees.
+    // Reset the stream id counter to zero, with a valid checksum.
     let field = b"next_stream";
     let at = bytes.windows(field.len()).position(|window| window == field).unwrap() + field.len();
     bytes[at] = 0;

@@ -1,5 +1,4 @@
-//! Random histories: whatever is asked for in whatever order, the invariants hold, and a naive model
-//! agrees about what is alive.
+//! Random command sequences: the invariants always hold, and a naive model agrees on which objects are live.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +18,7 @@ use crate::fixture::{create_topic, range, register};
 const NAMES: [&str; 5] = ["a", "b.c", "b_c", "d", "no good"];
 const NODES: u32 = 3;
 
-/// A wish, made into a command when its turn comes: most are valid then, some are not.
+/// An abstract operation that becomes a command when it runs. Most of the commands are valid.
 #[derive(Debug, Clone)]
 enum Wish {
     Register { node: u32, incarnation: u128 },
@@ -59,13 +58,13 @@ enum Wish {
 enum Read {
     /// The ranges as they are.
     Present,
-    /// Others, which were there before.
+    /// Ranges that have since been replaced.
     Past,
     /// The same, and compaction kept a tenth.
     Compacted,
 }
 
-/// A range: of which stream, how long, how far from where it has to begin, whether it is a checkpoint.
+/// A range: its stream, its length, its deviation from the required start, and whether it is a checkpoint.
 #[derive(Debug, Clone)]
 struct Part {
     stream: Index,
@@ -74,7 +73,7 @@ struct Part {
     checkpoint: bool,
 }
 
-/// How far an offset is from the right one: rarely at all.
+/// The deviation from the correct offset, which is usually zero.
 fn off() -> impl Strategy<Value = i64> {
     prop_oneof![38 => Just(0_i64), 1 => Just(1), 1 => Just(-1)]
 }
@@ -139,7 +138,7 @@ fn wish() -> impl Strategy<Value = Wish> {
     ]
 }
 
-/// What the history has led to, and all that was asked.
+/// The state after a history, and all of its commands.
 struct Run {
     image: Image,
     log: Vec<(LogIndex, Command)>,
@@ -149,7 +148,7 @@ struct Run {
     model: Model,
 }
 
-/// The object life cycle told again, naively: every range that was ever committed is kept for ever, offset by offset.
+/// A naive model of the object lifecycle, which keeps every range that was ever committed.
 #[derive(Default)]
 struct Model {
     /// Start and end of each stream that exists.
@@ -199,7 +198,7 @@ impl Model {
         }
     }
 
-    /// Only if it is made of whole ranges, all of which are needed.
+    /// Applies a merge only if it covers whole live ranges.
     fn merged(&mut self, object: ObjectId, merged: MergedRange) {
         let MergedRange { stream, first, end, read, .. } = merged;
         let Some(&(start, _)) = self.streams.get(&stream) else { return };
@@ -217,7 +216,7 @@ impl Model {
         }
     }
 
-    /// The objects that somebody needs.
+    /// The objects that are still referenced.
     fn live(&self) -> BTreeSet<ObjectId> {
         let needed = |(_, stream, _, end): &&(ObjectId, StreamId, u64, u64)| {
             self.streams.get(stream).is_some_and(|(start, _)| end > start)
@@ -244,11 +243,11 @@ impl Run {
     }
 
     fn epoch(&self, node: NodeId) -> BrokerEpoch {
-        // All nodes registered first; some were forgotten since.
+        // All nodes registered initially, but some may have been unregistered.
         self.image.broker_epoch(node).unwrap_or(BrokerEpoch(1))
     }
 
-    /// The command that fulfils a wish now; `None` if there is nothing that it could be about.
+    /// The command for `wish` in the current state, or `None` if it has no possible target.
     fn command(&self, wish: &Wish) -> Option<Command> {
         let now_ms = self.now_ms;
         let topic = |index: &Index| pick(index, self.image.topics().map(|topic| topic.id));
@@ -382,7 +381,7 @@ impl Run {
         (1..=NODES).map(NodeId).filter(move |other| *other != node)
     }
 
-    /// What the preparer of an object finds in the WAL of `owner`, in part.
+    /// A takeover of part of `owner`'s WAL by the broker that prepared an object.
     fn take_over(
         &self,
         owner: NodeId,
@@ -413,7 +412,7 @@ impl Run {
         })
     }
 
-    /// What a node would commit or trim: streams that it leads and streams that are gone.
+    /// The streams that a node may commit or trim: those that it leads, and deleted streams.
     fn streams_for(&self, node: NodeId) -> impl Iterator<Item = StreamId> {
         self.streams
             .iter()
@@ -430,7 +429,7 @@ impl Run {
         Some(commit)
     }
 
-    /// Neighbouring ranges of streams, whoever leads them.
+    /// A merge of adjacent ranges, regardless of the streams' leaders.
     fn merge(
         &self,
         object: &Index,
@@ -555,7 +554,7 @@ proptest! {
             }
         }
 
-        // Another node: half of the log, a snapshot, the other half, all of it through bytes.
+        // A second node decodes half of the log, round-trips a snapshot, and decodes the other half.
         let mut other = Image::new();
         for (position, (index, command)) in run.log.iter().enumerate() {
             if position == cut.index(run.log.len()) {

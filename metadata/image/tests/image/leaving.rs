@@ -14,7 +14,7 @@ fn move_all(cluster: &Cluster, to: NodeId) -> MovePartitions {
     MovePartitions { moves: (0..3).map(one).collect() }
 }
 
-/// [`NODE`] gives away what it was asked to.
+/// [`NODE`] hands over its partitions that have pending moves.
 fn hand_over(cluster: &mut Cluster) {
     let topic = cluster.topic("t");
     let gives = |index| {

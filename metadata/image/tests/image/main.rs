@@ -1,4 +1,4 @@
-//! The image through its public door: each file one subject.
+//! Tests of the image's public API, with one file per subject.
 
 mod balancing;
 mod brokers;

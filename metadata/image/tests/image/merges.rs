@@ -18,7 +18,7 @@ fn neighbouring_ranges_become_one_and_set_their_objects_free() {
         cluster.commit(vec![range(a, 15, 40), range(b, 3, 4)]),
     ];
     let before = (cluster.stream(a), cluster.stream(b));
-    // By a broker that leads neither.
+    // The merging broker leads neither stream.
     let merge = cluster.merge_of(&[(a, 0, 15), (b, 0, 4)]);
     assert_eq!(cluster.ok(merge.clone()), Outcome::Done);
     let merged = merge.object.0;
@@ -46,7 +46,7 @@ fn records_without_a_time_are_as_old_as_they_were() {
     let mut cluster = Cluster::new();
     let a = cluster.data(0);
     cluster.commit(vec![StreamRange { max_timestamp_ms: -1, ..range(a, 0, 10) }]);
-    // Younger, but its records are from long ago.
+    // A later commit with older timestamps.
     cluster.commit(vec![StreamRange { max_timestamp_ms: 3, ..range(a, 10, 20) }]);
     let merge = cluster.merge_of(&[(a, 0, 20)]);
     cluster.ok(MergeRanges { now_ms: 90, ..merge });
@@ -113,7 +113,7 @@ fn what_compaction_left_counts_from_then_on() {
     assert_eq!(old.map(|object| cluster.is_marked(object)), [true, false, false]);
     assert_eq!(cluster.ok(compaction), Outcome::Done, "a retry");
 
-    // Nothing that has a time is left: the range is as old as it was.
+    // No record with a timestamp remains, so the range keeps its age.
     let nothing = KeptRecords { records: 0, bytes: 61, max_timestamp_ms: -1 };
     let all = cluster.compaction_of((a, 0, 40), nothing);
     cluster.ok(MergeRanges { now_ms: 90, ..all });

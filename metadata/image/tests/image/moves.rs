@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::fixture::{Cluster, NODE, OTHER, range, register};
 
-/// Many moves, of one.
+/// A command with a single move.
 fn only(asked: MovePartition) -> MovePartitions {
     MovePartitions { moves: vec![asked] }
 }

@@ -1,4 +1,4 @@
-//! What ten thousand partitions need: changes that concern few things find them without looking at all.
+//! With ten thousand partitions, a small change must not scan the whole image.
 
 use aquifer_image::*;
 use aquifer_types::NodeId;

@@ -27,7 +27,7 @@ fn holders(cluster: &Cluster, object: ObjectId) -> Option<Vec<NodeId>> {
     cluster.image.parked(object).map(|parked| parked.holders.clone())
 }
 
-/// Three brokers, and a committed object that these hold.
+/// Three brokers, and a committed object that is spooled on `holders`.
 fn parked_on(holders: &[NodeId]) -> (Cluster, ObjectId) {
     let mut cluster = Cluster::new();
     cluster.ok(register(THIRD, 1));
@@ -110,7 +110,7 @@ fn a_holder_is_forgotten_only_once_others_have_its_objects() {
     cluster.ok(forget.clone());
     assert_eq!(holders(&cluster, object), Some(vec![NODE, OTHER]));
 
-    // A dead one adds nothing to a copy that lives, but may come back with the last one.
+    // A dead broker's replica matters only if no live broker has one.
     let (mut cluster, _) = leaving(&[THIRD, NODE]);
     fence(&mut cluster);
     cluster.ok(forget.clone());

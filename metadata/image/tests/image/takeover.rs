@@ -29,7 +29,7 @@ fn fence(cluster: &mut Cluster) -> LogIndex {
     cluster.image.applied()
 }
 
-/// [`OTHER`] takes over what [`NODE`] left: nothing but these ends.
+/// A takeover of [`NODE`] by [`OTHER`] that contains only these segment ends.
 fn take_over(cluster: &Cluster, segments: &[(SegmentId, Option<LogIndex>, u64)]) -> TakeOver {
     let end = |&(segment, sealed_at, end_lsn)| SegmentEnd { segment, sealed_at, end_lsn };
     TakeOver {
@@ -52,7 +52,7 @@ fn a_fenced_broker_is_refused_and_its_segments_are_sealed() {
     assert_eq!(cluster.image.segment(segment).unwrap().state, SegmentState::Sealing { at });
     assert_eq!(cluster.refused(rolling), Rejection::BrokerFenced { node: NODE, at });
     assert_eq!(cluster.refused(register(NODE, 1)), Rejection::BrokerFenced { node: NODE, at });
-    // Once more is no news, and a process that starts over is let in.
+    // Fencing is idempotent, and a restarted process can register.
     let (node, broker_epoch) = (NODE, cluster.epoch(NODE));
     cluster.ok(FenceBroker { node, broker_epoch });
     assert_eq!(cluster.image.segment(segment).unwrap().state, SegmentState::Sealing { at });
@@ -145,7 +145,7 @@ fn an_end_found_under_another_seal_is_refused() {
 fn a_broker_that_came_back_keeps_its_partitions() {
     let mut cluster = Cluster::new();
     fence(&mut cluster);
-    // Nothing was left, so that no seal tells the recoverer's entry from one of now.
+    // No segment remains, so no seal reveals that the recoverer's command is stale.
     let late = TakeOver { leaders: vec![(cluster.topic("t"), 0, OTHER)], ..take_over(&cluster, &[]) };
     cluster.ok(register(NODE, 2));
     mirrored(&mut cluster);

@@ -1,4 +1,4 @@
-//! A CA and what it signs, as files.
+//! A test CA that writes its certificates to files.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What every transport must do.
+//! Conformance tests for every transport.
 
 use aquifer_peer::{CallError, Caller, Declined, End, Probe};
 use aquifer_types::NodeId;
@@ -57,7 +57,7 @@ async fn a_call_is_answered(net: Net) {
 async fn calls_of_all_sizes_come_back_whole(net: Net) {
     let (one, two) = net.pair().await;
     for size in [0, 1, 4_095, 65_536, 1_048_577, BULK.max_bytes] {
-        // Of a length that divides no buffer's, and cheap to make in a debug build.
+        // The pattern's length divides no buffer size, and the pattern is cheap to build in debug mode.
         let pattern: Vec<u8> = (0..251).collect();
         let request = Bytes::from(pattern.repeat(size / 251 + 1)).slice(..size);
         let answer = one.peers.call(NodeId(2), &BULK, request.clone(), LONG).await.expect("answered");
@@ -158,7 +158,7 @@ async fn nodes_are_found_by_address(net: Net) {
 async fn a_probe_tells_a_live_process_from_an_ended_one(net: Net) {
     let (one, two) = net.pair().await;
     let address = two.address.clone();
-    // Nobody listens where it is believed to be; what counts is the address that is asked about.
+    // The recorded address is wrong: the probe must use the address in its argument.
     one.peers.set_address(NodeId(2), "127.0.0.1:1");
     assert_eq!(one.peers.probe(NodeId(2), &address, LONG).await, Probe::Alive { instance: 102 });
     two.stop().await;
@@ -169,7 +169,7 @@ async fn a_process_that_dies_is_told_at_once(net: Net) {
     let (one, two) = net.pair().await;
     let mut gone = one.peers.gone();
     let (_frames, mut acks) = one.peers.open(NodeId(2), &STREAM, Bytes::new(), LONG).await.expect("opened");
-    // All that a process's death does to a connection is that its end is dropped, without a goodbye.
+    // When a process dies, its connections are dropped without a goodbye.
     two.stop().await;
     acks.receive().await.expect_err("broken");
     let news = news(&mut gone, 2).await;
@@ -203,7 +203,7 @@ async fn a_link_comes_back(net: Net) {
     let answer = loop {
         match one.peers.call(NodeId(2), &CONTROL, Bytes::from_static(b"again"), LONG).await {
             Ok(answer) => break answer,
-            // The old connection may not have been missed yet.
+            // The loss of the old connection may not have been detected yet.
             Err(_) => drop(gone.try_recv()),
         }
     };

@@ -1,4 +1,4 @@
-//! A process that is about to end: the system may still let somebody connect to it.
+//! Probes of an exiting process, for which the kernel may still accept connections.
 
 use aquifer_peer::Probe;
 use aquifer_types::NodeId;

@@ -49,7 +49,7 @@ async fn calls_beyond_the_number_wait_for_room_and_other_classes_do_not() {
         futures::future::join_all(waiting).await
     };
     let over = async {
-        // In order: those before have the room.
+        // Calls are sent in order, so the earlier calls hold their permits by now.
         let control = one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await;
         let over = call(Duration::from_millis(100)).await;
         gate.add_permits(BULK.in_flight_calls);
@@ -77,7 +77,7 @@ async fn what_speaks_another_protocol_is_turned_away() {
         socket.write_all(words).await.expect("sent");
         socket.shutdown().await.expect("sent");
         let mut answer = Vec::new();
-        // A reset is as good as an end.
+        // Either a reset or a clean close is acceptable.
         let _ = socket.read_to_end(&mut answer).await;
         assert_eq!(answer, [0; 0]);
     }

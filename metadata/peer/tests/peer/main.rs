@@ -1,4 +1,4 @@
-//! The internal port: one suite for every transport, and what only one of them can show.
+//! Tests of the internal port: a common suite for all transports, and transport-specific tests.
 
 mod certificates;
 mod conformance;

@@ -1,4 +1,4 @@
-//! What only a simulated network can do.
+//! Tests that need the simulated network.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ async fn a_connection_goes_on_being_made_when_those_who_waited_have_given_up() {
     tokio::time::sleep(SHORT).await;
     network.heal();
     tokio::time::sleep(3 * SHORT).await;
-    // There and back fits the limit once, not twice.
+    // The limit allows one round trip, but not two.
     call().await.expect("the connection is there");
 }
 
@@ -73,7 +73,7 @@ async fn a_reset_breaks_every_connection_at_once() {
     assert_eq!(before.elapsed(), Duration::ZERO, "nothing had to time out");
 }
 
-/// Calls over a network that delays and breaks, as a list of what became of them and when.
+/// Makes calls over a slow, unreliable network, and returns each call's time and success.
 async fn run(seed: u64) -> Vec<(Duration, bool)> {
     let network = network(seed);
     network.set_delay(Duration::from_micros(100), Duration::from_millis(20));

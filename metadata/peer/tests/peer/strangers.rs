@@ -1,4 +1,4 @@
-//! Who is turned away by certificate or address.
+//! Connections that are rejected because of their certificate or address.
 
 use aquifer_peer::{
     CallError, DialError, Listener, Peers, Security, SetupError, TcpTransport, TlsFiles, Transport, node_uri,
@@ -53,7 +53,7 @@ async fn a_file_that_cannot_be_read_needs_no_other_certificate() {
         SetupError::File { path: authority.node(1).key, source: std::io::ErrorKind::PermissionDenied.into() };
     let error = denied.to_string();
     assert!(error.contains("chmod 640") && !error.contains("aquifer certs"), "{error}");
-    // Root reads everything, but no directory as a file.
+    // Use a directory, because root can read any file regardless of permissions.
     let files = TlsFiles { key: std::env::temp_dir(), ..authority.node(1) };
     let error = files.check(NodeId(1)).expect_err("refused").to_string();
     assert!(!error.contains("aquifer certs"), "{error}");
@@ -92,9 +92,9 @@ async fn a_client_certificate_of_the_same_ca_opens_nothing() {
 async fn a_stop_does_not_wait_for_a_connection_that_says_nothing() {
     let node = node(2, Authority::new().node(2)).await;
     let silent = tokio::net::TcpStream::connect(&node.address).await.expect("accepted");
-    // Taken up by now.
+    // Let the node accept the connection.
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    // Less than it has to say who it is.
+    // Shorter than the handshake timeout.
     let stopped = node.tasks.shutdown(std::time::Duration::from_millis(1_500)).await;
     assert_eq!(stopped, Ok(()), "tasks that still ran");
     drop(silent);

@@ -86,7 +86,7 @@ impl Net {
         Node { peers, listener, tasks, address }
     }
 
-    /// Two nodes that know each other; the second answers calls with what it was asked, and streams likewise.
+    /// Two nodes that know each other. The second echoes calls and streams.
     pub(crate) async fn pair(&self) -> (Node, Node) {
         let (one, two) = (self.node(1).await, self.node(2).await);
         one.peers.set_address(NodeId(2), &two.address);
@@ -129,7 +129,7 @@ pub(crate) fn echo_stream() -> Serve {
     })
 }
 
-/// The next news of `node`.
+/// The next notification of a closed connection of `node`.
 pub(crate) async fn news(gone: &mut broadcast::Receiver<Gone>, node: u32) -> Gone {
     let found = async {
         loop {

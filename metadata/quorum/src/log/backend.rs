@@ -41,13 +41,13 @@ pub(crate) trait LogBackend: Send + Sync + 'static {
     fn state(&self, key: StateKey) -> io::Result<Option<Vec<u8>>>;
     /// Applies a change.
     fn write(&self, batch: WriteBatch) -> io::Result<()>;
-    /// A sync begins: how long to wait before [`LogBackend::sync`], which then need not cover what is written meanwhile. A real
-    /// device takes its time in `sync` itself; a simulated one must not block.
+    /// Starts a sync, and returns the delay before [`LogBackend::sync`], which need not cover writes during
+    /// the delay. A real device blocks in `sync` instead, which a simulated device must not do.
     fn begin_sync(&self) -> Duration {
         Duration::ZERO
     }
     /// Makes every write durable that came before the sync began.
     fn sync(&self) -> io::Result<()>;
-    /// Lets go of the files. Further calls fail.
+    /// Closes the files. Further calls fail.
     fn close(&self);
 }

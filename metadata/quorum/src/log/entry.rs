@@ -1,12 +1,13 @@
-//! The bytes of one entry: a fixed header with its own checksum, then what the kind says.
+//! The encoding of a log entry: a fixed header with a checksum, and a body that depends on the kind.
 //!
 //! ```text
 //!   0       1      2        6      14      22      30
 //!   | format | kind | crc32c | term | node | index | body ...
 //! ```
 //!
-//! The body of a command is its versioned encoding, of a membership MessagePack with names, of a blank nothing.
-//! The checksum covers everything after it; sled has its own, but a piece of an entry may go missing as a whole.
+//! A command's body is its versioned encoding, a membership's body is MessagePack with field names, and a
+//! blank entry has no body. The checksum covers all bytes after it. It detects a missing piece of an entry,
+//! which sled's own checksums do not.
 
 use bytes::Bytes;
 use openraft::EntryPayload;

@@ -1,4 +1,4 @@
-//! Any history of a log, on both backends, against a plain model, with reopenings in between.
+//! Compares both log backends with a simple model, for random operations that include reopening.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,11 +18,11 @@ use crate::raft::{Entry, Proposal, TypeConfig, Vote};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Entries with commands of so many object ids: some fit one piece of the store, some need many.
+    /// Appends commands with these numbers of object ids, so that entries span one or many pieces.
     Append(Vec<u16>),
-    /// Takes back so many of the last entries.
+    /// Removes this many entries from the end.
     Truncate(u64),
-    /// Purges so many of the first entries.
+    /// Purges this many entries from the start.
     Purge(u64),
     Vote(u64),
     Reopen,
@@ -112,7 +112,7 @@ async fn run(steps: Vec<Step>, open_backend: impl Fn() -> Arc<dyn LogBackend>) {
             }
             Step::Reopen => {
                 drop(log);
-                // What was not synced by itself would be lost in a power cut, but not in a close.
+                // Unlike a power cut, a clean close keeps unsynced writes.
                 backend.sync().unwrap();
                 backend.close();
                 backend = open_backend();

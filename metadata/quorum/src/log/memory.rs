@@ -10,17 +10,17 @@ use parking_lot::{Mutex, MutexGuard};
 use super::backend::{LogBackend, StateKey, WriteBatch};
 use crate::snapshot::{Contents, SnapshotPlace};
 
-/// Writes that a disk which lies has only in its cache.
+/// The number of synced writes that a lying disk keeps only in its cache.
 const LIE_WRITES: usize = 6;
 
 /// A member's storage in memory: the simulator's twin of `metadata.dir`.
 ///
-/// Cheap to clone; it outlives the member, as a disk outlives a process. [`MemoryStorage::crash`] takes back
-/// what was not synced, which is what a power cut does.
+/// Cheap to clone; it outlives the member, as a disk outlives a process. [`MemoryStorage::crash`] discards
+/// unsynced writes, like a power cut.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStorage(Arc<Mutex<Disk>>);
 
-/// One process's hold on it. The next one's, or a crash, makes it useless.
+/// One process's handle to the storage. A crash or another open invalidates it.
 #[derive(Debug)]
 pub(crate) struct Opening {
     storage: MemoryStorage,
@@ -33,13 +33,13 @@ struct Disk {
     /// Writes since the last sync, to undo them: (key, value before).
     undo: Vec<Undo>,
     snapshot: Option<(u64, Contents)>,
-    /// As in `identity.json`: drawn when it was blank.
+    /// The storage's id, as in `identity.json`.
     directory: Option<u32>,
-    /// The longest that a sync takes, and what each one's time is drawn from.
+    /// The random source and the maximum for the duration of a sync.
     sync_time: Option<(Random, Duration)>,
     /// Writes that the sync under way covers.
     syncing: Option<usize>,
-    /// So many of the writes that were synced are lost in a crash all the same; 0 on an honest disk.
+    /// The number of synced writes that a crash loses nevertheless; 0 on an honest disk.
     unkept: usize,
     /// Counts the processes that opened it.
     openings: u64,
@@ -61,13 +61,12 @@ enum Undo {
 }
 
 impl MemoryStorage {
-    /// Empty.
+    /// Creates an empty storage.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A power cut: everything written since the last sync is gone. Whoever still holds the storage open can no
-    /// longer use it.
+    /// Simulates a power cut: discards all writes since the last sync, and invalidates open handles.
     pub fn crash(&self) {
         let mut disk = self.lock();
         while let Some(undo) = disk.undo.pop() {
@@ -81,13 +80,12 @@ impl MemoryStorage {
         (disk.closed, disk.syncing) = (true, None);
     }
 
-    /// The disk is replaced by a blank one. Whoever still holds the storage open can no longer use it. What opens it next is a
-    /// member that nobody knows.
+    /// Replaces the disk with an empty one, and invalidates open handles. The next process is a new member.
     pub fn wipe(&self) {
         self.blank(None);
     }
 
-    /// A lie that a test must notice: the disk is blank, and what opens it next takes itself for the member that it was.
+    /// A planted fault that tests must detect: empties the disk, but keeps the member's identity.
     pub fn wipe_but_for_its_id(&self) {
         let directory = self.lock().directory;
         self.blank(directory);
@@ -99,24 +97,23 @@ impl MemoryStorage {
         *disk = Disk { directory, sync_time, unkept, openings, broken, closed: true, ..Disk::default() };
     }
 
-    /// From now on a sync takes up to `most`, as if by a device that is not there at once; a crash meanwhile takes back what
-    /// it would have covered. Each one's time is drawn from `random`.
+    /// Makes each later sync take a random time of up to `most`. A crash during a sync discards the writes
+    /// that it would have covered.
     pub fn set_sync_time(&self, random: &Random, most: Duration) {
         self.lock().sync_time = Some((random.clone(), most));
     }
 
-    /// Which of the node's storages this is: `drawn` if it is blank and was never opened.
+    /// The storage's id. A new storage adopts `drawn`.
     pub(crate) fn directory(&self, drawn: u32) -> u32 {
         *self.lock().directory.get_or_insert(drawn)
     }
 
-    /// From now on every write and every sync fails, as on a device that died; reading still works. Until the
-    /// storage is opened again.
+    /// Makes every write and sync fail until the storage is reopened. Reads still work.
     pub fn break_writes(&self) {
         self.lock().broken = true;
     }
 
-    /// From now on no sync ends, as on a device that answers no more. Until the storage is opened again.
+    /// Makes every sync hang until the storage is reopened.
     pub fn fall_silent(&self) {
         self.lock().silent = true;
     }
@@ -127,12 +124,12 @@ impl MemoryStorage {
         disk.now.entries.is_empty() && disk.now.state.is_empty() && disk.snapshot.is_none()
     }
 
-    /// From now on a crash also takes back the last few writes that were synced: a lie that a test must notice.
+    /// A planted fault that tests must detect: later crashes also discard the last few synced writes.
     pub fn lie(&self) {
         self.lock().unkept = LIE_WRITES;
     }
 
-    /// Opens what was closed, crashed or broken.
+    /// Opens the storage, including after a close, a crash or a failure.
     pub(crate) fn open(&self) -> Opening {
         let mut disk = self.lock();
         (disk.closed, disk.broken, disk.silent, disk.syncing) = (false, false, false, None);
@@ -204,7 +201,7 @@ impl LogBackend for Opening {
     }
 
     fn begin_sync(&self) -> Duration {
-        // Without a disk there is nothing to wait for: the sync itself says so.
+        // If the disk is unusable, the sync reports the error without a delay.
         let Ok(mut disk) = self.writable() else { return Duration::ZERO };
         disk.syncing = Some(disk.undo.len());
         if disk.silent {

@@ -14,16 +14,17 @@ use super::backend::{LogBackend, StateKey, WriteBatch};
 const CACHE_BYTES: u64 = 32 << 20;
 /// sled collects its garbage only in its timed flush.
 const COLLECT_EVERY_MS: u64 = 2_000;
-/// An entry is cut into pieces of this size. sled writes whole leaves of up to 20 pieces, and what exceeds a
-/// quarter of its 512 KiB segment goes into a file of its own that sled *never* syncs: pieces keep us below.
+/// Entries are split into pieces of this size. sled writes whole leaves of up to 20 pieces, and stores a leaf
+/// larger than a quarter of its 512 KiB segment in a separate file that it *never* syncs. This size keeps
+/// leaves below that threshold.
 const PIECE_BYTES: usize = 4 << 10;
-/// How often, and how long apart, a closed store's file is looked at until sled has let go of it.
+/// The number and interval of the polls for sled to release a closed store's file.
 const RELEASE_LOOKS: u32 = 200;
 const RELEASE_PAUSE: Duration = Duration::from_millis(10);
 /// Where sled keeps pages, as a log whose space it uses again.
 const PAGES: &str = "db";
-/// Where sled keeps its parameters, which are the same for all our stores. It never syncs the file, and does not open a store
-/// of which it finds it damaged.
+/// sled's parameter file, which is identical for all our stores. sled never syncs it, and refuses to open a
+/// store if it is damaged.
 const PARAMETERS: &str = "conf";
 /// First byte of an entry's key, followed by index and piece number, big-endian so that keys sort by them.
 const ENTRY: u8 = 1;
@@ -32,9 +33,10 @@ const STATE: u8 = 0;
 
 /// The log in sled.
 ///
-/// sled waits for `sync_file_range` alone, which does not reach through the device's cache. So its file is written through that
-/// cache, see [`write_through`]; where that cannot be had, each flush is followed by `fdatasync`. The descriptor for it is opened
-/// before the first write, so that an earlier write-back error is reported to it.
+/// sled only calls `sync_file_range`, which does not flush the device's cache. Writes to its file therefore
+/// bypass that cache (see [`write_through`]), or, where this is unsupported, each flush is followed by
+/// `fdatasync`. The descriptor for `fdatasync` is opened before the first write, so that it receives every
+/// write-back error.
 pub(crate) struct SledLog {
     open: Mutex<Option<Open>>,
 }
@@ -56,7 +58,8 @@ impl SledLog {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(dir.join(PAGES))?;
         let written_through = write_through(&file);
-        // The device may not have yet what the process before wrote last, and sled begins with the space that this made free.
+        // The previous process's last writes may not be durable yet, and sled immediately reuses the space
+        // that they freed.
         file.sync_all()?;
         let db = sled::Config::new()
             .path(dir)
@@ -164,8 +167,8 @@ impl LogBackend for SledLog {
     }
 }
 
-/// Waits until sled's own threads have let go of the file and of its lock, a moment after the store is dropped: until then
-/// nobody can open it again. A successor that is faster than we are has the lock, and we go.
+/// Waits until sled's threads have released the file and its lock, shortly after the store is dropped. The
+/// store cannot be reopened before that. The wait is bounded, because a successor may take the lock first.
 #[expect(
     clippy::disallowed_methods,
     reason = "sled tells nobody when its threads have ended; closing blocks anyway"
@@ -174,17 +177,17 @@ fn released(file: &File) {
     for _ in 0..RELEASE_LOOKS {
         match file.try_lock() {
             Err(TryLockError::WouldBlock) => std::thread::sleep(RELEASE_PAUSE),
-            // Locked by us, and free again when this descriptor is closed; or there are no locks here.
+            // Either we got the lock, which closing the descriptor releases, or the file system has no locks.
             Ok(()) | Err(TryLockError::Error(_)) => return,
         }
     }
 }
 
-/// Has each write to `file` end only when the device has it, as with `O_DSYNC`, and says whether it does.
+/// Makes each write to `file` synchronous, as with `O_DSYNC`. Returns whether that succeeded.
 ///
-/// sled writes a page anew, and soon uses the space of the old one. A device may have the second write and lose the first in a
-/// power cut, and with it entries and votes that were synced long ago. File systems without the flag do not need it: ZFS writes
-/// over nothing that it may still need, and a tmpfs does not outlive the power.
+/// sled relocates a page and soon reuses the old page's space. In a power cut, the device may keep the second
+/// write but lose the first, which destroys entries and votes that were synced long ago. File systems without
+/// the flag do not need it: ZFS never overwrites live data, and a tmpfs does not survive a power cut.
 fn write_through(file: &File) -> bool {
     let flags = ioctl_getflags(file);
     let set = flags.and_then(|flags| ioctl_setflags(file, flags | IFlags::SYNC));
@@ -221,7 +224,8 @@ fn damaged(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-/// A power cut during the very first start may leave the file with its length and without its bytes. sled writes it again.
+/// Removes a parameter file that kept its length but lost its content in a power cut during the first start.
+/// sled then recreates it.
 fn remove_if_emptied(parameters: &Path) -> io::Result<()> {
     match fs::read(parameters) {
         Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => fs::remove_file(parameters),
@@ -230,8 +234,9 @@ fn remove_if_emptied(parameters: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes what a process that ended while sled opened left of its index. sled takes the newest such file for whole, and the log for
-/// damaged; the index before it is still there, and can be made anew from the log.
+/// Removes partial index files from a process that died while sled was opening. sled would treat the newest
+/// such file as complete, and report a damaged log. The previous index remains, and can be rebuilt from the
+/// log.
 fn remove_unfinished(dir: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -305,7 +310,7 @@ mod tests {
         }
     }
 
-    /// sled's own flush says yes without the device's word. Here the device cannot give it.
+    /// sled's own flush succeeds without confirmation from the device.
     #[test]
     fn a_sync_is_an_error_when_the_device_does_not_confirm_it() {
         let dir = tempfile::tempdir().expect("a directory");

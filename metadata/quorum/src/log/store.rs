@@ -22,7 +22,7 @@ use super::sync::{self, SyncQueue, Waiter};
 use super::view::LogView;
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
 
-/// Entries kept decoded: what is applied and replicated is nearly always among them.
+/// The number of decoded entries in the cache, which serves nearly all reads for applying and replication.
 const CACHE_ENTRIES: usize = 4_096;
 /// Encoded bytes of commands in one message to a follower; one command may exceed it alone.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -45,7 +45,7 @@ struct Shared {
     state: Mutex<State>,
     /// Has its own lock, so that its readers never wait for the disk.
     sizes: Arc<Mutex<EntrySizes>>,
-    /// Of the vote. Read without waiting for the disk.
+    /// The term of the vote, readable without waiting for the disk.
     term: Arc<AtomicU64>,
 }
 
@@ -178,7 +178,8 @@ impl RaftLog {
         if let Some(cached) = state.cached(start, end) {
             return Ok(cached);
         }
-        // Under the lock, so that no truncation or purge comes between; only a voter far behind gets here.
+        // The lock excludes a concurrent truncation or purge. Only a voter that lags far behind causes this
+        // read.
         let entries = aquifer_runtime::in_place(|| self.shared.backend.entries(start..end))?;
         if entries.len() as u64 != end - start {
             return Err(io::Error::new(
@@ -288,7 +289,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        // Not synced: an older value only makes the restart learn from the log's end what is committed.
+        // Not synced: with a stale value, a restarted member only has to relearn which entries are committed.
         if let Some(committed) = committed {
             let mut state = self.state();
             self.shared.backend.write(state_write(StateKey::Committed, &committed))?;

@@ -10,7 +10,7 @@ use crate::raft::TypeConfig;
 /// Callbacks that may wait for a sync; raft waits when it is full, which is the back-pressure.
 const QUEUE: usize = 1_024;
 
-/// Who is told when everything written so far is durable.
+/// A waiter to notify when all earlier writes are durable.
 pub(super) enum Waiter {
     Append(IOFlushed<TypeConfig>),
     Vote(oneshot::Sender<io::Result<()>>),
@@ -22,10 +22,11 @@ pub(super) fn queue() -> (SyncQueue, mpsc::Receiver<Waiter>) {
     mpsc::channel(QUEUE)
 }
 
-/// Answers all that wait by one sync, then those that came meanwhile by the next: group commit by back-pressure.
+/// Group commit: one sync completes all current waiters, and the next sync completes those that arrived
+/// meanwhile.
 ///
-/// A failed sync is final. The pages that it could not write may be clean now, so a second sync would say
-/// success over data that is lost; every later waiter gets the first error.
+/// A failed sync is final. The pages that it could not write may be clean now, so a second sync would report
+/// success for lost data; every later waiter gets the first error.
 pub(super) async fn run(
     backend: Arc<dyn LogBackend>,
     mut queue: mpsc::Receiver<Waiter>,

@@ -214,7 +214,7 @@ fn opening_error(backend: &Arc<dyn LogBackend>) -> EntryError {
     }
 }
 
-/// A backend whose disk fails at the first sync and says success ever after, as ext4 does after EIO.
+/// A backend whose disk fails at the first sync and reports success afterwards, as ext4 does after EIO.
 struct FailsOnce {
     inner: Opening,
     failed: std::sync::atomic::AtomicBool,

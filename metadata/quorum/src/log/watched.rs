@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::backend::{LogBackend, StateKey, WriteBatch};
 
-/// A backend of which is known for how long it has not answered. Clones share one.
+/// A backend that tracks how long its current operations have been running. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct Watched {
     backend: Arc<dyn LogBackend>,
@@ -34,7 +34,6 @@ impl Watched {
     }
 
     fn under_way(&self) -> MutexGuard<'_, PendingIo> {
-        // Two times that do not depend on each other.
         self.under_way.lock()
     }
 }
@@ -54,7 +53,7 @@ impl LogBackend for Watched {
 
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
         self.under_way().write = Some(Instant::now());
-        // With a silent device it may wait for a sync, and then nothing else may wait for it.
+        // On a hung device, the write may block behind a sync. It must not block other tasks.
         let written = aquifer_runtime::in_place(|| self.backend.write(batch));
         self.under_way().write = None;
         written

@@ -1,4 +1,4 @@
-//! The feed for brokers that are no members.
+//! The metadata feed for brokers that are not quorum members.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::raft::Proposal;
 use crate::snapshot::StoredSnapshot;
 use crate::transfer::SnapshotPart;
 
-/// How long a question waits here for something to happen.
+/// How long a feed request waits for new entries.
 pub(super) const HOLD: Duration = Duration::from_secs(5);
 
 /// Earlier releases ignore the fields that they do not know, in requests and in replies.
@@ -40,9 +40,9 @@ pub(super) struct FeedRequest {
 /// `applied` is the controller's own position, which earlier releases do not report.
 #[derive(Serialize, Deserialize)]
 pub(super) enum FeedReply<C = Proposal> {
-    /// Nothing happened: ask again.
+    /// There are no new entries. The reader polls again.
     Nothing,
-    /// The encoded image behind this head covers everything up to `index`.
+    /// The encoded image after this header covers everything up to `index`.
     Snapshot { index: LogIndex },
     /// The commands after the reader's position.
     Entries {
@@ -83,22 +83,23 @@ async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<By
         decode_framed(request).map_err(Declined)?;
     quorum.inner().observers.asks(reader, after);
     let applied = match tokio::time::timeout(HOLD, quorum.image_after(after)).await {
-        // Somebody else may know more.
+        // This member may be isolated, and another controller may have newer entries.
         Err(_) if quorum.silence() >= HOLD => {
             return Err(Declined("this controller has no contact with a quorum leader".to_owned()));
         }
-        // It hears of its leader and takes nothing from it.
+        // With a full disk, this member receives heartbeats but accepts no entries.
         Err(_) if let Err(full) = quorum.check_space() => return Err(Declined(full.to_string())),
         Err(_) => return Ok(reply(&FeedReply::Nothing, &Bytes::new())),
         Ok(Err(ended)) => return Err(Declined(ended.to_string())),
         Ok(Ok(image)) => image.applied(),
     };
-    // It would misread what it gets.
+    // Reject a reader whose release would misread the entries.
     if let Err(too_old) = quorum.image().check_release(reader, &supported) {
         if supported != Supported::default() {
             return Ok(reply(&FeedReply::Refused(too_old), &Bytes::new()));
         }
-        // A release from before features knows no such answer: it logs why it was declined, and asks again at once.
+        // A release without features cannot decode that response. It logs the reason of a declined request,
+        // and retries immediately.
         sleep(HOLD).await;
         return Err(Declined(too_old.to_string()));
     }

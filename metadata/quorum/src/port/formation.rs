@@ -1,4 +1,4 @@
-//! Whether there is a cluster already: what a controller with an empty directory must know before it does anything.
+//! Determines whether a cluster already exists, before a controller with an empty directory starts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::config::Formation;
 use crate::network::Peer;
 use crate::quorum::WeakQuorum;
 
-/// How long one question may take.
+/// Time limit of one request.
 const ASK_LIMIT: Duration = Duration::from_secs(2);
 /// Pause before the others are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
-/// Rounds between two notices that something is still waited for.
+/// Rounds between log messages while waiting.
 const NOTICE_ROUNDS: u32 = 25;
 
 /// Whether a controller already belongs to a cluster, as it reports to the others.
@@ -29,7 +29,7 @@ pub(super) enum FormationStatus {
     Member {
         /// `None` until it has heard of its leader.
         cluster: Option<ClusterId>,
-        /// Who belongs to it, as far as known.
+        /// The known members of the cluster.
         members: Vec<Peer>,
     },
 }
@@ -40,12 +40,12 @@ pub(super) async fn standing(quorum: WeakQuorum) -> Result<FormationStatus, Decl
     Ok(FormationStatus::Member { cluster, members })
 }
 
-/// Decides what a controller with an empty directory does: found the cluster, or join it.
+/// Decides whether a controller with an empty directory bootstraps the cluster or joins it.
 ///
-/// `servers` are the internal addresses of all first controllers, this one's among them; `address` is this one's
-/// as the others reach it. Of blank controllers the one with the lowest id founds, and only when *every* other one
-/// was asked and is blank too: a wiped disk must never found a second cluster beside a living one. The rest wait
-/// until there is one, and join. Waits as long as it takes.
+/// `servers` are the internal addresses of all initial controllers, including this one, and `address` is this
+/// controller's advertised address. The controller with the lowest id bootstraps, but only if *every* other
+/// controller reports an empty directory, so that a wiped node never creates a second cluster. The others
+/// wait for the cluster and join it. There is no time limit.
 pub fn agree_on_formation<'a>(
     peers: &'a Peers,
     listener: &'a Listener,

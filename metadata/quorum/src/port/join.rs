@@ -14,22 +14,26 @@ use crate::quorum::Quorum;
 
 /// Pause between two requests to be a voter.
 const ASK_AGAIN: Duration = Duration::from_millis(300);
-/// How often a voter looks whether it is one still, and asks once it has heard of no leader for [`SILENCE`].
+/// How often a voter checks that it is still a voter. After [`SILENCE`] without a leader, it queries the
+/// other members.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A voter that hears of no leader for so long may have been removed while it was down: its own log does not tell.
+/// A voter without a leader for this long may have been removed while it was down, which its own log would
+/// not show.
 const SILENCE: Duration = Duration::from_secs(5);
-/// How often it is told that this member is no voter, or hears of no leader.
+/// Interval between log messages that this member is not a voter, or has no leader.
 const TELL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a request may take: the newcomer first gets the whole log.
 const JOIN_LIMIT: Duration = Duration::from_secs(40);
 /// How long it may take to find out who listens at an address.
 const DISCOVER_LIMIT: Duration = Duration::from_secs(2);
 
-/// Sees to it that this member is a voter under `address`, asking the members and whoever listens at `servers`, until it stops.
-/// For controllers only.
+/// Keeps this member a voter at `address` until it stops, by sending join requests to the known members and
+/// to `servers`. For controllers only.
 ///
 /// # Errors
-/// Its metadata is not that of the running quorum. Or its node was decommissioned before it started, or no leader speaks to it any more; while one does, [`Quorum::forgotten`] tells.
+/// The member's metadata does not belong to the running quorum, or its node is decommissioned. A running
+/// member that is still in contact with a leader reports a decommission through [`Quorum::forgotten`]
+/// instead.
 pub fn stay_joined(
     quorum: Quorum,
     peers: Peers,
@@ -46,7 +50,7 @@ pub fn stay_joined(
     })
 }
 
-/// Goes on until the node is refused for good.
+/// Runs until the node is rejected permanently.
 async fn join(
     quorum: &Quorum,
     peers: &Peers,
@@ -58,7 +62,7 @@ async fn join(
     let mut tell_at = Instant::now() + SILENCE;
     let mut left_before = true;
     loop {
-        // In an earlier life, and not taken back since.
+        // The node was decommissioned before this process started, and has not been resumed.
         left_before &= quorum.image().is_decommissioned(me.node);
         let is_voter = quorum.is_voter() && quorum.members().contains(me);
         if is_voter && !was_voter {
@@ -116,7 +120,7 @@ async fn join(
     }
 }
 
-/// Whom to ask, the likeliest leader first.
+/// The recipients of join requests, with the most likely leader first.
 async fn targets(quorum: &Quorum, peers: &Peers, servers: &[String], hint: Option<Peer>) -> Vec<Peer> {
     let known = || quorum.leader().filter(|_| quorum.silence() < SILENCE);
     if let Some(leader) = hint.or_else(known) {
@@ -127,14 +131,14 @@ async fn targets(quorum: &Quorum, peers: &Peers, servers: &[String], hint: Optio
         if let Ok(node) = peers.discover(server, DISCOVER_LIMIT).await
             && node != quorum.node()
         {
-            // A request to join is taken by whichever storage the node has.
+            // A join request is accepted regardless of the recipient's storage id.
             found.push(Peer { node, directory: 0, address: server.clone() });
         }
     }
     found
 }
 
-/// The answer; or why there is none.
+/// Sends one join request.
 async fn ask(
     quorum: &Quorum,
     network: &PeerNetwork,

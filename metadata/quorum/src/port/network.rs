@@ -18,7 +18,7 @@ use crate::quorum::{Quorum, WeakQuorum};
 /// A request, and which storage of the node it is for.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Envelope {
-    /// `None`: whichever the node has now.
+    /// `None` addresses the node's current storage.
     pub(super) directory: Option<u32>,
     pub(super) request: Request,
 }
@@ -82,7 +82,7 @@ impl From<aquifer_peer::CallError> for CallError {
     }
 }
 
-/// Serves the other members, and brokers that are none, until `quorum` is dropped or stops.
+/// Serves the other members, and brokers that are not members, until `quorum` is dropped or stops.
 pub fn serve(quorum: &Quorum, listener: &Listener) {
     for channel in [&RAFT, &RAFT_BULK] {
         let quorum = quorum.downgrade();

@@ -1,4 +1,4 @@
-//! The quorum as a broker that is no member sees it.
+//! Access to the quorum for a broker that is not a member.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -32,14 +32,15 @@ use crate::raft::Proposal;
 const DISCOVER_LIMIT: Duration = Duration::from_secs(2);
 /// Pause when no controller answers.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
-/// How often a controller is asked for the others: some may have joined since, and they are needed when this one is lost.
+/// How often the list of controllers is refreshed, so that new controllers are known before the current one
+/// fails.
 const ASK_FOR_OTHERS: Duration = Duration::from_secs(5);
-/// How long one answer of the feed may take to arrive, beyond the time that a question is held.
+/// How long one answer of the feed may take to arrive, beyond the time that a request is held.
 const FEED_LIMIT: Duration = Duration::from_secs(60);
 /// How long a controller may take to ask the leader.
 const LEADER_LIMIT: Duration = Duration::from_millis(900);
 
-/// A way to the quorum through whichever controller answers. Cheap to clone.
+/// A client that reaches the quorum through any responsive controller. Cheap to clone.
 #[derive(Clone)]
 pub struct RemoteQuorum {
     inner: Arc<Inner>,
@@ -52,20 +53,20 @@ struct Inner {
     controllers: Mutex<Controllers>,
 }
 
-/// Who can be asked.
+/// The known controllers.
 #[derive(Default)]
 struct Controllers {
     known: BTreeSet<NodeId>,
-    /// The one that answered last.
+    /// The controller that responded last.
     current: Option<NodeId>,
-    /// The one that was given up last: others are asked before it.
+    /// The controller that failed last. Other controllers are tried before it.
     given_up: Option<NodeId>,
-    /// When one last named the others.
+    /// When the list of controllers was last refreshed.
     introduced: Option<Instant>,
 }
 
 impl RemoteQuorum {
-    /// `servers` are internal addresses of controllers: those that are found there name the others.
+    /// `servers` are the internal addresses of some controllers, through which the others are discovered.
     pub fn new(peers: Peers, servers: Vec<String>, propose_limit: Duration) -> Self {
         let controllers = Mutex::default();
         Self { inner: Arc::new(Inner { peers, servers, propose_limit, controllers }) }
@@ -122,7 +123,8 @@ impl RemoteQuorum {
         })
     }
 
-    /// As [`crate::Quorum::propose`]: once, or with an outcome that is told to be unknown.
+    /// Like [`crate::Quorum::propose`]. The command takes effect at most once, and an unknown outcome is
+    /// reported as such.
     pub fn propose(&self, command: Arc<Command>) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         Box::pin(async move {
             let deadline = Instant::now() + self.inner.propose_limit;
@@ -141,7 +143,7 @@ impl RemoteQuorum {
                     Ok(Err(error @ ProposeError::Stopped { .. })) => {
                         self.give_up(node, &error.to_string()).await;
                     }
-                    // It may be cut off from the others, and this broker may not be.
+                    // The controller may be isolated, while this broker can still reach the others.
                     Ok(Err(error @ (ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }))) => {
                         self.leave(node);
                         return Err(error);
@@ -166,7 +168,7 @@ impl RemoteQuorum {
         Box::pin(async move {
             let (node, index) = self.ask_leader(&READ_INDEX).await;
             if let (Some(node), Err(_)) = (node, &index) {
-                // It may be cut off from the others, and this broker may not be.
+                // The controller may be isolated, while this broker can still reach the others.
                 self.leave(node);
             }
             index
@@ -178,7 +180,7 @@ impl RemoteQuorum {
         Box::pin(async move { self.ask_leader(&DESCRIBE).await.1 })
     }
 
-    /// Which controller was asked, and what it heard from the leader.
+    /// Queries the leader through a controller. Returns that controller and the response.
     async fn ask_leader<T: Serialize + DeserializeOwned + 'static>(
         &self,
         query: &LeaderQuery<T>,
@@ -209,7 +211,7 @@ impl RemoteQuorum {
             let controllers = self.lock();
             (controllers.known.clone(), controllers.given_up)
         };
-        // All of them in turn, and not the first two for ever.
+        // Rotate through all controllers, instead of alternating between the first two.
         let others = known.into_iter().filter(|node| Some(*node) != last);
         let (after, before): (Vec<_>, Vec<_>) = others.partition(|node| Some(*node) > last);
         for node in after.into_iter().chain(before) {
@@ -227,7 +229,7 @@ impl RemoteQuorum {
         self.introduce(last).await.map(|()| last)
     }
 
-    /// Asks a controller for the others, and stays with it if it answers.
+    /// Requests the list of controllers from `node`, which becomes the current controller if it responds.
     async fn introduce(&self, node: NodeId) -> Option<()> {
         let status = FORMATION.call(&self.inner.peers, node, &(), DISCOVER_LIMIT).await.ok()?;
         let FormationStatus::Member { cluster: Some(_), members } = status else {
@@ -259,7 +261,6 @@ impl RemoteQuorum {
     }
 
     fn lock(&self) -> parking_lot::MutexGuard<'_, Controllers> {
-        // Only names that are whole between two statements.
         self.inner.controllers.lock()
     }
 }

@@ -1,9 +1,9 @@
-//! Succeeding a leader whose process has ended, without waiting for an election's time limit.
+//! Replaces a leader whose process has exited, without waiting for the election timeout.
 //!
-//! A follower keeps faith with a leader that it does not hear for 13 to 16 heartbeats: the leader's lease, and then a while drawn at
-//! random. Where a connection breaks and the leader's host answers that nobody listens there, waiting tells nothing more: voters that
-//! reach a majority run for the lead at once, one after the other. Votes are given by raft's rules as ever, so a mistake costs
-//! an election and nothing else.
+//! A follower normally waits 13 to 16 heartbeat intervals for a silent leader: the leader's lease plus a
+//! random delay. If a connection breaks and the leader's host refuses new connections, that wait is
+//! pointless. Voters that can reach a majority then campaign immediately, in turn. Raft's voting rules still
+//! apply, so a mistake costs only an election.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -18,12 +18,13 @@ use tokio::time::sleep;
 use crate::network::Peer;
 use crate::quorum::Quorum;
 
-/// How long it may take to find out whether a process lives. Without an answer the heartbeats decide.
+/// Time limit of a probe. Without a response, the election timeout applies.
 const PROBE_LIMIT: Duration = Duration::from_millis(200);
-/// For how long a voter leaves it to the one before it, whose log may be too short.
+/// How long a voter waits for the preceding candidate, whose log may be too short to win.
 const TURN: Duration = Duration::from_millis(100);
 
-/// Runs for the lead whenever the leader's process has certainly ended, until this member stops. For controllers only.
+/// Campaigns whenever the leader's process has certainly exited, until this member stops. For controllers
+/// only.
 pub fn succeed_dead_leaders(
     quorum: Quorum,
     peers: Peers,
@@ -37,13 +38,13 @@ pub fn succeed_dead_leaders(
 
 async fn watch(quorum: &Quorum, peers: &Peers) {
     let mut gone = peers.gone();
-    // The term whose leader is known to have ended: each of its connections tells that again.
+    // The term whose leader is known to have exited. Each of its connections produces a notification.
     let mut ended = None;
     loop {
         let node = match gone.recv().await {
             Ok(Gone { end: End::Goodbye, .. }) => continue,
             Ok(Gone { node, .. }) => Some(node),
-            // Among the news that were missed may be the leader's.
+            // The missed notifications may include the leader's.
             Err(RecvError::Lagged(_)) => None,
             Err(RecvError::Closed) => return,
         };
@@ -52,7 +53,7 @@ async fn watch(quorum: &Quorum, peers: &Peers) {
         if !is_meant || ended == Some(term) {
             continue;
         }
-        // A process that is there again is nothing that is certain: its former self may have been succeeded long ago.
+        // A restarted process is inconclusive: the former leader may have been replaced long ago.
         if peers.probe(leader.node, &leader.address, PROBE_LIMIT).await == Probe::Refused {
             ended = Some(term);
             tracing::info!(leader = %leader.node, term, "the process of the metadata quorum leader has exited");
@@ -61,27 +62,27 @@ async fn watch(quorum: &Quorum, peers: &Peers) {
     }
 }
 
-/// Runs for the lead when it is this member's turn, unless it knows of a later term by then.
+/// Campaigns when it is this member's turn, unless it knows of a later term by then.
 async fn succeed(quorum: &Quorum, peers: &Peers, former: &Peer, term: u64) {
     let voters = quorum.voters();
     let Some(turn) = turn(&voters, former, &quorum.me()) else { return };
     sleep(TURN * turn).await;
-    // A term that leads nowhere would depose the next leader once it is heard of.
+    // A failed campaign would raise the term, and later depose the next leader.
     if !majority_is_there(peers, &voters, former, &quorum.me()).await {
         return;
     }
     quorum.campaign(term).await;
 }
 
-/// How many voters come before `me`; `None` if it is not one. `voters` are in the order of their votes: of two in the same term
-/// the later one's goes before.
+/// The number of voters that campaign before `me`, or `None` if `me` is not a voter. `voters` are in Raft's
+/// order: within a term, a later voter's vote takes precedence.
 fn turn(voters: &[Peer], former: &Peer, me: &Peer) -> Option<u32> {
     let is = |one: &Peer, other: &Peer| (one.node, one.directory) == (other.node, other.directory);
     let at = voters.iter().filter(|voter| !is(voter, former)).position(|voter| is(voter, me))?;
     u32::try_from(at).ok()
 }
 
-/// Whether as many other voters answer as this one needs.
+/// Whether enough other voters respond to form a majority with this member.
 async fn majority_is_there(peers: &Peers, voters: &[Peer], former: &Peer, me: &Peer) -> bool {
     let others = voters.iter().filter(|voter| ![former.node, me.node].contains(&voter.node));
     let mut probes: FuturesUnordered<_> =

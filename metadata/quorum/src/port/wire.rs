@@ -1,5 +1,6 @@
-//! What members say to each other stays as the first release says it, so that a cluster can be upgraded node by node and back. Most of
-//! it is openraft's, and changes with it.
+//! Pins the messages between members to the first release's encoding, for rolling upgrades and rollbacks.
+//!
+//! Most of the types belong to openraft, so an update of openraft can change them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -74,7 +75,7 @@ fn responses() -> Vec<(&'static str, Response)> {
     ]
 }
 
-/// The message, which is read as it was written.
+/// Formats a message as a line, and checks that it survives a round trip.
 fn line<T: Serialize + DeserializeOwned>(name: &str, message: &T) -> String {
     let bytes = encode_framed(message, &Bytes::new());
     let (read, _): (T, _) = decode_framed(bytes.clone()).expect("readable");

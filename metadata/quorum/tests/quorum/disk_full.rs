@@ -74,7 +74,7 @@ async fn a_disk_filled_to_the_last_byte_costs_nothing_that_was_acknowledged() {
         quorum.propose(set("a", &n.to_string())).await.unwrap().1.unwrap();
     }
     let filler = small.path().join("filler");
-    // Ends with an error when nothing is left, which is what we want.
+    // The write is expected to fail once the disk is full.
     let _ = fs::write(&filler, vec![0; 80 << 20]);
     assert!(quorum.propose(set("a", "x")).await.is_err());
     quorum.shutdown().await;

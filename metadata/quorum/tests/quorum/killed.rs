@@ -72,7 +72,7 @@ fn a_member_killed_at_any_moment_has_what_it_acknowledged() {
             seen += u64::from(note(&line));
         }
         child.kill().unwrap();
-        // What was still in the pipe was acknowledged too, but for a last line that was cut.
+        // Lines that remain in the pipe were acknowledged too, except for a truncated last line.
         let rest: Vec<String> = lines.map_while(Result::ok).collect();
         for line in rest.iter().take(rest.len().saturating_sub(1)) {
             note(line);

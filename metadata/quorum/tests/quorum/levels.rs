@@ -1,4 +1,5 @@
-//! What members of an older release could not read is not written, and who could not read what was is not let in.
+//! Commands that an older member cannot read are not written, and a member that cannot read the log is not
+//! admitted.
 
 use aquifer_image::{Command, FeatureChange, FeatureUpdate, Level, Rejection, Supported, UpdateFeatures};
 use aquifer_quorum::{
@@ -29,7 +30,7 @@ async fn what_an_older_release_cannot_read_is_written_only_once_the_level_is_rai
     let members = three(&lab, Vec::new()).await;
     let leader = leader_of(&members).await;
     commit(&leader, set("x", "y")).await;
-    // Who is elected meanwhile writes an entry of its own: then it is looked at once more.
+    // A newly elected leader appends an entry, in which case the check is repeated.
     let mut written = true;
     for _ in 0..10 {
         let end = leader.status().last_log;
@@ -44,7 +45,7 @@ async fn what_an_older_release_cannot_read_is_written_only_once_the_level_is_rai
     }
     assert!(!written, "what is refused is not written");
 
-    // As soon as the level is there on the leader.
+    // The command is accepted as soon as the leader has applied the level.
     commit(&leader, update("aquifer.version", Level::FEATURES.0).into()).await;
     commit(&members[2], update("x.version", 0).into()).await;
     for member in &members {
@@ -75,7 +76,7 @@ async fn the_leader_knows_what_the_members_support_and_lets_nobody_in_who_could_
     }
 }
 
-/// As one that was away when the level was raised, and runs an older release than the others.
+/// This happens to a member with an older release that was down when the level was raised.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_cannot_follow_any_more_stops_and_says_why() {
     let lab = Lab::new();

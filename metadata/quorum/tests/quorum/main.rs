@@ -1,4 +1,5 @@
-//! The quorum as its users see it: members on real directories, in one process and in one that is killed.
+//! Integration tests of the quorum: members on real directories, in this process and in a child process that
+//! is killed.
 
 #![expect(clippy::unwrap_used, reason = "a failure here fails the test")]
 

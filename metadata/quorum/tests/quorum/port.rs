@@ -1,4 +1,4 @@
-//! The quorum over real connections: formation, joining, a wiped disk, and brokers that are no members.
+//! The quorum over real connections: formation, joining, a wiped disk, and brokers that are not members.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::support::{PATIENCE, agree, commit, get, leader_of, set, until};
 
-/// A process's part of the port, before it is known whether there is a cluster.
+/// A process's internal port, before cluster formation.
 struct Port {
     node: NodeId,
     peers: Peers,
@@ -51,7 +51,7 @@ impl Port {
         Self { node, peers, listener, tasks, address }
     }
 
-    /// As a controller with a directory starts.
+    /// Starts a member in the same way as a controller does.
     async fn start(&self, dir: &Path, servers: &[String]) -> Quorum {
         let formation = match dir.join("log").exists() {
             true => Formation::Join,
@@ -80,7 +80,7 @@ impl Port {
     }
 }
 
-/// Three blank controllers that have formed a cluster: what each is, and the addresses of all.
+/// Forms a cluster of three new controllers. Returns their ports, members and addresses.
 async fn three(dirs: &[TempDir; 3]) -> (Vec<Port>, Vec<Quorum>, Vec<String>) {
     let ports = vec![Port::open(1, 1).await, Port::open(2, 2).await, Port::open(3, 3).await];
     let servers: Vec<String> = ports.iter().map(|port| port.address.clone()).collect();
@@ -106,7 +106,7 @@ async fn three_blank_controllers_form_one_cluster_and_a_wiped_one_comes_back_as_
     }
     agree(&members).await;
 
-    // The leader stops: it hands the lead over, and the others go on.
+    // The leader transfers leadership and stops. The other members continue.
     let leader = leader_of(&members).await;
     let at = members.iter().position(|member| member.node() == leader.node()).unwrap();
     let old = members.remove(at);
@@ -131,7 +131,7 @@ async fn three_blank_controllers_form_one_cluster_and_a_wiped_one_comes_back_as_
 
     ports.push(port);
     for (port, member) in ports.into_iter().zip(members) {
-        // The last one has nobody to hand the lead to.
+        // The last member has no successor to transfer leadership to.
         member.shutdown().await;
         drop((member, port.peers, port.listener));
         port.tasks.shutdown(Duration::from_secs(10)).await.unwrap();
@@ -145,9 +145,9 @@ async fn a_controller_that_lost_its_vote_and_stays_gets_it_back() {
     let leader = leader_of(&members).await;
     let leaving = members.iter().find(|member| member.node() != leader.node()).unwrap();
 
-    // As when it is decommissioned: its vote is taken, and it cannot have it back until it is resumed.
+    // As in a decommission, the node loses its vote and cannot regain it until it is resumed.
     commit(&leader, UnregisterBroker { node: leaving.node() }.into()).await;
-    // The last change may still be on its way.
+    // The previous membership change may still be in progress.
     while leader.take_vote(leaving.node(), Duration::from_secs(10)).await.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -197,7 +197,7 @@ async fn a_decommissioned_controller_that_is_started_again_ends_and_says_why() {
     let (left, port) = (members.remove(at), ports.remove(at));
     let (node, address) = (port.node, port.address.clone());
     port.stop(left).await;
-    // Its own log knows nothing of this.
+    // The node's own log does not receive this entry.
     commit(&leader, UnregisterBroker { node }.into()).await;
     while leader_of(&members).await.remove_voter(node, PATIENCE).await.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -249,7 +249,7 @@ async fn a_broker_that_is_no_member_follows_and_proposes() {
             FeedChunk::Entries { through, .. } => through,
         };
     }
-    // It is held until something happens.
+    // The pull waits for the next entry.
     let (pulled, _) = tokio::join!(remote.pull(after), commit(&quorum, set("next", "x")));
     let Ok(FeedChunk::Entries { entries, .. }) = pulled else { panic!("{pulled:?}") };
     assert_eq!(entries.len(), 1);
@@ -267,7 +267,7 @@ async fn a_broker_that_is_no_member_follows_and_proposes() {
     assert_eq!(get(&quorum, "again").as_deref(), Some("x"));
 }
 
-/// As when the machine whose disk was replaced is switched on again, or two have the same `node.id`.
+/// This happens if a replaced machine is switched on again, or if two nodes share a `node.id`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_is_there_does_not_lose_its_vote_to_another_storage_of_its_node() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());

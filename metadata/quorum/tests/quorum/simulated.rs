@@ -49,7 +49,7 @@ impl Controllers {
         Self { network, members, disks, _listeners: listeners, tasks }
     }
 
-    /// Who leads, once all know it.
+    /// The leader, once all members know it.
     async fn leader(&self) -> NodeId {
         let leader = leader_of(&self.members).await.node();
         let all_know = || self.members.iter().all(|member| member.status().leader == Some(leader));
@@ -88,7 +88,7 @@ fn address(node: NodeId) -> String {
     format!("host-{node}:9093")
 }
 
-/// The least time after which followers give up a leader that they do not hear.
+/// The minimum election timeout.
 fn patience() -> Duration {
     13 * QuorumConfig::single(NodeId(1), "").heartbeat
 }

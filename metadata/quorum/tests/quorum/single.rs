@@ -211,7 +211,7 @@ async fn large_commands_bring_the_next_snapshot_forward_and_do_not_stay() {
     assert_eq!(quorum.status().snapshot, None);
     let fill = async || {
         for _ in 0..=SNAPSHOT_BYTES / size {
-            // Refused as too many, which costs as many bytes of log.
+            // The command is rejected, but takes the same space in the log.
             let _ = quorum.propose(command.clone()).await.unwrap();
         }
     };
@@ -231,7 +231,7 @@ async fn a_member_that_ended_while_it_founded_its_cluster_begins_anew() {
     quorum.shutdown().await;
     assert!(has_begun(dir.path()));
 
-    // As it is until the first start returns.
+    // Recreate the identity file of an unfinished first start.
     let path = dir.path().join("identity.json");
     let mut identity: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     identity["founding"] = true.into();

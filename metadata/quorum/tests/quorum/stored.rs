@@ -1,4 +1,5 @@
-//! What earlier releases stored opens, whole, and goes on. `examples/stored.rs` wrote it, built from the release's own code.
+//! Directories of earlier releases open without loss, and accept new entries. Each release's own
+//! `examples/stored.rs` wrote them.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -36,7 +37,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Of so many values, each of ten names has the last that it was given.
+/// Checks that each of the ten names has its last written value.
 fn check(member: &Quorum, values: u64) {
     for n in 0..10 {
         assert_eq!(get(member, &format!("name-{n}")), Some((values - 10 + n).to_string()), "name-{n}");

@@ -21,7 +21,7 @@ pub(crate) fn set(name: &str, value: &str) -> Command {
     .into()
 }
 
-/// What [`set`] left.
+/// Reads a value that [`set`] wrote.
 pub(crate) fn get(quorum: &Quorum, name: &str) -> Option<String> {
     let image = quorum.image();
     let configs = image.configs(&ConfigResource::Broker(None))?;
@@ -56,7 +56,7 @@ impl Lab {
         Ok(quorum)
     }
 
-    /// Member `node` of the voters 1, 2, 3, with small snapshots and a short patience.
+    /// Member `node` of the voters 1, 2, 3, with small snapshots and short timeouts.
     pub(crate) fn one_of_three(node: u32, storage: Storage) -> QuorumConfig {
         let voters = (1..=3).map(|node| (NodeId(node), format!("node-{node}"))).collect::<BTreeMap<_, _>>();
         let mut config = QuorumConfig::new(NodeId(node), storage, Formation::Bootstrap(voters));
@@ -80,8 +80,8 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     waited.await.unwrap_or_else(|_| panic!("{what}: not within {PATIENCE:?}"));
 }
 
-/// Proposes until it is in the log, or refused for what it says. A leader of the first moments answers neither, for want of a
-/// majority's answer, and a member that heard of no leader yet has nobody to ask.
+/// Retries a proposal until it is committed or rejected. A new leader must first reach a majority, and a new
+/// member must first find the leader.
 pub(crate) async fn propose(member: &Quorum, command: Command) -> Committed {
     let command = Arc::new(command);
     let proposing = async {
@@ -113,8 +113,8 @@ pub(crate) async fn leader_of(members: &[Quorum]) -> Quorum {
     members.iter().find(leads).expect("just seen").clone()
 }
 
-/// Waits until all have applied the same entries, and checks that their images are equal byte for byte. Members still apply
-/// entries meanwhile: what is compared is what was found to be of one index.
+/// Waits until all have applied the same entries, and checks that their images are equal byte for byte.
+/// Members keep applying entries, so only images with the same index are compared.
 pub(crate) async fn agree(members: &[Quorum]) {
     let mut images = Vec::new();
     until("equal indexes", || {
@@ -126,7 +126,8 @@ pub(crate) async fn agree(members: &[Quorum]) {
     assert!(images.windows(2).all(|pair| pair[0] == pair[1]), "images differ at the same index");
 }
 
-/// Hands the lead to `heir`. One that lacks an entry does not take it, and another one may be elected: then that is asked.
+/// Transfers leadership to `heir`. If `heir` lacks an entry and another member is elected, retries with that
+/// leader.
 pub(crate) async fn hand_lead_to(heir: &Quorum, members: &[Quorum]) {
     let handing = async {
         while heir.role() != Role::Leader {

@@ -130,7 +130,7 @@ async fn when_the_leader_is_lost_another_one_takes_over_and_the_lost_one_catches
 
     let leader = leader_of(&members).await;
     assert_ne!(leader.node(), lost.node());
-    // Its own image has the entries before once it has committed one.
+    // A member's image contains all earlier entries once it has committed a new entry.
     commit(&leader, set("after", "x")).await;
     assert_eq!(get(&leader, "before").as_deref(), Some("x"));
 
@@ -147,7 +147,7 @@ async fn a_leader_that_is_back_at_once_does_not_lead_on_without_what_only_the_ot
     let (storages, mut members) = three_in_memory(&lab).await;
     let leader = leader_of(&members).await;
     let (node, at) = (leader.node().0, leader.node().0 as usize - 1);
-    // The others are a majority without it: whether its own sync came first must not matter.
+    // The followers form a majority, so an entry can commit before the leader has synced it.
     storages[at].lie();
     for number in 0..10 {
         commit(&leader, set("number", &number.to_string())).await;
@@ -158,7 +158,7 @@ async fn a_leader_that_is_back_at_once_does_not_lead_on_without_what_only_the_ot
     drop(leader);
     members[at] = lab.start(Lab::one_of_three(node, Storage::Memory(storages[at].clone()))).await.unwrap();
 
-    // In its old term it would give other entries the ids of those it lost.
+    // In its old term, the member would reuse the ids of the lost entries.
     commit(&members[at], set("after", "x")).await;
     agree(&members).await;
     for member in &members {
@@ -228,7 +228,7 @@ async fn a_member_whose_disk_falls_silent_ends_and_the_others_go_on() {
         storages[silent].fall_silent();
         let others: Vec<_> =
             members.iter().enumerate().filter(|(at, _)| *at != silent).map(|(_, it)| it.clone()).collect();
-        // Its disk is needed for nothing before there is something to write.
+        // The disk failure shows only at the next write.
         let _ = others[0].propose(set("x", "1")).await;
         timeout(PATIENCE, nodes[silent].stopping().cancelled()).await.expect("the member ends");
         let failure = nodes[silent].failure().expect("it stops its node").to_string();
@@ -251,7 +251,7 @@ async fn the_only_voter_waits_for_a_silent_disk() {
     assert!(tasks.failure().is_none(), "nobody else could go on: {:?}", tasks.failure());
 }
 
-/// Asks until there is an answer. A leader of the first moments has none, for want of a majority's.
+/// Retries until the read index is available. A new leader must first reach a majority.
 async fn read_index(member: &Quorum) -> LogIndex {
     let asking = async {
         loop {
@@ -331,7 +331,7 @@ async fn over_a_network_that_loses_messages_what_is_acknowledged_is_there_once()
     agree(&members).await;
     assert!(counts.iter().any(|(_, acked)| *acked > 0), "{counts:?}");
     for (name, acked) in counts {
-        // A later one may have taken effect without an answer; an earlier one cannot stand in its place.
+        // The value may come from a later unacknowledged proposal, but never from an earlier proposal.
         let found = get(&members[0], &name).map_or(0, |value| value.parse::<u32>().unwrap());
         assert!(found >= acked, "{name}: acknowledged {acked}, found {found}");
     }
