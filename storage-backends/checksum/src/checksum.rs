@@ -3,7 +3,7 @@ use std::fmt;
 use crate::crc;
 use crate::field::{shift, unshift};
 
-/// The CRC32C of some bytes, and how many they are.
+/// The CRC32C and the length of some bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Checksum {
     crc: u32,
@@ -36,13 +36,13 @@ impl Checksum {
         self.length
     }
 
-    /// The checksum after these bytes were appended, which are read.
+    /// Extends the checksum by reading `bytes`.
     #[must_use]
     pub fn append(self, bytes: &[u8]) -> Self {
         Self { crc: crc::append(self.crc, bytes), length: self.length + bytes.len() as u64 }
     }
 
-    /// The checksum after the bytes of another one were appended. It takes as long as reading some hundred bytes.
+    /// The checksum of the concatenation with `next`. It costs as much as reading a few hundred bytes.
     #[must_use]
     pub fn concat(self, next: Self) -> Self {
         Self { crc: shift(self.crc, next.length) ^ next.crc, length: self.length + next.length }

@@ -81,7 +81,7 @@ const fn tables() -> [[u32; 1 << DIGIT]; DIGITS] {
     tables
 }
 
-/// x to this power, in time for a table that is made by the compiler.
+/// x to this power, fast enough to compute the tables at compile time.
 const fn power_of_x(mut exponent: u64) -> u32 {
     let mut power = 1 << 31;
     let mut square = 1 << 30;

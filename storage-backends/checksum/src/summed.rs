@@ -7,7 +7,7 @@ use crate::Checksum;
 
 /// Bytes whose checksum may be known. Cheap to clone.
 ///
-/// The two cannot be separated: other bytes in their place have no known checksum until somebody says so.
+/// The bytes cannot be replaced without also discarding the checksum.
 #[derive(Clone, Default)]
 pub struct SummedBytes {
     bytes: Bytes,
@@ -15,8 +15,8 @@ pub struct SummedBytes {
 }
 
 impl SummedBytes {
-    /// Bytes of which the checksum was computed or verified. Whoever makes a checksum of more bytes from it does not read them again, so
-    /// a wrong one makes all of these count as damaged.
+    /// Bytes with a computed or verified checksum. Enclosing checksums are derived from it without reading
+    /// the bytes, so a wrong checksum makes the enclosing data appear corrupted.
     pub fn new(bytes: Bytes, checksum: Checksum) -> Self {
         debug_assert_eq!(checksum, Checksum::of(&bytes), "this is the checksum of other bytes");
         Self { bytes, checksum: Some(checksum) }
@@ -32,8 +32,7 @@ impl SummedBytes {
         *self.checksum.get_or_insert_with(|| Checksum::of(&self.bytes))
     }
 
-    /// The same after a bit of memory lost its value, at this byte: what is known of them does not hold any more. For tests of those who
-    /// must notice it.
+    /// For tests of corruption detection: flips a bit in byte `at`, but keeps the old checksum.
     #[must_use]
     pub fn rotten(&self, at: usize) -> Self {
         let mut bytes = self.bytes.to_vec();
@@ -68,7 +67,7 @@ impl From<SummedBytes> for Bytes {
     }
 }
 
-/// Equal bytes are equal, whatever is known of them.
+/// Equality compares only the bytes.
 impl PartialEq for SummedBytes {
     fn eq(&self, other: &Self) -> bool {
         self.bytes == other.bytes

@@ -24,8 +24,8 @@ const ARENA_CAPACITIES: RangeInclusive<usize> = 256 << 10..=1 << 20;
 /// Memory for one I/O: starts at a [`BLOCK`] boundary, its capacity is whole blocks, and it goes back
 /// to its [`BufferPool`] when dropped.
 ///
-/// Nothing is zeroed that is filled anyway. So it knows how much of its memory was ever written, by this use or an earlier one, and
-/// its length never exceeds that.
+/// To avoid needless zeroing, the buffer tracks how much of its memory is initialized, including by earlier
+/// uses. Its length never exceeds that.
 pub struct AlignedBuf {
     memory: Memory,
     capacity: usize,
@@ -48,7 +48,7 @@ impl AlignedBuf {
         Self { memory: Memory { start, written: 0, in_arena: false }, capacity, len: 0, pool }
     }
 
-    /// Bytes that fit.
+    /// The capacity in bytes.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
@@ -75,10 +75,10 @@ impl AlignedBuf {
         self.grow_to(end);
     }
 
-    /// Appends at most `count` bytes of a file from `position` on; how many there were.
+    /// Appends at most `count` bytes of a file from `position`, and returns the number of bytes read.
     ///
     /// # Errors
-    /// What the file answered.
+    /// The read failed.
     ///
     /// # Panics
     /// If they do not fit.
@@ -170,15 +170,15 @@ impl fmt::Debug for AlignedBuf {
     }
 }
 
-/// Buffers that were used before, kept by size: a fresh megabyte costs 256 page faults.
+/// Reusable buffers, grouped by size. A newly allocated megabyte costs 256 page faults.
 ///
-/// Cheap to clone. It never waits and never refuses: what is bounded is what it keeps
-/// ([`BufferPool::KEPT_BYTES`]), while its users bound how much they take.
+/// Cheap to clone. Taking a buffer never waits or fails. The pool limits only its idle memory
+/// ([`BufferPool::KEPT_BYTES`]); callers must limit the memory in use.
 #[derive(Clone, Debug)]
 pub struct BufferPool(Arc<Shelves>);
 
 impl BufferPool {
-    /// The most memory that lies idle in one pool.
+    /// The maximum idle memory of one pool.
     pub const KEPT_BYTES: usize = 16 << 20;
 
     /// An empty pool.

@@ -26,13 +26,13 @@ fn attribute(queue: &Path, name: &str) -> Option<String> {
     Some(fs::read_to_string(queue.join(name)).ok()?.trim().to_owned())
 }
 
-/// Names the class of a disk, so that an operator sees at once when it is not the one that was bought.
+/// Classifies a disk, so that an operator notices unexpected hardware.
 pub(crate) fn class(device: Option<&BlockDevice>, commit_us: Option<u64>) -> &'static str {
     let rotational = device.is_some_and(|device| device.rotational);
     let write_back = device.is_some_and(|device| device.write_back);
     match commit_us {
         None => "not measured",
-        // A flush that costs nothing although there is a cache to flush was not one.
+        // A flush of a write-back cache cannot be this fast, so the device must be ignoring flushes.
         Some(..LEAST_FLUSH_US) if write_back => {
             "a device that may not flush its write cache: check it before trusting it"
         }

@@ -29,7 +29,7 @@ pub(crate) struct RawFile {
 }
 
 impl RawFile {
-    /// Whether all of it has its place on the disk.
+    /// Whether disk space is allocated for the whole file.
     pub(crate) fn is_reserved(&self) -> bool {
         const UNIT: u64 = 512;
         self.file.metadata().is_ok_and(|found| found.blocks() * UNIT >= self.length)
@@ -53,7 +53,7 @@ impl Directory {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let mut text = String::new();
-                // Who holds it is only for the message.
+                // The holder's process id is needed only for the error message.
                 let _ = lock.read_to_string(&mut text);
                 return Err(DiskError::Locked { path: lock_path, holder: text.trim().parse().ok() });
             }
@@ -102,7 +102,7 @@ impl Directory {
             Ok(file) => Ok(RawFile { file, path, length }),
             Err(error) => {
                 if !matches!(error, DiskError::AlreadyExists { .. }) {
-                    // Even a refused O_DIRECT may leave the name behind. The first error is the one to tell.
+                    // A rejected O_DIRECT open may still create the file. Report the original error.
                     let _ = fs::remove_file(&path);
                 }
                 Err(error)
@@ -112,7 +112,8 @@ impl Directory {
 
     fn reserve(&self, path: &Path, file: &File, length: u64) -> Result<(), DiskError> {
         let reserved = match sys::fallocate(file, length) {
-            // A filesystem without reservations (NFS before 4.2): the zeroing that follows takes the room.
+            // A filesystem without reservations (NFS before 4.2): the zeroing that follows allocates the
+            // space.
             Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => file.set_len(length),
             other => other,
         };
@@ -130,8 +131,8 @@ impl Directory {
 
     /// Opens a file; `None` while a previous process still has writes in flight on it.
     ///
-    /// A killed process's directory lock is gone before its ring's last writes have landed: those hold on to the open
-    /// file only, and so to this file's own lock.
+    /// A killed process releases the directory lock before its last io_uring writes complete. Those writes
+    /// keep the file open, and so keep the file's own lock held.
     pub(crate) fn open(&self, name: &str) -> Result<Option<RawFile>, DiskError> {
         let path = self.path.join(name);
         let file = self.options().open(&path).map_err(|e| self.refused(&path, "opening", &e))?;
@@ -140,7 +141,8 @@ impl Directory {
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(e)) => return Err(DiskError::io(path, "locking", &e)),
         }
-        // A killed process had not synced its last writes. They can be read, and a power cut would still take them.
+        // A killed process may have left unsynced writes, which are readable but would be lost in a power
+        // cut.
         file.sync_data().map_err(|e| DiskError::io(&path, "syncing", &e))?;
         let length = file.metadata().map_err(|e| DiskError::io(&path, "querying the file length", &e))?.len();
         Ok(Some(RawFile { file, path, length }))
@@ -158,7 +160,7 @@ impl Directory {
         self.sync()
     }
 
-    /// Makes names durable.
+    /// Makes the directory entries durable.
     fn sync(&self) -> Result<(), DiskError> {
         let sync = || File::open(&self.path)?.sync_all();
         sync().map_err(|e| DiskError::io(&self.path, "syncing the directory", &e))
@@ -173,7 +175,7 @@ impl Directory {
         options
     }
 
-    /// Tells a filesystem that cannot do direct I/O from other errors.
+    /// Distinguishes missing support for direct I/O from other errors.
     pub(crate) fn refused(&self, path: &Path, operation: &str, error: &io::Error) -> DiskError {
         if self.direct && error.raw_os_error() == Some(libc::EINVAL) {
             let filesystem = sys::filesystem(&self.path).unwrap_or_else(|_| "unknown".to_owned());

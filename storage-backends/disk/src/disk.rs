@@ -19,17 +19,18 @@ use crate::{AlignedBuf, BufferPool, DeviceFailure, DeviceInfo, DiskError};
 ///
 /// Contract, kept by every engine and checked by one conformance suite:
 ///
-/// - Names are plain file names. A created, renamed or removed file is so durably when the call returns.
-/// - Positions and lengths are multiples of [`crate::BLOCK`]; anything else is a bug of the caller and panics.
-/// - [`BlockFile::read`] and [`BlockFile::write`] start at the call, not at the first poll, and do not stop when the
-///   future is dropped. They run at the same time and end in any order: who needs an order waits.
-/// - A write is **durable** (through the device's cache) when its future resolves with `Ok`. Before that, and
+/// - Names are plain file names. A creation, rename or removal is durable when the call returns.
+/// - Positions and lengths are multiples of [`crate::BLOCK`]; other values cause a panic.
+/// - [`BlockFile::read`] and [`BlockFile::write`] start at the call, not at the first poll, and continue if
+///   the future is dropped. They run concurrently and complete in any order; to order two operations, await
+///   the first.
+/// - A write is **durable** (past the device's cache) when its future resolves with `Ok`. Before that, and
 ///   after an error or a crash, each of its sectors may hold the old or the new bytes.
-/// - The first failed or short write or sync kills the device: it and everything after it answers
-///   [`DiskError::Dead`], for the life of the process. A failed read does not.
+/// - After a failed or short write, or a failed sync, that operation and all later ones return
+///   [`DiskError::Dead`] for the life of the process. A failed read does not have this effect.
 #[async_trait]
 pub trait Disk: fmt::Debug + Send + Sync {
-    /// What is known about the device, and how it is driven.
+    /// The device's properties and I/O engine.
     fn info(&self) -> &DeviceInfo;
 
     /// Where the directory is, for messages.
@@ -68,10 +69,10 @@ pub trait BlockFile: fmt::Debug + Send + Sync {
     /// Its length in bytes, a multiple of [`crate::BLOCK`].
     fn length(&self) -> u64;
 
-    /// Where it is, for messages.
+    /// The file's path, for messages.
     fn path(&self) -> PathBuf;
 
-    /// Whether the filesystem has set its room aside: nobody else can take that before it is written.
+    /// Whether the filesystem has preallocated the file's space, so that other files cannot use it up.
     fn is_reserved(&self) -> bool;
 
     /// Reads exactly `length` bytes at `position`.
@@ -99,7 +100,7 @@ enum Inner<T> {
 }
 
 impl<T> Pending<T> {
-    /// A pending result and the hand that resolves it.
+    /// A pending result, and the sender that resolves it.
     pub(crate) fn new() -> (oneshot::Sender<Result<T, DiskError>>, Self) {
         let (sender, receiver) = oneshot::channel();
         (sender, Self(Inner::Reply(receiver)))
@@ -118,7 +119,7 @@ impl<T> Future for Pending<T> {
         match &mut self.0 {
             Inner::Driven(future) => future.as_mut().poll(context),
             Inner::Reply(receiver) => Pin::new(receiver).poll(context).map(|reply| {
-                // An engine answers every operation before its thread ends; only a panic in it does not.
+                // The sender is dropped without a result only if the engine's thread panics.
                 reply.unwrap_or_else(|_| {
                     Err(DeviceFailure::new("the I/O thread", "waiting for a result", "the thread has exited")
                         .into())
@@ -134,7 +135,7 @@ impl<T> fmt::Debug for Pending<T> {
     }
 }
 
-/// Both are whole blocks.
+/// Asserts that the position and the length are multiples of the block size.
 pub(crate) fn assert_aligned(position: u64, length: u64) {
     let block = crate::BLOCK as u64;
     assert!(

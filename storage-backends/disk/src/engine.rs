@@ -20,11 +20,11 @@ use crate::{
 
 /// The I/O thread's name, as `top -H` shows it.
 const THREAD: &str = "aquifer-disk";
-/// How long whoever drops a disk waits for what is in flight.
+/// How long dropping a disk waits for operations in flight.
 const ENDING: Duration = Duration::from_secs(2);
-/// How long writes of a killed process may take to land before its files are ours.
+/// How long opening a file waits for the writes of a killed process to complete.
 const LANDING: Duration = Duration::from_secs(10);
-/// How often that is looked at; the kernel gives no event for it that could be waited for with a limit.
+/// The polling interval for that wait. The kernel has no way to wait for the lock with a timeout.
 const LANDING_LOOK: Duration = Duration::from_millis(5);
 
 /// A real directory with a thread that does its I/O.
@@ -42,9 +42,10 @@ struct Running {
     thread: IoThread,
 }
 
-/// Serves a mailbox. It ends when that is closed and what is in flight has landed: on a disk that does not answer, never.
+/// The thread that serves a mailbox. It exits once the mailbox is closed and all operations have completed,
+/// which never happens on a hung disk.
 struct IoThread {
-    /// Disconnected when the thread has let go of everything.
+    /// Disconnected when the thread has released its resources.
     ended: Mutex<Receiver<Infallible>>,
 }
 
@@ -56,7 +57,7 @@ impl IoThread {
     ) -> Result<Self, DiskError> {
         let (running, ended) = sync_channel(0);
         let body = move || {
-            // The last thing that is dropped here.
+            // Dropped last, to signal that the thread has finished.
             let _running = running;
             let attended = MailboxGuard(mailbox);
             let real_time = sys::ask_for_real_time();
@@ -100,7 +101,7 @@ impl fmt::Debug for Running {
 }
 
 impl RealDisk {
-    /// Takes the directory, probes it and starts the thread. Blocks for some tens of milliseconds.
+    /// Locks the directory, probes it and starts the thread. Blocks for some tens of milliseconds.
     pub(crate) fn start(path: &Path, engine: Engine) -> Result<Self, DiskError> {
         let directory = Directory::take(path, true)?;
         let block_device = device::block_device(path);
@@ -202,7 +203,7 @@ fn start_ring(
                         ring.serve(mailbox, strategy, plain_bytes);
                     }
                 }
-                // Nobody listens only if the starting thread panicked.
+                // The receiver is gone only if the starting thread panicked.
                 Err(error) => drop(tell.send(Err(error))),
             }
         })?
@@ -354,7 +355,7 @@ mod tests {
         assert!(disk.failure().is_some());
     }
 
-    /// A small write that is alone may be done without the ring, a large one never is.
+    /// A single small write may bypass the ring, but a large write never does.
     #[tokio::test]
     async fn a_failed_write_kills_the_device_of_a_ring() {
         a_failed_write_kills_the_device(Engine::Uring, BLOCK).await;

@@ -2,7 +2,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Why a disk could not do what it was asked. Cheap to clone: one failure answers many waiters.
+/// Why a disk operation failed. Cheap to clone, because one failure is returned to many waiters.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum DiskError {
     /// The file is not there.
@@ -60,7 +60,7 @@ pub enum DiskError {
          the slower engine with wal.io.engine=threads"
     )]
     RingUnavailable {
-        /// What the kernel answered.
+        /// The kernel's error message.
         cause: String,
     },
     /// The device's sectors are larger than our blocks.
@@ -78,7 +78,7 @@ pub enum DiskError {
         operation: String,
         /// The file or directory.
         path: PathBuf,
-        /// The kernel's answer.
+        /// The kernel's error message.
         cause: String,
         /// Its kind.
         kind: io::ErrorKind,
@@ -103,7 +103,7 @@ pub struct DeviceFailure {
     pub path: Arc<PathBuf>,
     /// What was tried.
     pub operation: Arc<str>,
-    /// The kernel's answer.
+    /// The kernel's error message.
     pub cause: Arc<str>,
 }
 

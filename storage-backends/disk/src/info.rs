@@ -40,11 +40,11 @@ pub struct DeviceInfo {
     pub direct: bool,
     /// The filesystem's type, as `statfs` knows it.
     pub filesystem: String,
-    /// What sysfs tells about the block device; `None` where there is none to ask (overlayfs, tmpfs, btrfs).
+    /// The block device's attributes from sysfs, or `None` if they are unavailable (overlayfs, tmpfs, btrfs).
     pub block_device: Option<BlockDevice>,
     /// Median time of a durable 4 KiB write at start, in microseconds.
     pub commit_us: Option<u64>,
-    /// A class an operator recognises, from the two above.
+    /// A device class for operators, derived from `block_device` and `commit_us`.
     pub class: &'static str,
 }
 
@@ -63,11 +63,12 @@ pub struct BlockDevice {
     pub rotational: bool,
 }
 
-/// No device flushes a cache in less, in microseconds.
+/// The minimum plausible duration of a cache flush, in microseconds.
 pub(crate) const LEAST_FLUSH_US: u64 = 15;
 
 impl DeviceInfo {
-    /// Whether a flush took no time although there is a cache to flush: it was none then, and a power cut takes what it was for.
+    /// Whether flushes are implausibly fast for a device with a write cache. If it ignores them, a power cut
+    /// loses data.
     pub fn may_ignore_flushes(&self) -> bool {
         self.block_device.as_ref().is_some_and(|device| device.write_back)
             && self.commit_us.is_some_and(|us| us < LEAST_FLUSH_US)

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use crate::directory::RawFile;
 use crate::{AlignedBuf, DeviceFailure, DiskError};
 
-/// What an engine's thread is asked to do. It owns the memory and the open file until it answers.
+/// An operation for an engine's thread. It owns the buffer and the open file until it completes.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Read {
@@ -28,7 +28,7 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    /// Answers without having done it. Who asked may be gone; nobody else wants to know.
+    /// Fails the operation without running it. The caller may have stopped waiting.
     pub(crate) fn refuse(self, error: DiskError) {
         match self {
             Self::Read { reply, .. } => drop(reply.send(Err(error))),
@@ -47,7 +47,7 @@ impl Operation {
         matches!(self, Self::Write { blocks, .. } if blocks.len() <= bytes)
     }
 
-    /// For messages.
+    /// Describes the operation for error messages.
     pub(crate) fn describe(&self) -> String {
         match self {
             Self::Read { position, buffer, .. } => format!("read of {} bytes at {position}", buffer.len()),
@@ -56,7 +56,8 @@ impl Operation {
     }
 }
 
-/// Between the callers and an engine's thread. Its length is bounded by the callers: each waits for what it asked.
+/// The queue from the callers to an engine's thread. It needs no limit, because each caller waits for its
+/// operations.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
     posted: Mutex<MailboxState>,
@@ -68,7 +69,7 @@ pub(crate) struct Mailbox {
 struct MailboxState {
     operations: VecDeque<Operation>,
     closed: bool,
-    /// Nobody serves it any more.
+    /// The thread has exited.
     abandoned: bool,
 }
 
@@ -106,13 +107,13 @@ impl Mailbox {
         let was_empty = posted.operations.is_empty();
         posted.operations.push_back(operation);
         drop(posted);
-        // The thread takes all there is, so that one wake-up per non-empty mailbox is enough.
+        // The thread drains the whole mailbox, so it needs a wake-up only for the first operation.
         if was_empty {
             self.ring_the_bell();
         }
     }
 
-    /// The thread ends: whoever still waits, or posts later, is told.
+    /// Fails all queued and future operations. Called when the thread exits.
     pub(crate) fn abandon(&self) {
         if std::thread::panicking() {
             self.fail(DeviceFailure::new("the I/O thread", "serving", "the thread panicked"));
@@ -136,14 +137,14 @@ impl Mailbox {
         self.ring_the_bell();
     }
 
-    /// Moves everything posted to `into`; whether the mailbox is closed.
+    /// Moves all queued operations to `into`, and returns whether the mailbox is closed.
     pub(crate) fn take(&self, into: &mut VecDeque<Operation>) -> bool {
         let mut posted = self.posted();
         into.append(&mut posted.operations);
         posted.closed
     }
 
-    /// Waits until there is something, and takes it; whether the mailbox is closed.
+    /// Waits for operations and moves them to `into`. Returns whether the mailbox is closed.
     pub(crate) fn wait(&self, into: &mut VecDeque<Operation>) -> bool {
         let Wake::Condition(condition) = &self.wake else { unreachable!("a ring waits for its event") };
         let mut posted = self.posted();
@@ -156,7 +157,7 @@ impl Mailbox {
         self.failure.get()
     }
 
-    /// Ends the use of the device; the first failure is the one that is told.
+    /// Marks the device as failed. Only the first failure is kept.
     pub(crate) fn fail(&self, failure: DeviceFailure) -> &DeviceFailure {
         self.failure.get_or_init(|| {
             tracing::error!(%failure, "the storage device has failed");
@@ -168,14 +169,13 @@ impl Mailbox {
         match &self.wake {
             Wake::Condition(condition) => _ = condition.notify_one(),
             Wake::Event(event) => {
-                // Fails only when the counter is at its end, and then the ring wakes anyway.
+                // Fails only when the counter is at its maximum, and then the ring wakes anyway.
                 let _ = (&*event).write(&1_u64.to_ne_bytes());
             }
         }
     }
 
     fn posted(&self) -> MutexGuard<'_, MailboxState> {
-        // Pushes and appends leave it whole even if they panic.
         self.posted.lock()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use crate::engine::RealDisk;
 use crate::{DeviceFailure, Disk, DiskError};
 
-/// What drives a real directory.
+/// The I/O engine for a real directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Engine {
     /// [`Self::Uring`] where the kernel and the file system support it, and otherwise [`Self::Threads`].
@@ -35,11 +35,12 @@ impl std::str::FromStr for Engine {
 /// How to open a directory.
 #[derive(Clone, Debug, Default)]
 pub struct DiskOptions {
-    /// What drives it.
+    /// The I/O engine.
     pub engine: Engine,
 }
 
-/// Takes the directory for this process (creating it if need be), probes its device and starts an engine on it.
+/// Locks the directory for this process (creating it if need be), probes its device and starts an engine on
+/// it.
 ///
 /// Takes some tens of milliseconds, most of them for the probe, and logs what was found.
 pub async fn open(path: &Path, options: &DiskOptions) -> Result<Arc<dyn Disk>, DiskError> {

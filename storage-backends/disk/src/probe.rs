@@ -14,9 +14,9 @@ use crate::{BLOCK, BlockDevice, BufferPool, DiskError, SyncStrategy};
 const BLOCKS: u64 = 16;
 /// How long all the writes of a probe may take; a node must be ready in under a second.
 const BUDGET: Duration = Duration::from_millis(30);
-/// Rounds at least, however slow the disk, and at most.
+/// The minimum number of rounds, even on a slow disk, and the maximum.
 const ROUNDS: std::ops::Range<usize> = 3..40;
-/// Plain calls keep others from the disk while they run: no longer than this.
+/// The longest acceptable duration of a plain write, which blocks all other I/O of the engine.
 const PLAIN_US: u64 = 1_000;
 /// The largest writes for plain calls, on a device that needs a flush and on one that does not.
 const PLAIN_FLUSHED_BYTES: usize = 1 << 20;
@@ -51,11 +51,11 @@ fn create(directory: &Directory, pool: &BufferPool) -> Result<Arc<RawFile>, Disk
 }
 
 fn remove(directory: &Directory) {
-    // Left behind it costs 64 KiB, and the next start removes it.
+    // If the removal fails, the file wastes 64 KiB until the next start removes it.
     let _ = directory.remove(PROBE);
 }
 
-/// Measures both ways of a durable write on a ring and the one without it, in turns, and chooses.
+/// Measures the two io_uring sync strategies and plain system calls in alternation, and chooses among them.
 pub(crate) fn ring(
     ring: &mut Ring,
     mailbox: &Mailbox,
@@ -122,8 +122,8 @@ pub(crate) fn threads(directory: &Directory, pool: &BufferPool) -> Result<ProbeR
     })
 }
 
-/// The faster one; with little between them the one that stays fast when the processors are busy: a flush must follow
-/// anyway on a device with a cache and without FUA, and there the linked sync was seen to win.
+/// Chooses the faster strategy. In a close result, prefers the one that stays fast under CPU load. That is
+/// the linked sync on a device with a write cache and without FUA, which needs a flush anyway.
 fn choose(device: Option<&BlockDevice>, dsync_us: u64, linked_us: u64) -> SyncStrategy {
     let convincing = |better: u64, worse: u64| better * (100 + CONVINCING_PERCENT) < worse * 100;
     match needs_flush(device) {

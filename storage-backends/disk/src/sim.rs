@@ -1,4 +1,4 @@
-//! A disk in memory that does to its user what a bad day does, from a seed.
+//! An in-memory disk with seeded fault injection.
 
 mod engine;
 mod state;
@@ -11,16 +11,16 @@ use state::State;
 
 use crate::{Disk, DiskError};
 
-/// What a [`SimulatedDisk`] does beyond reordering. Nothing by default.
+/// The faults of a [`SimulatedDisk`], in addition to reordering. All are off by default.
 #[derive(Clone, Debug)]
 pub struct SimulatedFaults {
-    /// The longest time an operation takes, in milliseconds of tokio's clock; each draws 0 to this.
+    /// The maximum latency of an operation, in milliseconds of tokio's clock. Each latency is random.
     pub latency_ms: u64,
-    /// Of 1000 writes, so many fail, which kills the device.
+    /// Failed writes per 1000. A failed write disables the device.
     pub write_errors_per_mille: u64,
-    /// The device acknowledges a write and may still lose it in a crash: a lie that a test must notice.
+    /// A planted fault that tests must detect: a crash may lose acknowledged writes.
     pub lies: bool,
-    /// Bytes that its files may take together.
+    /// The maximum total size of the files.
     pub capacity_bytes: u64,
 }
 
@@ -30,7 +30,7 @@ impl Default for SimulatedFaults {
     }
 }
 
-/// The machine's side of a simulated disk: it outlives the processes that [`attach`](Self::attach) to it.
+/// A simulated disk, which outlives the processes that [`attach`](Self::attach) to it.
 ///
 /// Everything is a function of the seed and of the calls, when it runs in one thread with tokio's clock paused.
 /// Writes in flight end in any order. In a [`crash`](Self::crash) each 512-byte sector of each of
@@ -44,7 +44,7 @@ impl SimulatedDisk {
         Self(Arc::new(Mutex::new(State::new(seed, faults))))
     }
 
-    /// A process takes the disk.
+    /// Opens the disk for a process.
     ///
     /// # Errors
     /// [`DiskError::Locked`] while another one has it.
@@ -52,14 +52,16 @@ impl SimulatedDisk {
         Ok(Attachment::new(self.clone())?)
     }
 
-    /// Power is cut: what is in flight is torn, the process that had the disk gets only errors from now on, and
-    /// a next one may attach.
+    /// Simulates a power cut: writes in flight are torn, the attached process gets only errors, and another
+    /// process may attach.
     pub fn crash(&self) {
         self.state().crash();
     }
 
-    /// The process is killed, the machine goes on. What is in flight reaches the device's cache, in any order: a next process reads it,
-    /// and a crash tears it unless the file was opened before. The killed process gets only errors from now on.
+    /// Kills the process, which gets only errors from now on.
+    ///
+    /// Its writes in flight reach the device's cache in any order. The next process can read them, but a
+    /// crash tears them unless their file has been reopened.
     pub fn kill(&self) {
         self.state().kill();
     }
@@ -82,7 +84,7 @@ impl SimulatedDisk {
         self.state().fail_next_write = true;
     }
 
-    /// Sets what its files may take together.
+    /// Sets the maximum total size of the files.
     pub fn set_capacity(&self, bytes: u64) {
         self.state().faults.capacity_bytes = bytes;
     }
@@ -105,7 +107,7 @@ impl SimulatedDisk {
         self.state().bytes(name, position, length)
     }
 
-    /// Writes bytes into a file behind everybody's back.
+    /// Writes bytes into a file directly, bypassing the attached process.
     ///
     /// # Panics
     /// If the file is not there or shorter.
@@ -124,7 +126,6 @@ impl SimulatedDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A test that panicked with the lock held has failed already.
         self.0.lock()
     }
 }

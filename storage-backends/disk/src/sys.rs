@@ -59,7 +59,7 @@ pub(crate) fn eventfd() -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
 }
 
-/// Asks for real-time scheduling of the calling thread; whether it was granted.
+/// Requests real-time scheduling for the calling thread, and returns whether it was granted.
 ///
 /// An I/O thread runs for microseconds at a time, but on a busy machine an ordinary one waits milliseconds for its turn.
 pub(crate) fn ask_for_real_time() -> bool {

@@ -12,7 +12,8 @@ use io_uring::{IoUring, opcode, types};
 use crate::mailbox::{Mailbox, Operation};
 use crate::{DeviceFailure, DiskError, SyncStrategy};
 
-/// Operations in flight at most; more wait in the thread's backlog. A device shows no more parallelism to one log.
+/// The maximum number of operations in flight; others wait in the backlog. One log does not benefit from more
+/// parallelism.
 const FLIGHTS: usize = 28;
 /// Each flight takes at most two entries (a write and its sync), and the event one.
 const ENTRIES: u32 = 64;
@@ -29,7 +30,7 @@ pub(crate) struct Ring {
     armed: bool,
 }
 
-/// What the kernel works on. Memory and files stay here until it has answered.
+/// The operations in flight. Their buffers and files stay here until the kernel completes them.
 struct Flights {
     slots: Vec<Option<Flight>>,
     count: usize,
@@ -47,8 +48,8 @@ struct Flight {
 
 impl Drop for Flights {
     fn drop(&mut self) {
-        // There are some only when the ring is broken or this thread panics. The kernel may still use their memory: better lost than
-        // reused. Whoever waits for them is told, as the way to answer is dropped.
+        // Operations remain only if the ring is broken or this thread panics. Their buffers are leaked,
+        // because the kernel may still use them. Dropping the senders notifies the callers.
         for flight in self.slots.drain(..).flatten() {
             match flight.operation {
                 Operation::Read { file, buffer, .. } => std::mem::forget((file, buffer)),
@@ -76,7 +77,7 @@ impl Ring {
             .setup_single_issuer()
             .setup_defer_taskrun()
             .build(ENTRIES)
-            // Kernels before 6.1 do not know these two.
+            // Kernels before 6.1 do not support these two flags.
             .or_else(|error| match error.raw_os_error() {
                 Some(libc::EINVAL) => IoUring::new(ENTRIES),
                 _ => Err(error),
@@ -90,11 +91,11 @@ impl Ring {
 
     /// Serves a mailbox until it is closed and everything in it is done.
     ///
-    /// A write of at most `plain_bytes` that is alone is done by [`write_now`].
+    /// A write of at most `plain_bytes` uses [`write_now`] if it is the only operation.
     pub(crate) fn serve(mut self, mailbox: &Mailbox, strategy: SyncStrategy, plain_bytes: usize) {
         let mut backlog = VecDeque::new();
         loop {
-            // Armed before looking, so that whatever is posted after the look rings a bell that is heard.
+            // Arm before checking the mailbox, so that no wake-up is lost.
             self.arm();
             let closed = mailbox.take(&mut backlog);
             while self.flights.count < FLIGHTS
@@ -148,7 +149,8 @@ impl Ring {
         let linked = strategy == SyncStrategy::LinkedSync && matches!(operation, Operation::Write { .. });
         let sync_result = if linked { None } else { Some(0) };
         let flight = Flight { operation, result: None, sync_result, unlinked: false };
-        // In its slot before the kernel learns the address, which does not move with the `Flight`.
+        // Store the flight before the kernel gets the buffer's address, which is stable when the `Flight`
+        // moves.
         let flight = self.flights.slots[slot].insert(flight);
         self.flights.count += 1;
         let entry = match &mut flight.operation {
@@ -182,7 +184,7 @@ impl Ring {
         pushed.expect("the queue has room for all flights and the event");
     }
 
-    /// Hands everything begun to the kernel, waits for at least one answer and lands all there are.
+    /// Submits the started operations, waits for at least one completion, and processes all completions.
     pub(crate) fn turn(&mut self, mailbox: &Mailbox) -> io::Result<()> {
         match self.ring.submit_and_wait(1) {
             Ok(_) => {}
@@ -215,14 +217,16 @@ fn sync(file: types::Fd, slot: usize) -> Entry {
 }
 
 impl Flights {
-    /// The kernel took only a part of what was submitted. That ends a link: a sync whose write was in that part does not wait for it.
+    /// Handles a partial submission, which breaks links: a sync no longer waits for a write that was
+    /// submitted without it.
     fn unlink(&mut self) {
         for flight in self.slots.iter_mut().flatten().filter(|flight| flight.sync_result.is_none()) {
             flight.unlinked = true;
         }
     }
 
-    /// Notes a result, and answers once all are known. Gives the slot and the file of a write that has to be synced again before.
+    /// Records a completion, and responds once all results of the operation are known. Returns the slot and
+    /// the file if a write needs another sync first.
     fn land(&mut self, mailbox: &Mailbox, user_data: u64, result: i32) -> Option<(usize, types::Fd)> {
         let number = (user_data >> 1) as usize;
         let slot = &mut self.slots[number];
@@ -240,10 +244,10 @@ impl Flights {
     }
 }
 
-/// Writes and syncs with plain system calls, and answers.
+/// Writes and syncs with plain system calls, and sends the result.
 ///
-/// On the ring, a linked sync and the flush of `RWF_DSYNC` are done by a kernel thread, which waits for a core behind everything else
-/// that runs. That is worth it only for the writes that go on meanwhile.
+/// With io_uring, a kernel thread runs a linked sync or the flush of `RWF_DSYNC`, and must wait for a CPU on
+/// a busy machine. That cost pays off only if other writes can proceed meanwhile.
 pub(crate) fn write_now(mailbox: &Mailbox, operation: Operation) {
     let Operation::Write { file, position, blocks, .. } = &operation else {
         unreachable!("reads are for the ring")
@@ -257,7 +261,7 @@ pub(crate) fn write_now(mailbox: &Mailbox, operation: Operation) {
     answer(mailbox, operation, result, sync_result);
 }
 
-/// Tells who asked how it went.
+/// Sends an operation's result to its caller.
 fn answer(mailbox: &Mailbox, operation: Operation, result: i32, sync_result: i32) {
     let what = operation.describe();
     let outcome = |expected: usize| {
@@ -269,7 +273,7 @@ fn answer(mailbox: &Mailbox, operation: Operation, result: i32, sync_result: i32
             Ok(())
         }
     };
-    // Who asked may be gone; nobody else wants to know.
+    // The caller may have stopped waiting, so send errors are ignored.
     match operation {
         Operation::Read { file, buffer, reply, .. } => {
             let _ = reply.send(match (outcome(buffer.len()), mailbox.failure()) {
@@ -286,7 +290,7 @@ fn answer(mailbox: &Mailbox, operation: Operation, result: i32, sync_result: i32
             if let Err((what, error)) = outcome {
                 mailbox.fail(DeviceFailure::new(&file.path, what, error.to_string()));
             }
-            // Also what succeeded is not acknowledged once something failed.
+            // After a failure, even a successful write is not acknowledged.
             let _ = reply.send(mailbox.failure().map_or(Ok(()), |failure| Err(failure.clone().into())));
         }
     }
@@ -334,7 +338,7 @@ mod tests {
         let (reply, mut answer) = oneshot::channel();
         let blocks = Arc::new(BufferPool::new().zeros(BLOCK));
         ring.start(Operation::Write { file, position: 0, blocks, reply }, SyncStrategy::LinkedSync);
-        // As when the kernel took the write alone.
+        // Simulate a partial submission that contained only the write.
         ring.flights.unlink();
         let (write, sync) = (0, 1);
         assert!(ring.flights.land(&mailbox, write, BLOCK as i32).is_none());

@@ -1,5 +1,5 @@
-//! The seam to the real stores: single attempts, no retries, no time limits, no metrics. Those are
-//! `attempt`'s, once for all.
+//! The interface of the store backends. Each call is a single attempt; the `retry` module adds retries, time
+//! limits and metrics.
 
 mod file;
 mod hdfs;
@@ -31,8 +31,8 @@ use crate::store::{ObjectInfo, Priority};
 
 /// A store. Keys and ranges are checked by the caller.
 ///
-/// An object appears whole or not at all, under a key that no object had. What an interrupted write
-/// leaves behind is never listed or read; [`Backend::discard`] and [`Backend::orphans`] find it.
+/// An object is created atomically, and only under an unused key. The leftovers of an interrupted write are
+/// never listed or read; [`Backend::orphans`] finds them.
 #[async_trait]
 pub(crate) trait Backend: Debug + Send + Sync {
     /// Creates an object of all `parts`. `attempt` counts the earlier attempts that failed in their transfer: HDFS lowers the replication.
@@ -41,7 +41,7 @@ pub(crate) trait Backend: Debug + Send + Sync {
     /// Starts a streaming upload.
     async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError>;
 
-    /// Reads `range`, or everything. The bytes may be fewer than asked for: the caller compares.
+    /// Reads `range`, or the whole object. The result may be short, so the caller must check its length.
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError>;
 
     /// Starts to read `range`, which is not empty. If the object ends before the range does, the caller ignores the chunks.
@@ -49,7 +49,7 @@ pub(crate) trait Backend: Debug + Send + Sync {
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError>;
 
-    /// Removes an object; that it was absent is success.
+    /// Removes an object. Succeeds if it does not exist.
     async fn delete(&self, key: &str) -> Result<(), AttemptError>;
 
     /// Objects below `prefix` (whole segments, "" is all) with keys after `after`, in any order if the
@@ -60,16 +60,16 @@ pub(crate) trait Backend: Debug + Send + Sync {
     /// need not be able to list them without a key.
     async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, AttemptError>;
 
-    /// Removes a left-over; that it was absent is success.
+    /// Removes the leftovers of an upload. Succeeds if they do not exist.
     async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), AttemptError>;
 
-    /// Removes the place of keys below `folder`, if this kind of store has such places and nothing is in it.
+    /// Removes `folder` if it is empty and this kind of store has folders.
     async fn remove_empty_folder(&self, _folder: &str) -> Result<(), AttemptError> {
         Ok(())
     }
 
-    /// For the probe: whether a delete under a condition that does not hold leaves the object alone; None
-    /// if this kind of store has no such thing.
+    /// For the probe: whether a conditional delete keeps the object if its condition is false. `None` if this
+    /// kind of store has no conditional deletes.
     async fn deletes_conditionally(&self, _key: &str) -> Result<Option<bool>, AttemptError> {
         Ok(None)
     }
@@ -89,7 +89,8 @@ pub(crate) trait Backend: Debug + Send + Sync {
         None
     }
 
-    /// When what was given to log in with ends and is not renewed from here, in ms since 1970; None if it does not.
+    /// When the credentials expire, in ms since 1970. `None` if they do not expire, or this backend renews
+    /// them.
     fn credentials_end_ms(&self) -> Option<i64> {
         None
     }
@@ -98,14 +99,14 @@ pub(crate) trait Backend: Debug + Send + Sync {
 /// A streaming upload. Its parts may be sent in any order if [`Session::parallel`] is above one.
 #[async_trait]
 pub(crate) trait Session: Debug + Send + Sync {
-    /// How many parts may be on their way at once. If 1, a part that failed ends the upload; else it may
-    /// be sent again.
+    /// The maximum number of parts in flight. If it is 1, a failed part fails the upload; otherwise the part
+    /// may be retried.
     fn parallel(&self) -> usize;
 
-    /// Takes the part as the pieces that it consists of.
+    /// Uploads one part, which consists of `pieces`.
     async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), AttemptError>;
 
-    /// Makes the object appear. May be repeated if the effect of a failed one is unknown.
+    /// Publishes the object. May be retried after a failure with an unknown effect.
     async fn complete(&self) -> Result<(), AttemptError>;
 
     /// Removes what was uploaded.

@@ -14,7 +14,7 @@ pub enum ErrorKind {
     Throttled,
     /// No answer within the time limit.
     Timeout,
-    /// The store, or the way to it, is broken: connection refused, reset, 5xx, a DataNode is dead.
+    /// The store, or the network, is broken: connection refused, reset, 5xx, a DataNode is dead.
     Unavailable,
     /// Credentials or permissions do not suffice.
     Denied,
@@ -103,7 +103,7 @@ impl ErrorKind {
 pub enum Effect {
     /// Nothing changed, and nothing will.
     None,
-    /// It may have happened, or may still happen: look before relying on either.
+    /// The call may have taken effect, or may do so later. Check the store before relying on either.
     Unknown,
 }
 
@@ -118,11 +118,11 @@ pub struct StoreError {
     pub operation: Operation,
     /// The store's URL, without credentials.
     pub store: Arc<str>,
-    /// The object's key; of a listing its prefix.
+    /// The object's key, or the prefix of a listing.
     pub key: String,
     /// How often it was tried.
     pub attempts: u32,
-    /// The first line of what the store said, or our own finding.
+    /// The first line of the store's error message, or our own description.
     pub detail: String,
 }
 
@@ -155,7 +155,7 @@ pub enum OpenError {
         "the store URL '{url}' is not valid: {reason}; use file:///path, s3://bucket/prefix, hdfs://service/path or memory://"
     )]
     Url {
-        /// What was given.
+        /// The URL.
         url: String,
         /// What is wrong with it.
         reason: String,
@@ -170,7 +170,7 @@ pub enum OpenError {
         /// What is wrong and what to do.
         reason: String,
     },
-    /// The place cannot be used.
+    /// The store's location cannot be used.
     #[error("the store {url} cannot be opened: {reason}")]
     Unusable {
         /// The store's URL.
@@ -201,13 +201,13 @@ impl AttemptError {
         Self { kind, effect: Effect::Unknown, detail: first_line(detail.into()), in_transfer: false }
     }
 
-    /// The same failure of a call that only reads.
+    /// Converts the failure to that of a read, which has no effect.
     pub(crate) fn of_read(self) -> Self {
         Self { effect: Effect::None, ..self }
     }
 }
 
-/// The first line, and not too much of it: stores answer with whole Java stacks and HTML pages.
+/// The first line, truncated. Stores return whole Java stack traces and HTML pages.
 fn first_line(text: String) -> String {
     const MAX_CHARS: usize = 300;
     let line = text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();

@@ -29,7 +29,7 @@ pub(crate) fn check(key: &str) -> Result<(), AttemptError> {
     Ok(())
 }
 
-/// A prefix is empty (everything) or a key, with or without a slash at its end; without it is returned.
+/// Validates a prefix, which is empty or a key with an optional trailing slash. Returns it without the slash.
 pub(crate) fn check_prefix(prefix: &str) -> Result<&str, AttemptError> {
     let bare = prefix.strip_suffix('/').unwrap_or(prefix);
     if !bare.is_empty() {

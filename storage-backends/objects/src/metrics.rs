@@ -5,7 +5,7 @@ use aquifer_runtime::{Histogram, Times};
 
 use crate::error::ErrorKind;
 
-/// What is done to a store, as metrics and errors name it.
+/// A store operation, as named in metrics and errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
     /// A whole object created at once.
@@ -134,7 +134,7 @@ pub struct StoreSnapshot {
     pub operations: [OperationSnapshot; Operation::ALL.len()],
     /// Attempts after the first one.
     pub retries: u64,
-    /// Time spent waiting before them, seconds.
+    /// Total time spent waiting before retries, in seconds.
     pub retry_wait_seconds: f64,
     /// Objects written with fewer copies than configured, because DataNodes failed.
     pub reduced_writes: u64,
@@ -142,16 +142,17 @@ pub struct StoreSnapshot {
     pub swept_orphans: u64,
     /// Bytes of uploads in flight, including background uploads.
     pub upload_bytes_in_flight: u64,
-    /// Bytes of reads on their way now.
+    /// Bytes of the reads in flight.
     pub download_bytes_in_flight: u64,
-    /// When the Kerberos ticket of `store.hdfs.ticket.cache` ends, in ms since 1970; from then on every call fails.
+    /// When the Kerberos ticket of `store.hdfs.ticket.cache` expires, in ms since 1970; from then on every
+    /// call fails.
     pub credentials_end_ms: Option<i64>,
 }
 
 /// Counters of one operation.
 #[derive(Clone, Debug)]
 pub struct OperationSnapshot {
-    /// Which one.
+    /// The operation.
     pub operation: Operation,
     /// Attempts, failed ones included.
     pub attempts: u64,

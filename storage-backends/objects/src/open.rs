@@ -21,7 +21,7 @@ use crate::store::Store;
 /// - `memory://`: this process's memory.
 ///
 /// `file` needs the directory to be writable; the others are not contacted: see [`probe()`](crate::probe()).
-/// `clock` tells the age of left-overs, `random` spreads retries and names staged files.
+/// `clock` determines the age of leftovers, and `random` adds jitter to retries and names staged files.
 ///
 /// # Errors
 /// The URL or an option is wrong, or the directory cannot be used.
@@ -73,10 +73,10 @@ fn in_background(backend: impl Backend + 'static) -> std::io::Result<Box<dyn Bac
     })
 }
 
-/// Whether a URL has the form of a store's; nothing is contacted.
+/// Checks the syntax of a store URL, without contacting the store.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The URL is invalid.
 pub fn check_url(url: &str) -> Result<(), OpenError> {
     parse(url).map(drop)
 }

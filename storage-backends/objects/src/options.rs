@@ -37,7 +37,7 @@ options! {
     }
 }
 
-/// When a call that failed for a passing reason is given up.
+/// Limits for retries after transient failures.
 #[derive(Clone, Copy, Debug)]
 pub struct RetryLimits {
     /// Attempts in all, the first one included.
@@ -53,8 +53,8 @@ pub struct RetryLimits {
 impl Default for RetryLimits {
     fn default() -> Self {
         Self {
-            // With one of three DataNodes dead and not yet known to be, a third to two thirds of all new
-            // files fail: ten attempts leave a chance below one in fifty.
+            // While one of three DataNodes is dead but not yet detected, one to two thirds of new files fail.
+            // Ten attempts reduce the chance of failure to below 2 %.
             attempts: 10,
             within: Duration::from_secs(90),
             first_wait: Duration::from_millis(100),

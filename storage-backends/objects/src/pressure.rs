@@ -6,13 +6,13 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// The unit of [`Bytes`]' permits: a semaphore counts in `u32`, and a store's limit may be larger.
+/// The unit of [`ByteLimit`]'s permits: a semaphore counts in `u32`, and a store's limit may be larger.
 const PERMIT_BYTES: usize = 1024;
 /// The wait after the first 503; doubles with each further one while none succeeds in between.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const MAX_LEVEL: u32 = 6;
 
-/// Bounds the bytes on their way in one direction.
+/// Bounds the bytes in flight in one direction.
 #[derive(Clone, Debug)]
 pub(crate) struct ByteLimit {
     free: Arc<Semaphore>,
@@ -25,7 +25,7 @@ impl ByteLimit {
         Self { free: Arc::new(Semaphore::new(total)), total }
     }
 
-    /// Waits for room for `bytes`, in order of arrival. What is larger than the limit has it alone.
+    /// Waits for capacity for `bytes`, in order of arrival. A request that exceeds the limit runs alone.
     pub(crate) async fn claim(&self, bytes: u64) -> OwnedSemaphorePermit {
         let wanted = usize::try_from(bytes).unwrap_or(usize::MAX).div_ceil(PERMIT_BYTES).clamp(1, self.total);
         let wanted = u32::try_from(wanted).expect("the total fits in u32");
@@ -37,8 +37,8 @@ impl ByteLimit {
     }
 }
 
-/// What a store's 503 does to all its callers: nobody starts an attempt before the pause is over, and
-/// the pause doubles while the store keeps answering 503. Successes take it back step by step.
+/// The back-off that all callers share after a 503 response. No attempt starts during the pause, which
+/// doubles while the store keeps throttling and shrinks gradually after successes.
 #[derive(Debug)]
 pub(crate) struct Pressure {
     state: Mutex<State>,
@@ -59,7 +59,7 @@ impl Pressure {
     pub(crate) fn throttled(&self) {
         let mut state = self.lock();
         let now = Instant::now();
-        // Requests that were on their way together all fail together: they count once.
+        // Concurrent requests fail together, and count only once.
         if state.not_before.is_some_and(|until| until > now) {
             return;
         }
@@ -74,7 +74,7 @@ impl Pressure {
         }
     }
 
-    /// Waits until the pause is over, and a random bit longer, so that the callers do not return as one.
+    /// Waits until the pause is over, with jitter so that callers do not resume simultaneously.
     pub(crate) async fn wait(&self) {
         let until = self.lock().not_before;
         if let Some(until) = until.filter(|until| *until > Instant::now()) {
@@ -84,7 +84,6 @@ impl Pressure {
     }
 
     fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
-        // The state is two plain values: a panic cannot leave it broken.
         self.state.lock()
     }
 }

@@ -29,7 +29,7 @@ const NAMES_ARE_UNIQUE: &str =
 const ENCRYPTION_LIMIT: Duration = Duration::from_secs(10);
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
-/// What is measured: name, size of an object, how many, how many at once.
+/// The measured workloads: name, object size, number of objects and concurrency.
 const LOADS: [(&str, usize, usize, usize); 3] = [
     ("4 KiB, one at a time", 4 * KIB, 20, 1),
     ("1 MiB, one at a time", MIB, 10, 1),
@@ -41,7 +41,7 @@ const LOADS: [(&str, usize, usize, usize); 3] = [
 pub struct ProbeReport {
     /// The store's URL.
     pub url: String,
-    /// What was tried, in order. If the first one fails, the others are not tried.
+    /// The checks, in order. If the first check fails, the others are skipped.
     pub checks: Vec<Check>,
     /// What was measured.
     pub measurements: Vec<Measurement>,
@@ -52,33 +52,33 @@ pub struct ProbeReport {
 pub struct Check {
     /// What was tried.
     pub name: &'static str,
-    /// What came of it.
+    /// The result.
     pub outcome: Outcome,
 }
 
-/// What came of a check.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// As it should be.
+    /// The store behaves as expected.
     Works,
-    /// Not as on the best of stores, and not needed; with what it means.
+    /// An optional capability is missing. The text explains the consequence.
     Limited(String),
     /// Aquifer cannot use this store; with the reason.
     Fails(String),
 }
 
-/// How fast something was.
+/// The speed of one workload.
 #[derive(Clone, Debug)]
 pub struct Measurement {
-    /// What: `put` or `get`, size and concurrency.
+    /// The workload: `put` or `get`, size and concurrency.
     pub name: String,
     /// How many requests.
     pub requests: usize,
-    /// Half of them were faster.
+    /// The median latency.
     pub p50: Duration,
-    /// The slowest one.
+    /// The maximum latency.
     pub max: Duration,
-    /// Bytes per second divided by a million, over all of them together.
+    /// The combined throughput, in millions of bytes per second.
     pub megabytes_per_second: f64,
 }
 
@@ -125,7 +125,8 @@ fn milliseconds(duration: Duration) -> String {
     format!("{:.1} ms", duration.as_secs_f64() * 1e3)
 }
 
-/// Tries and measures `store` below a key of its own, about 80 MB written and read, and removes what it wrote.
+/// Checks and measures `store` under a dedicated prefix. Writes and reads about 80 MB, and removes its
+/// objects afterwards.
 pub fn probe(store: &Store) -> LocalBoxFuture<'_, ProbeReport> {
     Box::pin(async move {
         let probe = Probe::new(store);
@@ -160,7 +161,7 @@ pub fn probe(store: &Store) -> LocalBoxFuture<'_, ProbeReport> {
     })
 }
 
-/// The quick part of [`probe()`]: whether objects can be written, once, read and deleted.
+/// The quick part of [`probe()`]: checks writes, conditional creation, reads and deletes.
 pub fn try_out(store: &Store) -> BoxFuture<'_, ProbeReport> {
     Box::pin(async move {
         let probe = Probe::new(store);
@@ -194,7 +195,7 @@ struct RetrySummary {
 
 impl RetrySummary {
     fn of(metrics: &StoreSnapshot) -> Self {
-        // That a second writer is refused, and what is absent not found, is what was tried.
+        // The checks provoke these errors deliberately.
         let expected = [ErrorKind::AlreadyExists, ErrorKind::NotFound, ErrorKind::Truncated];
         let count = |kind: ErrorKind| {
             metrics.operations.iter().map(|operation| operation.failures[kind as usize].1).sum::<u64>()
@@ -247,7 +248,7 @@ impl TicketLifetime {
     }
 }
 
-/// What a check finds: Ok(None) if all is well, Ok(Some) a limit, Err the store's error or our finding.
+/// A check's result: `Ok(None)` for success, `Ok(Some)` for a limitation, and `Err` for a failure.
 type Finding = Result<Option<String>, String>;
 
 async fn check(checks: &mut Vec<Check>, name: &'static str, finding: impl Future<Output = Finding>) {
@@ -269,7 +270,7 @@ impl<'a> Probe<'a> {
         Self { store, prefix: format!("{PREFIX}{:016x}", store.inner.attempts.random.next_u64()) }
     }
 
-    /// What comes first: without it nothing else is tried.
+    /// Runs the first check. If it fails, all other checks are skipped.
     async fn begin(&self) -> ProbeReport {
         let store = self.store;
         let mut checks = Vec::new();
@@ -282,7 +283,7 @@ impl<'a> Probe<'a> {
     }
 
     async fn tidy_up(&self, report: &mut ProbeReport) {
-        // What never answered is not asked again.
+        // Do not contact a store again if it never responded.
         if report.checks.iter().any(|check| check.outcome == Outcome::Works)
             && let Err(error) = self.clean().await
         {
@@ -301,7 +302,7 @@ impl<'a> Probe<'a> {
     }
 
     async fn write_and_read(&self) -> Finding {
-        // That nobody is there is told at once, and not after all retries.
+        // Report an unreachable store immediately, without retries.
         if let Err(error) = self.store.head_once(&self.key("first")).await
             && matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
         {
@@ -502,7 +503,7 @@ impl<'a> Probe<'a> {
             let above = object.key.match_indices('/').map(|(end, _)| object.key[..end].to_owned());
             folders.extend(above);
         }
-        // What is below sorts behind.
+        // Subfolders sort after their parents, and must be removed first.
         for folder in folders.iter().rev() {
             self.store.remove_empty_folder(folder).await?;
         }
@@ -510,7 +511,7 @@ impl<'a> Probe<'a> {
     }
 }
 
-/// Calls `work` for each key, some at once; the time of each call and of all.
+/// Calls `work` for each key, with limited concurrency. Returns the duration of each call and the total.
 async fn timed(
     keys: &[String],
     at_once: usize,

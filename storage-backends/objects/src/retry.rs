@@ -29,7 +29,7 @@ pub(crate) struct Retrier {
     slowest_bytes_per_second: u64,
 }
 
-/// One call: what it does, to what, how much it carries, and whether it may be repeated.
+/// A call's operation, key, size and retry policy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Call<'a> {
     pub(crate) operation: Operation,
@@ -46,7 +46,7 @@ pub(crate) enum RetryPolicy {
     Read,
     /// Repeating it does no harm.
     Idempotent,
-    /// A failed attempt ends it.
+    /// The call fails after the first failed attempt.
     Never,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct PriorAttempts {
     pub(crate) attempts: u32,
     /// Those that failed while data was transferred.
     pub(crate) failed_transfers: u32,
-    /// One of them may have had an effect.
+    /// An earlier attempt may have taken effect.
     pub(crate) unknown: bool,
 }
 
@@ -80,7 +80,7 @@ impl Retrier {
         }
     }
 
-    /// Calls `attempt` until it succeeds, fails for good, or the limits are reached.
+    /// Calls `attempt` until it succeeds, fails permanently, or the limits are reached.
     pub(crate) async fn run<T, F>(
         &self,
         call: Call<'_>,

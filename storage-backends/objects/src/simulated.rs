@@ -1,4 +1,4 @@
-//! A store in memory that does to its users what a bad day does, from a seed.
+//! An in-memory object store with seeded fault injection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -15,25 +15,25 @@ use crate::error::{AttemptError, ErrorKind};
 use crate::options::StoreOptions;
 use crate::store::{ObjectInfo, Store};
 
-/// What a [`SimulatedStore`] does. By default it answers at once.
+/// The faults of a [`SimulatedStore`]. By default, it responds immediately.
 #[derive(Clone, Debug, Default)]
 pub struct StoreFaults {
-    /// The longest time a request takes, in milliseconds of tokio's clock; each draws 0 to this. A request that its caller
-    /// has given up takes effect all the same when its time has come.
+    /// The maximum latency of a request, in milliseconds of tokio's clock. Each latency is random. A request
+    /// takes effect even if its caller has given up.
     pub latency_ms: u64,
-    /// Nobody answers; what is under way arrives.
+    /// The store does not respond. Requests in flight still take effect.
     pub down: bool,
     /// Every request is rejected, as with expired credentials.
     pub denied: bool,
     /// Every new object is rejected for lack of space.
     pub full: bool,
-    /// Of 1000 requests, so many are refused.
+    /// Rejected requests per 1000.
     pub refused_per_mille: u64,
-    /// Of 1000 requests, so many take effect and are not answered.
+    /// Requests per 1000 that take effect but get no response.
     pub unanswered_per_mille: u64,
-    /// Of 1000 objects, so many are acknowledged and lost: a lie that a test must notice.
+    /// Objects per 1000 that are acknowledged but lost. This is a planted fault that tests must detect.
     pub lost_per_mille: u64,
-    /// Of 1000 objects, so many are kept with a flipped bit.
+    /// Objects per 1000 that are stored with a flipped bit.
     pub damaged_per_mille: u64,
 }
 
@@ -108,7 +108,7 @@ struct State {
     objects: BTreeMap<String, (Bytes, i64)>,
     /// The real objects while a substitute answers in the place of the store.
     hidden: Option<BTreeMap<String, (Bytes, i64)>>,
-    /// Writes on their way, by when they arrive and in which order they left.
+    /// Writes in flight, by arrival time and sequence number.
     writes: BTreeMap<(Instant, u64), (Write, Slot)>,
     issued: u64,
     processes: u64,
@@ -154,7 +154,7 @@ impl SimulatedStore {
         })))
     }
 
-    /// A process reaches the store; the number by which [`kill`](Self::kill) knows it.
+    /// Connects a process to the store. Also returns the process's id for [`kill`](Self::kill).
     pub fn attach(&self, options: &StoreOptions, clock: Clock, random: Random) -> (Store, u64) {
         let process = {
             let mut state = self.state();
@@ -165,12 +165,12 @@ impl SimulatedStore {
         (Store::new("simulated:".into(), backend, Arc::default(), options, clock, random), process)
     }
 
-    /// The process dies: what it has under way arrives in its time, what is left of it in a test reaches nobody.
+    /// Simulates the death of a process. Its requests in flight still arrive, but later requests do not.
     pub fn kill(&self, process: u64) {
         self.state().dead.insert(process);
     }
 
-    /// Changes what it does from now on.
+    /// Sets the faults for later requests.
     pub fn set_faults(&self, faults: StoreFaults) {
         self.state().faults = faults;
     }
@@ -185,7 +185,7 @@ impl SimulatedStore {
         self.state().traffic
     }
 
-    /// What it does.
+    /// The current faults.
     pub fn faults(&self) -> StoreFaults {
         self.state().faults.clone()
     }
@@ -220,12 +220,12 @@ impl SimulatedStore {
         substitute.into_keys().filter(|key| !state.objects.contains_key(key)).collect()
     }
 
-    /// Whether writes are still on their way.
+    /// Whether writes are still in flight.
     pub fn has_writes_under_way(&self) -> bool {
         !self.settled().writes.is_empty()
     }
 
-    /// Removes an object behind everybody's back.
+    /// Removes an object directly, bypassing the attached processes.
     pub fn remove(&self, key: &str) {
         self.state().objects.remove(key);
     }
@@ -270,7 +270,7 @@ impl SimulatedStore {
         slot
     }
 
-    /// Lets every write take effect whose time has come.
+    /// Applies every write that is due.
     pub(crate) fn settle(&self) {
         drop(self.settled());
     }
@@ -309,7 +309,6 @@ impl SimulatedStore {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A test that panicked with the lock held has failed already.
         self.0.lock()
     }
 }

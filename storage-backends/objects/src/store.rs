@@ -25,7 +25,7 @@ use crate::{key, metrics, probe};
 const COMPARE_BYTES: u64 = 1 << 20;
 /// About this many background transfers share the network, so each of them may be that much slower before it times out.
 const BACKGROUND_TRANSFERS: u64 = 16;
-/// Who is refused tries again within seconds: if none came for so long, there is nothing left to write.
+/// A failed writer retries within seconds, so this long without a retry means that nothing is left to write.
 const REFUSAL_LASTS: Duration = Duration::from_secs(60);
 /// How long the store may take to say whether it keeps versions.
 const VERSIONING_LIMIT: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ pub(crate) struct Inner {
     background_uploads: ByteLimit,
     downloads: ByteLimit,
     pub(crate) clock: Clock,
-    /// When and why the last object could not be written; none once one was.
+    /// The time and error of the last failed write. A successful write clears it.
     refusal: Mutex<Option<(Instant, StoreError)>>,
 }
 
@@ -78,7 +78,7 @@ impl Inner {
     }
 }
 
-/// What a store says about an object.
+/// An object's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectInfo {
     /// Its key, without the store's prefix.
@@ -129,7 +129,8 @@ impl Store {
         &self.inner.attempts.store
     }
 
-    /// Why the store did not take the object that was last to be written, if so: it may answer all else.
+    /// The error of the most recent write, if it failed. A store can reject writes while other requests
+    /// succeed.
     pub fn refusal(&self) -> Option<StoreError> {
         let refusal = self.inner.refusal.lock();
         refusal.as_ref().filter(|(at, _)| at.elapsed() < REFUSAL_LASTS).map(|(_, error)| error.clone())
@@ -140,11 +141,11 @@ impl Store {
         self.inner.attempts.failed_writes.load(Ordering::Relaxed)
     }
 
-    /// Remembers for [`Store::refusal`] what came of writing an object.
+    /// Records the result of a write for [`Store::refusal`].
     pub(crate) fn noted(&self, written: Result<(), StoreError>) -> Result<(), StoreError> {
         let refusal = match &written {
             Ok(()) => None,
-            // That a name is taken says nothing about the next one.
+            // An existing key does not show whether the store accepts writes.
             Err(error) if error.kind == ErrorKind::AlreadyExists => return written,
             Err(error) => Some((Instant::now(), error.clone())),
         };
@@ -152,13 +153,15 @@ impl Store {
         written
     }
 
-    /// Creates the object `key` of `parts` in sequence, or fails with [`ErrorKind::AlreadyExists`] if there
-    /// is one. Atomic and durable: of racing callers one wins, and nobody sees a part of an object.
+    /// Creates the object `key` from the concatenated `parts`, or fails with [`ErrorKind::AlreadyExists`].
     ///
-    /// A lost answer is resolved by looking: an object with our length and checksum is ours.
+    /// The write is atomic and durable: only one concurrent caller succeeds, and readers never see a partial
+    /// object.
     ///
-    /// # Errors
-    /// With [`Effect::Unknown`] only if looking failed too: the object may exist, or appear later.
+    /// After a lost response, the object is read back. It counts as ours if its length and checksum match.
+    ///
+    /// # Errors With [`Effect::Unknown`] only if that check failed too: the object may exist, or appear
+    /// later.
     pub fn put_new<'a>(&'a self, key: &'a str, parts: Vec<Bytes>) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
             let bytes = parts.iter().map(|part| part.len() as u64).sum();
@@ -170,7 +173,7 @@ impl Store {
                 .attempts
                 .run(call, |before: PriorAttempts| async move {
                     match inner.backend.put_new(key, parts, before.failed_transfers).await {
-                        // Perhaps it was ourselves, in an attempt whose answer got lost.
+                        // An earlier attempt whose response was lost may have created the object.
                         Err(failure) if failure.kind == ErrorKind::AlreadyExists && before.unknown => {
                             Err(AttemptError { effect: Effect::Unknown, ..failure })
                         }
@@ -188,7 +191,7 @@ impl Store {
         })
     }
 
-    /// As [`put_new`](Self::put_new), of an object that somebody may have written already: one with the same bytes is success.
+    /// Like [`put_new`](Self::put_new), but succeeds if an object with the same bytes already exists.
     ///
     /// # Errors
     /// [`ErrorKind::AlreadyExists`] if the object that is there has other bytes, or cannot be read.
@@ -201,8 +204,8 @@ impl Store {
         }
     }
 
-    /// Starts a streaming upload of the object `key`, of any length and in bounded memory. The object
-    /// appears when it is finished. HDFS sets aside what `expected_bytes` need; they may turn out to be fewer or more.
+    /// Starts a streaming upload of the object `key`, of any length and in bounded memory. The object appears
+    /// when it is finished. `expected_bytes` is an estimate, for which HDFS reserves space.
     ///
     /// # Errors
     /// See [`Upload`].
@@ -262,9 +265,9 @@ impl Store {
     /// Reads a whole object; meant for small ones.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] and whatever the store comes up with.
+    /// [`ErrorKind::NotFound`], or any other store error.
     pub async fn get(&self, key: &str) -> Result<Bytes, StoreError> {
-        // The size is asked for first, so that the bytes are claimed before they arrive.
+        // Query the size first, to reserve the bytes before they arrive.
         let size = self.head(key).await?.size;
         if size == 0 {
             return Ok(Bytes::new());
@@ -314,12 +317,12 @@ impl Store {
     /// Size and time of an object.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] and whatever the store comes up with.
+    /// [`ErrorKind::NotFound`], or any other store error.
     pub async fn head(&self, key: &str) -> Result<ObjectInfo, StoreError> {
         self.look(key, RetryPolicy::Read).await
     }
 
-    /// As [`head`](Self::head), in one attempt: for who wants to know soon whether the store answers.
+    /// Like [`head`](Self::head), but without retries, for a quick check that the store responds.
     ///
     /// # Errors
     /// As [`head`](Self::head).
@@ -341,10 +344,10 @@ impl Store {
         })
     }
 
-    /// Removes an object. That it was absent is success.
+    /// Removes an object. Succeeds if it does not exist.
     ///
     /// # Errors
-    /// The object may be there or gone; ask again.
+    /// The object may still exist. The call can be retried.
     pub fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
             let call = Call { operation: Operation::Delete, key, bytes: 0, repeat: RetryPolicy::Idempotent };
@@ -382,7 +385,7 @@ impl Store {
     /// staged files that no listing shows. For an object that was announced and never committed.
     ///
     /// # Errors
-    /// Something may be left; ask again.
+    /// Some data may remain. The call can be retried.
     pub fn discard<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
             self.delete(key).await?;
@@ -396,11 +399,11 @@ impl Store {
         })
     }
 
-    /// Removes the folder of keys that are gone, if the store has folders and nothing is in this one. For folders that
-    /// nobody writes to any more: a writer could find it missing.
+    /// Removes an empty folder, if the store has folders. The folder must have no writers, because a
+    /// concurrent write could fail.
     ///
     /// # Errors
-    /// It may be there still; ask again.
+    /// The folder may still exist. The call can be retried.
     pub async fn remove_empty_folder(&self, folder: &str) -> Result<(), StoreError> {
         let call =
             Call { operation: Operation::Delete, key: folder, bytes: 0, repeat: RetryPolicy::Idempotent };
@@ -408,9 +411,11 @@ impl Store {
         self.inner.attempts.run(call, |_| self.inner.backend.remove_empty_folder(folder)).await
     }
 
-    /// Removes left-overs of uploads that began more than `older_than` ago, whoever began them, as far as
-    /// the store can list them. No upload may take that long. Other programs may upload to the same place: only
-    /// keys of which `is_ours` says so are touched, and those of [`probe`](crate::probe()).
+    /// Removes the leftovers of uploads that any process started more than `older_than` ago, if the store can
+    /// list them.
+    ///
+    /// `older_than` must exceed the duration of any upload. Other programs may share the location, so only
+    /// keys that match `is_ours` or belong to [`probe`](crate::probe()) are removed.
     ///
     /// # Errors
     /// If the left-overs could not be listed; those that cannot be removed are only counted.
@@ -473,7 +478,7 @@ impl Store {
         Ok(())
     }
 
-    /// A write ended with an unknown effect: looks whether the object is there and is ours.
+    /// Resolves a write with an unknown effect, by checking whether the object exists with our content.
     pub(crate) async fn resolve(
         &self,
         error: StoreError,
@@ -486,7 +491,7 @@ impl Store {
                 Ok(())
             }
             Ok(false) => Err(StoreError { kind: ErrorKind::AlreadyExists, effect: Effect::None, ..error }),
-            // Not there, or cannot be known: the attempt may still be on its way.
+            // The object is missing or unreadable, but the attempt may still be in flight.
             Err(_) => Err(error),
         }
     }
@@ -514,7 +519,7 @@ fn checksum_of(parts: &[Bytes]) -> Checksum {
     parts.iter().fold(Checksum::default(), |sum, part| sum.append(part))
 }
 
-/// A read that came back short: the object is too short, or the connection was cut and it can be repeated.
+/// Rejects a short read. Either the object is too short, or the connection broke and the read can be retried.
 fn whole(bytes: Bytes, expected: u64, too_short: Option<String>) -> Result<Bytes, AttemptError> {
     if let Some(detail) = too_short {
         return Err(AttemptError::none(ErrorKind::Truncated, detail));

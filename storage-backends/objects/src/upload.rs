@@ -27,7 +27,7 @@ pub struct Upload {
     priority: Priority,
     key: String,
     session: Arc<dyn Session>,
-    /// Bytes for the next part; fewer than a part's.
+    /// Buffered bytes that do not fill a part yet.
     pending: Vec<Bytes>,
     pending_bytes: usize,
     in_flight: FuturesUnordered<BoxFuture<'static, Result<(), StoreError>>>,
@@ -71,7 +71,8 @@ impl Upload {
         self.written.length()
     }
 
-    /// Takes `bytes` over, and waits while enough parts are on their way. They are read for their checksum only if that is not known.
+    /// Appends `bytes`, and waits while too many parts are in flight. Computes their checksum only if it is
+    /// not provided.
     ///
     /// # Errors
     /// The upload has failed; nothing is visible under its key.
@@ -103,7 +104,7 @@ impl Upload {
         self.settle(0).await
     }
 
-    /// Sends the rest and makes the object appear; durable when it returns.
+    /// Sends the remaining bytes and publishes the object, which is durable on return.
     ///
     /// # Errors
     /// [`ErrorKind::AlreadyExists`] if the key was taken meanwhile. With [`Effect::Unknown`] the object may
@@ -124,7 +125,7 @@ impl Upload {
                     let complete = self.session.complete();
                     async move {
                         complete.await.map_err(|failure| {
-                            // Gone or taken: perhaps by ourselves, in an attempt whose answer got lost.
+                            // An earlier attempt whose response was lost may have completed the upload.
                             let ours = matches!(failure.kind, ErrorKind::AlreadyExists | ErrorKind::NotFound);
                             if ours && before.unknown {
                                 AttemptError { effect: Effect::Unknown, ..failure }
@@ -142,14 +143,15 @@ impl Upload {
                 result => result,
             };
             if let Err(StoreError { effect: Effect::None, .. }) = &finished {
-                // Certainly not ours: what was uploaded is of no use. If it stays, a sweep finds it.
+                // The object is certainly not ours, so discard the parts. If that fails, a sweep removes
+                // them.
                 let _ = attempts.run(call, |_| self.session.abort()).await;
             }
             self.noted(finished)
         })
     }
 
-    /// As [`finish`](Self::finish), of an object that somebody may have written already: one with the same bytes is success.
+    /// Like [`finish`](Self::finish), but succeeds if an object with the same bytes already exists.
     ///
     /// # Errors
     /// As [`Store::put_again`].
@@ -232,7 +234,7 @@ impl Upload {
         self.dead = true;
         // The other parts would hold their share of the budget until the upload is dropped.
         self.in_flight.clear();
-        // A part is never visible, whatever became of it.
+        // A failed part has no effect, because parts are never visible.
         self.noted(Err(StoreError { effect: Effect::None, ..error }))
     }
 

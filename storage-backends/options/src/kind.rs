@@ -9,32 +9,32 @@ pub enum Kind {
     Bool,
     /// A whole number within bounds, both included.
     Int {
-        /// The least.
+        /// The minimum.
         min: i64,
-        /// The most.
+        /// The maximum.
         max: i64,
     },
     /// The level of gzip: -1 is its default, 1 to 9 from the fastest to the smallest.
     GzipLevel,
     /// Bytes: a whole number, or one with a unit (`KiB`, `MiB`, `GiB`, `TiB`, `PiB`).
     Bytes {
-        /// The least.
+        /// The minimum.
         min: i64,
-        /// The most.
+        /// The maximum.
         max: i64,
     },
     /// A decimal fraction within bounds, both included.
     Double {
-        /// The least.
+        /// The minimum.
         min: f64,
-        /// The most.
+        /// The maximum.
         max: f64,
     },
-    /// One of some words.
+    /// One of a fixed set of words.
     Choice(&'static [&'static str]),
     /// A comma-separated list.
     List,
-    /// A comma-separated list of some words.
+    /// A comma-separated list of words from a fixed set.
     ListOf(&'static [&'static str]),
     /// Replicas of a topic's partitions: `*`, or a list of `partition:broker`.
     Replicas,
@@ -84,7 +84,7 @@ pub enum KafkaType {
     Password = 9,
 }
 
-/// A value that has passed its [`Kind`].
+/// A value that has been validated against its [`Kind`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// Of [`Kind::Bool`].
@@ -93,14 +93,14 @@ pub enum Value {
     Int(i64),
     /// Of [`Kind::Double`].
     Double(f64),
-    /// Of everything that is one text.
+    /// The value of any kind that is a single string.
     Text(String),
-    /// Of everything that is a list.
+    /// The value of any kind that is a list.
     List(Vec<String>),
 }
 
 impl fmt::Display for Value {
-    /// As it would stand in a properties file; bytes without a unit.
+    /// Formats the value as in a properties file. Sizes have no unit.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Value::Bool(flag) => write!(f, "{flag}"),
@@ -114,10 +114,10 @@ impl fmt::Display for Value {
 }
 
 impl Kind {
-    /// Checks a text of a properties file.
+    /// Parses and validates a value from a properties file.
     ///
     /// # Errors
-    /// What would have been right, to follow "expected".
+    /// A description of the valid values, worded to follow "expected".
     pub fn parse(self, text: &str) -> Result<Value, String> {
         let text = text.trim();
         match self {
@@ -140,10 +140,11 @@ impl Kind {
         }
     }
 
-    /// Checks a text that a client sent: the rules and the words of Kafka's `ConfigDef`, where bytes have no units.
+    /// Validates a value from a client, with the rules and messages of Kafka's `ConfigDef`. Sizes have no
+    /// units.
     ///
     /// # Errors
-    /// What is wrong, as Kafka says it.
+    /// Kafka's message for the invalid value.
     pub fn check(self, text: &str) -> Result<Value, String> {
         let text = text.trim();
         let one_of = |words: &[&str]| format!("String must be one of: {}", words.join(", "));

@@ -29,8 +29,8 @@ pub use spec::{Effect, Owner, Reach, Spec, Update, kafka, ours};
 
 /// Defines a struct of settings whose fields are options.
 ///
-/// A field's doc comment is the option's documentation, and what follows `=` is its name, type, default and rules.
-/// Fields in a second block, after `and`, are what nobody sets, with their values.
+/// A field's doc comment is the option's documentation, and what follows `=` is its name, type, default and
+/// rules. Fields in a second block, after `and`, are not options, and are initialized with the given values.
 ///
 /// ```
 /// use aquifer_options::{Nothing, Options, POSITIVE, kafka, options};
@@ -80,7 +80,7 @@ macro_rules! options {
         }
 
         impl Default for $name {
-            /// What is in force when no option is given.
+            /// The default of every option.
             fn default() -> Self {
                 <Self as $crate::Options>::read(&$crate::Nothing).expect("defaults are within their own bounds")
             }

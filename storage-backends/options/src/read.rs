@@ -8,7 +8,7 @@ use crate::kind::Value;
 use crate::secret::Secret;
 use crate::spec::Spec;
 
-/// Where the texts of options come from: a file, what was changed while brokers run, or [`Nothing`].
+/// A source of raw option values: a file, the dynamic configs, or [`Nothing`].
 pub trait Texts {
     /// The text of an option, if it was given one.
     fn text(&self, name: &str) -> Option<&str>;
@@ -38,16 +38,16 @@ pub trait Options: Sized {
     /// Reads each field from its text, or from its default.
     ///
     /// # Errors
-    /// The first text that does not fit.
+    /// The first invalid value.
     fn read(texts: &dyn Texts) -> Result<Self, Invalid>;
 }
 
-/// A text that an option cannot take.
+/// An invalid value of an option.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invalid {
     /// The option.
     pub name: &'static str,
-    /// What would fit.
+    /// A description of the valid values.
     pub expected: String,
 }
 
@@ -64,14 +64,14 @@ pub trait FromValue: Sized {
     /// Converts a checked value; `None` if the option has neither text nor default.
     ///
     /// # Errors
-    /// What would have been right, to follow "expected".
+    /// A description of the valid values, worded to follow "expected".
     fn from_value(value: Option<Value>) -> Result<Self, String>;
 }
 
 /// The value of one option.
 ///
 /// # Errors
-/// Its text does not fit.
+/// The value is invalid.
 pub fn value_of<T: FromValue>(spec: &Spec, texts: &dyn Texts) -> Result<T, Invalid> {
     let text = texts.text(spec.name).or(spec.default);
     let value = text.map(|text| spec.kind.parse(text)).transpose();

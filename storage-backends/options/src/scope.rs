@@ -1,13 +1,13 @@
 use crate::read::Texts;
 use crate::spec::{Reach, Spec};
 
-/// What stands before the options of one listener.
+/// The prefix of per-listener options.
 const LISTENER: &str = "listener.name.";
 
 /// The option that `name` means, with or without a listener's prefix.
 pub fn find(specs: impl Iterator<Item = Spec> + Clone, name: &str) -> Option<Spec> {
     let exact = specs.clone().find(|spec| spec.name == name);
-    // Of names that end alike the longest is meant.
+    // If several option names match the suffix, the longest wins.
     exact.or_else(|| specs.filter(|spec| is_scoped(spec, name)).max_by_key(|spec| spec.name.len()))
 }
 
@@ -39,10 +39,10 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// Options as one listener has them, or one of its SASL mechanisms: its own texts go before the node's.
+/// The options of one listener or SASL mechanism. Its own values override the node's.
 pub struct Scoped<'a> {
     texts: &'a dyn Texts,
-    /// The strongest first.
+    /// In order of precedence.
     prefixes: Vec<String>,
 }
 

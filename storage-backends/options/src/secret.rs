@@ -10,7 +10,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The text, for who needs it to log in or to decrypt.
+    /// The plain text, for a login or a decryption.
     pub fn reveal(&self) -> &str {
         &self.0
     }

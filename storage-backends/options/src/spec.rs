@@ -1,7 +1,7 @@
 use crate::kind::Kind;
 use crate::redact::redact_url;
 
-/// Whose option it is.
+/// The project that defines an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
     /// Kafka has it under the same name, with the same meaning.
@@ -10,7 +10,7 @@ pub enum Owner {
     Aquifer,
 }
 
-/// For what an option may be given a value of its own.
+/// The narrowest scope in which an option can be set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     /// The node: there is one value.
@@ -35,11 +35,11 @@ pub enum Update {
 /// What an option of Kafka does here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// What its documentation says.
+    /// The option works as documented.
     Full,
     /// Nothing, for this reason. It is accepted and shown.
     Nothing(&'static str),
-    /// Nothing: the option with this name has taken its place, and gives the value that is shown.
+    /// No effect: the named option replaces this one, and provides the displayed value.
     Instead(&'static str),
     /// It cannot be obeyed, so it is refused unless its value is empty or one of [`Spec::harmless`].
     Refused(&'static str),
@@ -54,9 +54,9 @@ pub struct Spec {
     pub kind: Kind,
     /// Its default as text; `None` if it has none.
     pub default: Option<&'static str>,
-    /// Whose it is.
+    /// Whether Kafka or Aquifer defines the option.
     pub owner: Owner,
-    /// What it may be given a value for.
+    /// The scopes in which the option can be set.
     pub reach: Reach,
     /// When it can change.
     pub update: Update,
@@ -64,7 +64,7 @@ pub struct Spec {
     pub effect: Effect,
     /// Values of a refused option that describe what Aquifer does anyway.
     pub harmless: &'static [&'static str],
-    /// The topic config of which it gives the default.
+    /// The topic config for which this option is the default.
     pub default_of: Option<&'static str>,
     /// Lines of its doc comment.
     doc: &'static str,
@@ -112,12 +112,12 @@ impl Spec {
         Self { update, ..self }
     }
 
-    /// Says that it does not do what it does in Kafka.
+    /// Declares that the option behaves differently than in Kafka.
     pub const fn effect(self, effect: Effect) -> Self {
         Self { effect, ..self }
     }
 
-    /// Says why it does nothing here.
+    /// Declares that the option has no effect, with the reason.
     pub const fn idle(self, reason: &'static str) -> Self {
         self.effect(Effect::Nothing(reason))
     }

@@ -30,7 +30,7 @@ pub enum KeyError {
     Mismatch,
 }
 
-/// Pairs a key with its certificates, the own one first, for a client or a server.
+/// Pairs a key with its certificate chain, leaf first, for a client or a server.
 ///
 /// # Errors
 /// The key cannot sign, or is not that of the first certificate.

@@ -1,4 +1,4 @@
-//! A certificate's subject as Java writes it, which is what rules for names are made for.
+//! Formats a certificate's subject as Java does, because principal mapping rules expect that format.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, GeneralName, X509Certificate, X509Name};
 
-/// From when until when a certificate is good, in seconds since 1970.
+/// The start and end of a certificate's validity, in seconds since 1970.
 pub fn validity(der: &[u8]) -> Option<(i64, i64)> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     let validity = certificate.validity();

@@ -37,12 +37,12 @@ pub enum Reason {
         printable(.0)
     )]
     IssuerIsNoCa(String),
-    /// It is past its end.
+    /// The certificate has expired.
     #[error(
         "the certificate or an intermediate certificate has expired; renew it in the peer's ssl.keystore.location"
     )]
     Expired,
-    /// It is before its start.
+    /// The certificate is not valid yet.
     #[error(
         "the certificate or an intermediate certificate is not valid yet; check the clocks of both hosts"
     )]

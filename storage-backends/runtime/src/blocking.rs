@@ -5,13 +5,13 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 #[error("a blocking task did not complete: {0}")]
 pub struct Unfinished(#[from] tokio::task::JoinError);
 
-/// Runs work that blocks where it keeps no other task from running.
+/// Runs blocking work without stalling other tasks.
 ///
-/// A runtime of one thread runs it at once, in place: that is the simulator's, whose disks do not block, and where a second
-/// thread would make a run depend on more than its seed.
+/// A single-threaded runtime runs the work inline. The simulator uses such a runtime: its disks do not block,
+/// and a second thread would make runs nondeterministic.
 ///
 /// # Errors
-/// The work panicked, or the runtime shuts down. In place a panic goes on to the caller.
+/// The work panicked, or the runtime is shutting down. A panic of inline work propagates to the caller.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Unfinished> {
     match Handle::current().runtime_flavor() {
         RuntimeFlavor::CurrentThread => Ok(work()),
@@ -19,8 +19,8 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     }
 }
 
-/// Runs work that may block in the midst of a task: the other tasks of its thread go on in another one. For what is short as a
-/// rule; a runtime of one thread waits.
+/// Runs usually short blocking work inside a task, while the thread's other tasks move to another thread. A
+/// single-threaded runtime blocks.
 pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
@@ -53,7 +53,7 @@ mod tests {
     async fn what_blocks_in_place_waits_for_another_task() {
         let (sender, receiver) = std::sync::mpsc::channel();
         let waiting = tokio::spawn(async move {
-            // It goes to this thread, before all others.
+            // The new task is queued on this thread, ahead of all other tasks.
             tokio::spawn(async move { sender.send(7) });
             in_place(|| receiver.recv())
         });

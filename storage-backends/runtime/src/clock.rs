@@ -15,7 +15,7 @@ enum Source {
     Simulated(Arc<AtomicI64>),
 }
 
-/// The hand that moves a simulated [`Clock`].
+/// Controls a simulated [`Clock`].
 #[derive(Clone, Debug)]
 pub struct SimulatedClock(Arc<AtomicI64>);
 
@@ -25,13 +25,13 @@ impl Clock {
         Self(Source::System)
     }
 
-    /// A clock that stands at `start_ms` until the returned hand moves it.
+    /// A clock that stays at `start_ms` until the returned controller changes it.
     pub fn simulated(start_ms: i64) -> (Self, SimulatedClock) {
         let now = Arc::new(AtomicI64::new(start_ms));
         (Self(Source::Simulated(now.clone())), SimulatedClock(now))
     }
 
-    /// Milliseconds since the Unix epoch; 0 if the machine's clock stands before it.
+    /// Milliseconds since the Unix epoch; 0 if the machine's clock is set before the epoch.
     pub fn wall_ms(&self) -> i64 {
         match &self.0 {
             #[expect(clippy::disallowed_methods, reason = "this is the seam itself")]

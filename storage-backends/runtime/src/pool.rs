@@ -24,11 +24,11 @@ pub fn runtime_builder(thread_name: &str) -> Builder {
     builder
 }
 
-/// Threads beside those that tasks begin on, for tasks that keep a thread busy with many bytes.
+/// A separate thread pool for tasks that process many bytes.
 ///
-/// The kernel gives a thread that slept the processor at once, and lets one wait that used its share. Where both kinds of
-/// work share threads, the short work waits behind the long one and has used its share as well; on threads of its own it
-/// waits for neither.
+/// The kernel schedules a thread that has slept immediately, but delays one that has used up its CPU share.
+/// On shared threads, short work would wait both behind long work and for the scheduler. Separate threads
+/// avoid both waits.
 #[derive(Clone, Debug, Default)]
 pub struct Pool(Option<Arc<Owned>>);
 
@@ -39,7 +39,7 @@ struct Owned {
 }
 
 impl Pool {
-    /// As many threads as there are processors, with this name.
+    /// Starts one thread with this name for each processor.
     ///
     /// # Errors
     /// Threads cannot be made.
@@ -67,7 +67,7 @@ impl Pool {
         Ok(Self(Some(Arc::new(Owned { handle: runtime.handle().clone(), runtime: Some(runtime) }))))
     }
 
-    /// No threads: tasks stay where they began, as in the simulator, which has but one.
+    /// A pool without threads, for the single-threaded simulator. Tasks stay on their original runtime.
     pub fn none() -> Self {
         Self(None)
     }
@@ -77,9 +77,10 @@ impl Pool {
         self.0.as_ref().map(|owned| owned.handle.clone())
     }
 
-    /// Runs `future` where it is called, and from the first moment on at which `moves` says so in this pool.
+    /// Runs `future` on the caller's runtime until `moves` returns true, and in this pool afterwards.
     ///
-    /// What the future made before it moved (sockets, timers) stays with the runtime that it began on, which must outlive it.
+    /// Sockets and timers that the future created before the move stay with the original runtime, which must
+    /// outlive the future.
     pub async fn run<F>(&self, future: F, moves: impl Fn() -> bool) -> F::Output
     where
         F: Future + Send + 'static,
@@ -102,7 +103,8 @@ impl Pool {
             Ok(output) => output,
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => resume_unwind(panic),
-                // Its threads ended, which they do only after everybody that has this pool.
+                // The pool's threads have exited, which happens only after all handles to the pool are
+                // dropped.
                 Err(_) => std::future::pending().await,
             },
         }
@@ -110,7 +112,7 @@ impl Pool {
 }
 
 impl Owned {
-    /// The rest of a future, which ends with the task that began it.
+    /// Spawns the rest of a future. It is aborted if the original task ends.
     fn spawn<F>(&self, future: F) -> AbortOnDropHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -123,7 +125,7 @@ impl Owned {
 impl Drop for Owned {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // The last owner may be a task, where nobody may wait for threads.
+            // The last owner may be an async task, which must not block on threads.
             runtime.shutdown_background();
         }
     }

@@ -46,7 +46,6 @@ impl Random {
     }
 
     fn with<T>(&self, draw: impl FnOnce(&mut StdRng) -> T) -> T {
-        // A generator has no invariant that a panic elsewhere could have broken.
         draw(&mut self.0.lock())
     }
 }

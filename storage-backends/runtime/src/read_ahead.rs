@@ -1,4 +1,4 @@
-//! Large reads beneath a reader that asks for little at a time.
+//! Read buffering for a consumer that issues small reads.
 
 use std::io;
 use std::pin::{Pin, pin};

@@ -14,10 +14,10 @@ use tracing::{Instrument, debug, error, error_span};
 /// What the end of a task means for its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnEnd {
-    /// The task may end when it likes, by success or error; an error is logged. A connection, an upload.
+    /// The task may end at any time, and an error is only logged. Examples are a connection and an upload.
     Continue,
-    /// The group cannot do without it: an error or a panic stops the whole group, and is what
-    /// [`TaskGroup::failure`] reports. The WAL writer, the raft core.
+    /// The task is essential: an error or a panic stops the group, and [`TaskGroup::failure`] reports it.
+    /// Examples are the WAL writer and the Raft core.
     StopGroup,
 }
 
@@ -31,7 +31,7 @@ pub struct Failure {
     pub reason: String,
 }
 
-/// All tasks of a node, or of a part of it that stops alone.
+/// The tasks of a node, or of a component that can stop independently.
 ///
 /// Cheap to clone. A task is given a name, a rule for its end, and watches [`TaskGroup::stopping`];
 /// [`TaskGroup::shutdown`] joins every one of them. A panic never gets lost: it is caught, logged with
@@ -55,7 +55,7 @@ impl TaskGroup {
         Self { tracker: TaskTracker::new(), stopping: CancellationToken::new(), failure: Arc::default() }
     }
 
-    /// A group of its own that also stops when this one does. Shut it down first to stop it alone.
+    /// A child group that stops with this group. It can also be shut down independently.
     pub fn child(&self) -> Self {
         Self { tracker: TaskTracker::new(), stopping: self.stopping.child_token(), failure: Arc::default() }
     }
@@ -70,7 +70,7 @@ impl TaskGroup {
         self.run(name, rule, Box::pin(async move { future.await.map_err(|error| error.to_string()) }));
     }
 
-    /// Takes futures of one type: for each type there is a copy of all that carries a task.
+    /// Not generic, because the task machinery would be compiled again for each future type.
     #[expect(clippy::disallowed_methods, reason = "this is the seam itself")]
     fn run(&self, name: &'static str, rule: OnEnd, future: BoxFuture<'static, Result<(), String>>) {
         let group = self.clone();
@@ -80,7 +80,7 @@ impl TaskGroup {
                 Ok(Err(error)) => error,
                 Err(panic) => format!("panicked: {}", panic_text(&*panic)),
             };
-            // Before it is told: telling may fail too.
+            // Stop the group before logging, because logging may fail too.
             if rule == OnEnd::StopGroup {
                 group.fail(Failure { task: name, reason: reason.clone() });
             }

@@ -1,4 +1,4 @@
-//! How long something takes, for a metrics page.
+//! Latency histograms for metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -7,11 +7,11 @@ use std::time::Duration;
 const BUCKETS: usize = 19;
 const SMALLEST_US: u64 = 250;
 
-/// Counts how often something took how long.
+/// A histogram of durations.
 #[derive(Debug, Default)]
 pub struct Times {
     total_us: AtomicU64,
-    /// The last one holds what took longer than every bound.
+    /// The last bucket counts durations above all bounds.
     buckets: [AtomicU64; BUCKETS + 1],
 }
 
@@ -25,7 +25,7 @@ pub struct Histogram {
 }
 
 impl Times {
-    /// Once more.
+    /// Records one duration.
     pub fn add(&self, took: Duration) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let bucket = (0..BUCKETS).find(|&bucket| took_us <= SMALLEST_US << bucket).unwrap_or(BUCKETS);
@@ -33,7 +33,7 @@ impl Times {
         self.buckets[bucket].fetch_add(1, Relaxed);
     }
 
-    /// All of them until now.
+    /// A snapshot of all recorded durations.
     pub fn histogram(&self) -> Histogram {
         let bounds = (0..BUCKETS).map(|bucket| (SMALLEST_US << bucket) as f64 / 1e6).chain([f64::INFINITY]);
         let counts = self.buckets.iter().scan(0, |sum, count| {

@@ -13,7 +13,7 @@ use aquifer_wal::{Identity, Lsn, Record, Wal, WalConfig};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-/// Appended and not durable yet, at most, where throughput is measured.
+/// The maximum number of appends in flight during the throughput measurement.
 const OUTSTANDING: usize = 16;
 /// Kept before trimming, as a node would until its upload.
 const KEPT: u64 = 64;
@@ -72,7 +72,7 @@ fn record(bytes: usize) -> Record {
     Record { stream: 1, first_offset: 0, end_offset: 1, payload: Bytes::from(payload).into() }
 }
 
-/// Appends as fast as the log takes it, with a bounded number of records on the way.
+/// Appends at the maximum rate, with a bounded number of records in flight.
 async fn throughput(wal: &Wal<()>, bytes: usize, time: Duration) {
     let record = record(bytes);
     let (start, cpu) = (Instant::now(), cpu_seconds());

@@ -1,4 +1,4 @@
-//! What a recovered log says about a segment that it does not have.
+//! Determines why a recovered log lacks a segment.
 
 use aquifer_disk::BLOCK;
 

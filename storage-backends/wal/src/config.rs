@@ -47,7 +47,7 @@ options! {
 }
 
 impl WalConfig {
-    /// The least `capacity_bytes`.
+    /// The minimum `capacity_bytes`.
     pub const MIN_CAPACITY: u64 = 4 << 20;
     /// Maximum of `frames_in_flight`. A part of the format, as a recovery looks that many frames ahead.
     pub const MAX_IN_FLIGHT: usize = 8;

@@ -38,7 +38,7 @@ struct Replica {
     lost: Option<String>,
     /// The member has not acknowledged in time. It still gets frames, as there may be no other one to replace it.
     slow: bool,
-    /// Since when it has not acknowledged anything, while it should.
+    /// Since when the member has owed an acknowledgement without sending any.
     owing_since: Option<Instant>,
 }
 
@@ -145,7 +145,8 @@ impl Ensemble {
         frames[self.needed - 1]
     }
 
-    /// Number of bytes that all members take which are waited for. Unlimited for the first frame, which makes the segment known to them.
+    /// The bytes that all awaited members can accept. Unlimited for the first frame, which announces the
+    /// segment to them.
     pub(crate) fn room(&self) -> u64 {
         self.least(Replica::room)
     }
@@ -168,7 +169,7 @@ impl Ensemble {
         self.granting().map(Replica::record_room).min().unwrap_or(without)
     }
 
-    /// Filling of the fullest member's window, in percent.
+    /// The utilization of the fullest member's window, in percent.
     pub(crate) fn fill_percent(&self) -> u64 {
         let of = |replica: &Replica| {
             (replica.window_bytes.saturating_sub(replica.room())) * 100 / replica.window_bytes

@@ -7,12 +7,12 @@ use crate::{LossPoint, Record};
 /// Why an append was refused. Nothing of the record is in the log then.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
-    /// No room until something is offloaded and trimmed, or written. Retriable.
+    /// The log has no capacity until records are trimmed or queued records are written. Retriable.
     #[error("the WAL is full: {used} of {limit} bytes of {what} are used; {remedy}", what = limit_kind.what(), remedy = limit_kind.remedy())]
     Full {
         /// Which limit.
         limit_kind: FullLimit,
-        /// Bytes taken.
+        /// Bytes in use.
         used: u64,
         /// The limit in bytes.
         limit: u64,
@@ -31,9 +31,9 @@ pub enum AppendError {
 /// The limits behind [`AppendError::Full`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FullLimit {
-    /// `wal.size`: what is not offloaded yet.
+    /// `wal.size`, which limits the records that are not offloaded yet.
     Capacity,
-    /// What is queued in memory because the disk is slower than its writers.
+    /// The in-memory queue, which fills when the disk is slower than the appends.
     Queue,
 }
 
@@ -59,14 +59,14 @@ impl FullLimit {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the WAL has stopped: {reason}")]
 pub struct WalDead {
-    /// What happened first.
+    /// The first failure.
     pub reason: String,
 }
 
 /// Why a WAL cannot be opened or started.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The disk refused or failed; an I/O error is never taken for the end of the log.
+    /// A disk operation failed. An I/O error is never treated as the end of the log.
     #[error("cannot open the WAL: {0}")]
     Disk(#[from] DiskError),
     /// The filesystem cannot hold the log.
@@ -85,10 +85,10 @@ pub enum OpenError {
         /// What the filesystem has left for this process, in bytes.
         available: u64,
     },
-    /// The directory belongs to somebody else.
+    /// The directory's stored identity does not match this node.
     #[error("{path}: this WAL belongs to {what} {found}, but this node has {expected}; {remedy}")]
     Foreign {
-        /// The file that says so.
+        /// The file that contains the identity.
         path: PathBuf,
         /// What differs.
         what: &'static str,
@@ -124,12 +124,12 @@ pub enum OpenError {
     /// Bytes that were durable once are damaged.
     #[error("{0}")]
     Corrupt(Box<Corruption>),
-    /// The store of mirrored segments holds what no mirror writes.
+    /// The store of mirrored segments contains an invalid entry.
     #[error(
         "could not read the mirrored WAL segments: {0}; move the mirror directory elsewhere (the other copies of these segments are unaffected)"
     )]
     Mirror(String),
-    /// The segment's id does not grow.
+    /// The new segment's id is not above the newest existing id.
     #[error(
         "cannot start WAL segment {segment}: the WAL already contains segment {newest}, so the metadata is \
          older than the WAL; restore the latest metadata.dir, or, to accept the loss of the records in \
@@ -143,7 +143,7 @@ pub enum OpenError {
     },
 }
 
-/// Damage in the middle of the log, and what is known to be lost by it.
+/// Corruption in the middle of the log, with the known losses.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
     "{path}: the WAL is damaged at byte {position} (segment {}, frame {}): {cause}. The frame had been \

@@ -17,7 +17,7 @@ const LENGTH: usize = 8 + 2 + 8 + 16 + 4 + 4;
 /// Number of copies of the identity, as one damaged block must not make the whole log unreadable.
 const COPIES: usize = 2;
 
-/// Checks that the directory belongs to this node. Gives whether it is blank.
+/// Checks that the directory belongs to this node. Returns whether it is blank.
 ///
 /// `logs` says whether there are log files. These are created only after the identity is durable.
 pub(crate) async fn check(disk: &Arc<dyn Disk>, ours: &Identity, logs: bool) -> Result<bool, OpenError> {

@@ -37,7 +37,7 @@ pub trait Mirror: fmt::Debug + Send {
     fn send(&mut self, frame: Bytes);
 }
 
-/// Takes a link's reports. Cheap to clone. Numbers only grow, so that late or repeated reports do no harm.
+/// Receives a link's reports. Cheap to clone. Numbers only grow, so that late or repeated reports do no harm.
 #[derive(Clone, Debug)]
 pub struct MirrorAcks {
     reports: Arc<Reports>,
@@ -50,7 +50,7 @@ impl MirrorAcks {
         self.report(|report| report.frames = report.frames.max(frames));
     }
 
-    /// The member takes the first `bytes` bytes of the segment's frames.
+    /// The member accepts the first `bytes` bytes of the segment's frames.
     pub fn granted(&self, bytes: u64) {
         self.report(|report| report.granted_bytes = report.granted_bytes.max(bytes));
     }
@@ -92,7 +92,6 @@ impl Reports {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<Report>> {
-        // A panic cannot leave a change half done.
         self.latest.lock()
     }
 }

@@ -18,8 +18,8 @@ use crate::{
 pub struct Opened {
     /// The recovered records. Take them out with [`std::mem::take`], and serve them only after [`start`](Self::start) has returned.
     pub recovered: Recovered,
-    /// Whether the directory was blank, as on a new node, or after the disk was replaced or wiped. Each start finds it blank until one
-    /// [confirms](Self::confirm_blank) it.
+    /// Whether the directory was empty, as on a new node or after the disk was replaced or wiped. Every start
+    /// reports this until it is [confirmed](Self::confirm_blank).
     pub blank: bool,
     /// Whether it is blank and was not confirmed.
     unconfirmed: bool,
@@ -52,7 +52,7 @@ pub async fn open(config: WalConfig, disk: Arc<dyn Disk>, identity: Identity) ->
     if blank {
         identity::write(&disk, &identity).await?;
     }
-    // All at once, as a restart waits for it.
+    // Open the files concurrently, because a restart waits for them.
     let opening = names.iter().map(async |name| {
         let name = name.to_string();
         disk.open(&name).await.map(|file| RingFile { name, file })

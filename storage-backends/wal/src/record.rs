@@ -45,7 +45,7 @@ impl fmt::Debug for Record {
 /// What a recovery has found, in LSN order.
 #[derive(Debug, Default)]
 pub struct Recovered {
-    /// The segments, oldest first. LSNs go on from one to the next.
+    /// The segments, oldest first. LSNs continue from one to the next.
     pub segments: Vec<RecoveredSegment>,
     /// The reason why other segments are not among them.
     pub absence: Absence,
@@ -74,6 +74,7 @@ pub enum Verdict {
     Torn,
     /// With damaged bytes, and no later frame that tells more. They count as a write that was in flight, but another copy may have more.
     DamagedLast,
-    /// With damage of durable frames. An operator has accepted the loss of everything behind it ([`crate::WalConfig::accept_loss`]).
+    /// With damage of durable frames. An operator has accepted the loss of everything after the damage
+    /// ([`crate::WalConfig::accept_loss`]).
     LossAccepted,
 }

@@ -59,7 +59,7 @@ pub(crate) struct FileStart {
     pub(crate) header: Header,
 }
 
-/// Damage for which the loss of everything behind it is accepted.
+/// The damage after which the loss of all records is accepted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Accepted {
     Nothing,
@@ -182,7 +182,7 @@ enum GapConsequence {
     TornStart(usize),
 }
 
-/// A position where the scan of a segment goes on.
+/// A position where the scan of a segment continues.
 #[derive(Debug)]
 struct Run {
     file: RingFile,
@@ -240,8 +240,8 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    /// Keeps files whose loss was accepted until everything behind them is trimmed, so that a later recovery does not mistake them for
-    /// valid ones.
+    /// Keeps files whose loss was accepted until everything after them is trimmed, so that a later recovery
+    /// does not mistake them for valid ones.
     pub(crate) fn keep(&mut self, files: &[FileStart]) {
         self.spans.extend(files.iter().map(|headed| (headed.file.clone(), u64::MAX)));
     }
@@ -280,7 +280,7 @@ impl Scanner<'_> {
             segment.end = segment.end.min(Lsn(base));
         }
         self.sizes.retain(|(end, _)| *end <= base);
-        // Nor are parts behind that end missing, as their files may have been overwritten.
+        // Parts after that end do not count as missing either, because their files may have been overwritten.
         for doubt in &mut self.missing {
             doubt.needed = doubt.needed.min(base);
         }

@@ -4,8 +4,8 @@
 //!   reserved (*.zeroing) ──zeroed, renamed──> free ──> current ──full──> live ──trimmed, and that is durable──> free
 //! ```
 //!
-//! The oldest file is reused first, and only after a durable frame says that it was trimmed. So a recovery knows of each old file whether
-//! it is needed.
+//! The oldest file is reused first, and only after a durable frame records its trim. Recovery can therefore
+//! determine whether each old file is needed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Segment rolls, as the log's writer performs them: it stops to commit, and writes uncommitted records again in the next segment.
+//! Segment rolls, as the log's writer performs them: it stops committing, and writes uncommitted records
+//! again in the next segment.
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -23,7 +24,7 @@ pub struct Frozen {
 /// A command to the writer.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Stop to commit in this segment, and tell its end.
+    /// Stop committing in this segment, and report its end.
     Freeze(oneshot::Sender<Frozen>),
     /// Continue in this segment, as the frozen one was closed.
     Resume(u64, Box<Ensemble>),
@@ -133,7 +134,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         let before = self.taken_bytes;
         let frames = self.in_flight.iter().filter(|flight| flight.bytes > 0).count();
         for flight in self.in_flight.drain(..).rev() {
-            // The records have waited in vain, which counts.
+            // The time that the records have already waited counts as commit latency.
             self.shared.commit_times.add(flight.issued.elapsed());
             for (record, tag) in flight.records.into_iter().zip(flight.tags).rev() {
                 self.taken.push_front(Entry { record, tag });

@@ -1,6 +1,7 @@
 use crate::{Lsn, Member};
 
-/// The steps of a segment roll. Pure: its user freezes the log, chooses members and asks the quorum, and reports the results as events.
+/// The pure state machine of a segment roll. The caller freezes the log, chooses members and proposes to the
+/// quorum, and reports the results as events.
 ///
 /// ```text
 ///   Steady ─ ailing ─> Freezing ─ frozen ─> Frozen ─ chosen ─> Asking ─ opened ─> Steady, in the next segment
@@ -8,8 +9,8 @@ use crate::{Lsn, Member};
 ///                                             └┘ too few members  └─ refused ─> Over
 /// ```
 ///
-/// Once the quorum may have received the question, the question never changes, as it may have taken effect. While the outcome is unknown,
-/// it is asked again.
+/// A proposal that may have reached the quorum never changes, because it may have taken effect. It is retried
+/// while its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rolling {
     segment: u64,

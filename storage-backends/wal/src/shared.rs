@@ -456,7 +456,6 @@ impl<T> Shared<T> {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue<T>> {
-        // A panic cannot leave a change half done.
         self.queue.lock()
     }
 }

@@ -8,11 +8,11 @@ use crate::reader::Reader;
 use crate::ring::RingFile;
 use crate::{LossPoint, LostRange, WalConfig};
 
-/// How far behind a missing frame to look for later ones that tell whether it was durable. There may be the frame itself, those that were
-/// in flight with it, and the first one that was sent when it was durable.
+/// How far past a missing frame to search for later frames that show whether it was durable. This covers the
+/// frame itself, the frames in flight with it, and the first frame sent after it was durable.
 pub(crate) const WINDOW: u64 = (WalConfig::MAX_IN_FLIGHT as u64 + 2) * MAX_FRAME as u64;
 
-/// The findings about frames behind a missing one.
+/// The findings about frames after a missing frame.
 #[derive(Debug)]
 pub(crate) struct Survey {
     missing: LossPoint,
@@ -28,7 +28,7 @@ pub(crate) struct Survey {
     goes_on: BTreeMap<u64, u64>,
 }
 
-/// A frame behind a missing one.
+/// A frame after a missing frame.
 #[derive(Clone, Debug)]
 pub(crate) struct FrameAfterGap {
     pub(crate) file: RingFile,
@@ -93,8 +93,8 @@ impl Survey {
         }
     }
 
-    /// The offsets that are known to be lost: those in the damaged frame, as far as it can be read, and gaps between the streams' `ends`
-    /// before it and the offsets behind it.
+    /// The offsets that are known to be lost: those in the damaged frame, as far as it can be read, and gaps
+    /// between the streams' `ends` before it and the offsets after it.
     pub(crate) fn lost(&self, ends: &BTreeMap<u64, u64>, damaged: &[Fragment]) -> Vec<LostRange> {
         let mut lost: BTreeMap<u64, LostRange> = BTreeMap::new();
         for fragment in damaged {

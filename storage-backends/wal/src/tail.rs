@@ -25,7 +25,8 @@ pub enum Undecided {
     TooFew {
         /// Number of answers.
         have: usize,
-        /// Number of answers that are needed. So many copies always include one with all acknowledged records.
+        /// Number of answers that are needed. This many copies always include one with all acknowledged
+        /// records.
         need: usize,
     },
     /// No copy has all records that were committed.

@@ -45,7 +45,7 @@ impl Scanner<'_> {
         stop: &Stop,
     ) -> Result<Decision, OpenError> {
         let at = LossPoint { segment: files[0].header.segment, sequence: stop.sequence };
-        // Files of this segment behind that frame.
+        // Files of this segment after that frame.
         let reached = files.iter().filter(|headed| headed.header.sequence <= stop.sequence).count();
         let beyond = &files[reached..];
         let mut survey = Survey::new(at);
@@ -106,7 +106,7 @@ impl Scanner<'_> {
         stop: &Stop,
         beyond: &[FileStart],
     ) -> Result<Option<(RingFile, u64)>, OpenError> {
-        // Frames that were in flight with it may lie in the next files, also behind the first frame there.
+        // Frames that were in flight with it may be in the next files, even after the first frame there.
         for headed in beyond {
             survey.file(&headed.file, 0, WINDOW, false).await?;
         }

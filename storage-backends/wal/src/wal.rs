@@ -48,7 +48,7 @@ pub struct Usage {
     /// Share of the capacity in files that cannot be reused before something is trimmed, in percent. With many short segments these files
     /// are nearly empty.
     pub files_percent: u64,
-    /// Filling of the fullest mirror's window, in percent.
+    /// The utilization of the fullest mirror's window, in percent.
     pub mirrors_percent: u64,
     /// End of the committed records: enough copies have them.
     pub committed: Lsn,
@@ -61,9 +61,9 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// From this filling on writers should be throttled, in percent of the capacity.
+    /// The utilization, in percent, at which writers should be throttled.
     pub const THROTTLE_PERCENT: u64 = 70;
-    /// From this filling on writers should be refused, in percent of the capacity. They can retry.
+    /// The utilization, in percent, at which writers should get a retriable error.
     pub const REFUSE_PERCENT: u64 = 90;
 
     /// Whether writers should be throttled.

@@ -77,7 +77,6 @@ impl Watermark {
     }
 
     fn waiters(&self) -> MutexGuard<'_, VecDeque<(u64, oneshot::Sender<()>)>> {
-        // A panic cannot leave a change half done.
         self.waiters.lock()
     }
 }

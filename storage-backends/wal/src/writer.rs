@@ -44,7 +44,7 @@ pub(crate) struct Writer<T, S> {
     pub(crate) frozen: bool,
     /// The segment after the frozen one.
     pub(crate) next_segment: Option<(u64, Box<Ensemble>)>,
-    /// The log has said that this segment waits for a file.
+    /// Whether the wait for a file has been logged for this segment.
     pub(crate) logged_waiting: bool,
     frames_in_flight: usize,
     idle_frame: Duration,
@@ -148,7 +148,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.local_write_done(synced)
     }
 
-    /// Runs until the log is closed or `stopping`, and everything queued is committed, or until the log has failed.
+    /// Runs until the log fails, or until all queued records are committed after a close or `stopping`.
     ///
     /// # Errors
     /// The disk failed.

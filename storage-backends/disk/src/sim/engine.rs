@@ -12,7 +12,7 @@ use crate::{
     SyncStrategy,
 };
 
-/// A process's hold on a simulated disk.
+/// A process's handle to a simulated disk.
 #[derive(Debug)]
 pub(super) struct Attachment {
     disk: SimulatedDisk,

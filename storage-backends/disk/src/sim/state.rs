@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant};
 use super::SimulatedFaults;
 use crate::{AlignedBuf, BLOCK, DeviceFailure, DiskError, FileEntry};
 
-/// What a device writes whole or not at all, in bytes.
+/// The size of an atomic write, in bytes.
 const SECTOR: usize = 512;
 
 /// The whole disk. Files are kept by number, so that a handle survives a rename.
@@ -125,7 +125,7 @@ impl State {
         due
     }
 
-    /// Lets every write end whose time has come, whether or not somebody waits for it.
+    /// Completes every write that is due, even if its caller no longer waits.
     pub(super) fn settle(&mut self, now: Instant) {
         let mut index = 0;
         while index < self.writes.len() {
@@ -210,7 +210,7 @@ impl State {
         self.lose_process();
     }
 
-    /// Lets everything in flight end, in any order.
+    /// Completes all writes in flight, in any order.
     pub(super) fn drain(&mut self) {
         while let Some(write) = self.take_any() {
             self.end(write);
@@ -229,7 +229,7 @@ impl State {
         self.fail_next_write = false;
     }
 
-    /// Some sectors of the write arrive: all, none, a beginning, or any.
+    /// Persists some sectors of the write: all, none, a prefix or a random subset.
     fn tear(&mut self, write: &Write) {
         let sectors = (write.blocks.len() / SECTOR) as u64;
         match self.random.below(4) {
@@ -246,7 +246,7 @@ impl State {
         }
     }
 
-    /// Keeps what arrives of a write's pieces, which are as long as `piece`.
+    /// Splits a write into pieces of `piece` bytes, and persists those that `arrives` selects.
     fn keep(&mut self, write: &Write, piece: usize, mut arrives: impl FnMut(u64) -> bool) {
         let Some(file) = self.files.get_mut(&write.file) else { return };
         // The zeroing of fresh files is most of what is written, and changes nothing.
@@ -319,7 +319,7 @@ impl File {
     }
 }
 
-/// Compares memory, which is much faster than a look at each byte.
+/// Compares memory, which is much faster than checking each byte.
 fn zeros(bytes: &[u8]) -> bool {
     const ZEROS: &[u8; BLOCK] = &[0; BLOCK];
     bytes.chunks(BLOCK).all(|chunk| *chunk == ZEROS[..chunk.len()])

@@ -1,4 +1,4 @@
-//! What every engine promises, see the contract at `aquifer_disk::Disk`.
+//! Checks every engine against the contract of `aquifer_disk::Disk`.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ impl Machine {
 
 async fn on_a_real<F: Future<Output = ()>>(engine: Engine, case: impl FnOnce(Machine) -> F) {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    // Made by the engine itself.
+    // The engine creates the directory.
     case(Machine::Real(directory.path().join("wal"), engine)).await;
 }
 

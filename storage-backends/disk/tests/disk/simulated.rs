@@ -1,4 +1,4 @@
-//! What the simulated disk does to its user.
+//! Tests of the simulated disk's faults.
 
 use std::sync::Arc;
 

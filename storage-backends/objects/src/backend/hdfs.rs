@@ -39,9 +39,9 @@ const MAX_BLOCK_BYTES: u64 = 256 * MIB;
 /// client would buffer 100 packets (6.4 MiB), and an idle download would occupy a thread of the DataNode.
 const WINDOW_BYTES: u64 = MIB / 2;
 
-/// A directory in HDFS. A file is written and closed below `.uploads/`, under a name that is new for
-/// each attempt, and renamed to its place, which fails if that exists. So nobody ever reads an open file,
-/// a failed pipeline leaves nothing under the key, and all left-overs are in one directory.
+/// A store in an HDFS directory. Each attempt writes and closes a new file in `.uploads/`, and renames it to
+/// its key, which fails if the key exists. Readers therefore never see an open file, a failed pipeline leaves
+/// nothing under the key, and all leftovers are in one directory.
 #[derive(Debug)]
 pub(crate) struct HdfsBackend {
     files: Arc<Files>,
@@ -59,8 +59,8 @@ struct Files {
     least_replication: u32,
     block_size: Option<u64>,
     metrics: Arc<Metrics>,
-    /// Streams that failed since one succeeded with all copies. A stream cannot be repeated, so the next one
-    /// begins as modestly as a further attempt would.
+    /// Streaming uploads that have failed since the last success with full replication. A stream cannot be
+    /// retried, so the next stream reduces its replication as a retry would.
     failed_streams: AtomicU32,
 }
 
@@ -212,7 +212,8 @@ impl Files {
                 Ok(Some(entry)) if entry.isdir => {}
                 Ok(Some(file)) => files.push(file),
                 Ok(None) => return Ok(files),
-                // The directory, or one below it that was removed meanwhile; the others follow.
+                // The directory is missing, or a subdirectory was removed meanwhile. Continue with the
+                // remaining entries.
                 Err(HdfsError::FileNotFound(_)) => {}
                 Err(error) => return Err(failure(&error).of_read()),
             }
@@ -220,7 +221,8 @@ impl Files {
     }
 }
 
-/// The smallest block that holds `bytes`, so that the NameNode is asked for one block only, and a quota for no more.
+/// The smallest block size that holds `bytes`, which needs one allocation from the NameNode and the least
+/// quota.
 fn one_block(bytes: u64) -> u64 {
     bytes.clamp(MIB, MAX_BLOCK_BYTES).next_multiple_of(MIB)
 }
@@ -237,7 +239,7 @@ fn info(key: String, status: &FileStatus) -> ObjectInfo {
 fn before_rename(error: &HdfsError) -> AttemptError {
     let mut failure = failure(error).of_read();
     if failure.kind == ErrorKind::NotFound || failure.kind == ErrorKind::AlreadyExists {
-        // Of the staged file, not of the key: somebody swept it, or the lease was lost.
+        // The error concerns the staged file, not the key: a sweep removed the file, or the lease was lost.
         failure.kind = ErrorKind::Unavailable;
     }
     failure
@@ -255,7 +257,7 @@ impl Backend for HdfsBackend {
         let (files, staged) = (&self.files, self.staged(key));
         let hdfs = files.clients.get();
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        // A taken key is cheaper to find before the data is sent than after.
+        // Detect an existing key before the data is sent.
         match hdfs.answer(hdfs.client.get_file_info(&files.path(key))).await {
             Ok(_) => return Err(AttemptError::none(ErrorKind::AlreadyExists, "")),
             Err(HdfsError::FileNotFound(_)) => {}
@@ -274,7 +276,7 @@ impl Backend for HdfsBackend {
         if let Err(error) = &written
             && error.effect == crate::Effect::None
         {
-            // Tidy at once if that is easy; the sweep finds it otherwise.
+            // Best-effort cleanup. A sweep removes the file otherwise.
             let _ = files.remove(&staged).await;
         }
         written
@@ -404,7 +406,7 @@ impl Backend for HdfsBackend {
 
 struct HdfsSession {
     files: Arc<Files>,
-    /// What the writer writes through.
+    /// Keeps the writer's client alive.
     _hdfs: Arc<Connected>,
     staged: String,
     key: String,
@@ -413,8 +415,8 @@ struct HdfsSession {
     priority: Priority,
     /// The NameNode ended the upload, so it does not count as a failed transfer.
     rejected: AtomicBool,
-    /// Taken while a part is written; it stays away if that fails or is given up, because a writer that
-    /// lost its pipeline cannot be trusted with another byte.
+    /// Taken while a part is written, and not put back after a failure or cancellation, because a writer that
+    /// lost its pipeline is unusable.
     writer: Mutex<Option<FileWriter>>,
     closed: AtomicBool,
 }
@@ -432,11 +434,11 @@ impl HdfsSession {
 }
 
 impl Drop for HdfsSession {
-    /// A stream that ends before its file is closed has failed: by an error, or by a call that never
-    /// returned and was given up.
+    /// A stream that is dropped before its file is closed counts as failed, whether by an error or by
+    /// cancellation.
     fn drop(&mut self) {
         if self.priority == Priority::Foreground && !*self.closed.get_mut() && !*self.rejected.get_mut() {
-            // More than the last step has no meaning.
+            // Stop counting at the minimum replication.
             let more = |failed: u32| (failed < MINIMUM_FROM).then_some(failed + 1);
             let _ = self.files.failed_streams.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
         }
@@ -470,12 +472,12 @@ impl Session for HdfsSession {
         if let Some(mut writer) = self.take() {
             Box::pin(writer.close()).await.map_err(|error| self.failed(&error))?;
             self.closed.store(true, Ordering::Release);
-            // One step back towards all copies; from there a stream has two failures again.
+            // Move one step back towards full replication, where two failures are tolerated again.
             let less = |failed: u32| failed.checked_sub(1).filter(|_| self.priority == Priority::Foreground);
             let _ = self.files.failed_streams.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
         }
-        // On a second attempt only the rename may be missing. A file whose close failed or was given up is
-        // not published: it may be short, and no attempt can bring back what was streamed.
+        // A retry can repeat only the rename. If the close failed or was cancelled, the file is not
+        // published: it may be truncated, and the streamed data cannot be sent again.
         if !self.closed.load(Ordering::Acquire) {
             return Err(AttemptError::none(
                 ErrorKind::Invalid,

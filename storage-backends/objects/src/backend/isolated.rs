@@ -129,7 +129,7 @@ fn read_ahead(chunks: Chunks, threads: Pool) -> Chunks {
     ahead.boxed()
 }
 
-/// An upload of such a store.
+/// An upload to an isolated backend.
 #[derive(Debug)]
 struct IsolatedSession {
     session: Arc<dyn Session>,
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
     use crate::error::ErrorKind;
 
-    /// Blocks the thread that looks for an object until it is told to go on.
+    /// A backend whose object lookup blocks its thread until the test releases it.
     #[derive(Debug)]
     struct Blocking(Mutex<Receiver<()>>);
 

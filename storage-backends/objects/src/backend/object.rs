@@ -1,4 +1,4 @@
-//! What the backends over `object_store` share: translation of its types and errors.
+//! Translation of types and errors for the backends that use `object_store`.
 
 use std::error::Error as StdError;
 use std::io;
@@ -13,7 +13,7 @@ use super::{Body, Page, Read};
 use crate::error::{AttemptError, ErrorKind};
 use crate::store::ObjectInfo;
 
-/// Keys per page of a listing: what S3 returns at once.
+/// Keys per page of a listing: the maximum of one S3 response.
 const PAGE: usize = 1000;
 
 pub(crate) fn path(key: &str) -> Path {
@@ -32,8 +32,8 @@ pub(crate) fn info(meta: ObjectMeta) -> ObjectInfo {
     }
 }
 
-/// An HTTP answer that is not a success, as our connector hands it through `object_store`, which would
-/// otherwise keep the status to itself.
+/// An HTTP error response. Our connector passes it through `object_store`, which would otherwise hide the
+/// status.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{status} {code}: {message}")]
 pub(crate) struct HttpFailure {
@@ -43,7 +43,7 @@ pub(crate) struct HttpFailure {
     pub(crate) message: String,
 }
 
-/// Translates an error; its effect is what a write's would be.
+/// Translates an error, and classifies its effect as for a write.
 pub(crate) fn failure(error: &object_store::Error) -> AttemptError {
     use object_store::Error;
     let detail = deepest(error);
@@ -80,15 +80,15 @@ fn http_failure(http: &HttpFailure) -> AttemptError {
         return failure;
     }
     match (http.status, http.code.as_str()) {
-        // MinIO's words for an object with too few drives, or one that is locked: others can be had.
+        // MinIO's codes for an object that is locked or has too few drives. Other objects remain available.
         (503, "SlowDownRead" | "SlowDownWrite" | "RequestTimeout") => {
             AttemptError::unknown(ErrorKind::Unavailable, http.to_string())
         }
-        // It starts, or a part of it does.
+        // The server, or one of its components, is still starting.
         (503, code) if code.starts_with("XMinio") => {
             AttemptError::none(ErrorKind::Unavailable, http.to_string())
         }
-        // A store that says "slow down" has refused; AWS uses 503 for nothing else.
+        // A throttled request had no effect. AWS uses 503 only for throttling.
         (429 | 503, _) | (_, "SlowDown") => AttemptError::none(ErrorKind::Throttled, http.to_string()),
         (507, _) | (_, "XMinioStorageFull" | "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => {
             AttemptError::none(ErrorKind::Full, http.to_string())
@@ -101,8 +101,8 @@ fn http_failure(http: &HttpFailure) -> AttemptError {
         (400, "RequestTimeout" | "IncompleteBody" | "BadDigest" | "XAmzContentSHA256Mismatch") => {
             AttemptError::none(ErrorKind::Unavailable, http.to_string())
         }
-        // 409 under a conditional request: another one for this key is on its way. The next try will see.
-        // 499: the store, or a proxy, takes us for gone.
+        // 409: a concurrent conditional request for this key is in progress, and a retry will see its result.
+        // 499: the store or a proxy considers this client disconnected.
         (408 | 409 | 425 | 499, _) => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()),
         (400..500, _) => AttemptError::none(ErrorKind::Invalid, http.to_string()),
         _ => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()),
@@ -120,13 +120,13 @@ fn transport_failure(http: &HttpError, detail: &str) -> AttemptError {
     }
 }
 
-/// Whether the handshake failed for the peer's certificate, which no retry mends.
+/// Whether the handshake failed because of the peer's certificate, which a retry cannot fix.
 fn is_untrusted(error: &HttpError) -> bool {
     let mut io_errors = chain(error).filter_map(|error| error.downcast_ref::<io::Error>());
     io_errors.any(|error| matches!(tls_error(error), Some(rustls::Error::InvalidCertificate(_))))
 }
 
-/// The handshake's error, which lies in one or more I/O errors that do not name it as their source.
+/// Extracts the TLS error from nested I/O errors, which do not expose it as their source.
 fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     let inner = error.get_ref()?;
     inner.downcast_ref().or_else(|| tls_error(inner.downcast_ref::<io::Error>()?))
@@ -179,7 +179,7 @@ async fn get(
         Ok(result) => return Ok(Response::Found(Box::new(result))),
         Err(error) => failure(&error),
     };
-    // A range that starts past the end is a 416, or a generic error whose source is private: look.
+    // A range that starts past the end gives a 416 or an opaque error, so check the object's size.
     if let (Some(range), ErrorKind::Unavailable | ErrorKind::Truncated) = (range, failure.kind) {
         let object_size = head(store, key).await?.size;
         if range.end > object_size {

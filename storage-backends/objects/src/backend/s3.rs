@@ -27,7 +27,7 @@ use access::Access;
 use http::{S3Http, element};
 use unfinished::{FirstSeen, Listing, UnfinishedUpload};
 
-/// Parts of one upload on their way at once; measured, more are slower.
+/// Concurrent parts of one upload. A higher number reduces throughput.
 const PARALLEL_PARTS: usize = 4;
 
 /// A bucket of any store that speaks S3.
@@ -66,7 +66,8 @@ impl S3Backend {
             .with_virtual_hosted_style_request(!options.path_style)
             .with_unsigned_payload(options.unsigned_payload)
             .with_conditional_put(S3ConditionalPut::ETagMatch)
-            // A bulk delete answers 200 with errors inside; single ones have an outcome each.
+            // A bulk delete returns 200 even if some deletes fail, whereas each single delete has its own
+            // status.
             .with_disable_bulk_delete(true)
             // Retries are ours: on tokio's time, with our limits, and aware of create-once.
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
@@ -126,7 +127,7 @@ impl S3Backend {
         self.http.execute(request).await.map_err(|error| object::http_error(&error))
     }
 
-    /// Uploads of keys below `prefix` that nobody has finished.
+    /// The incomplete uploads of keys below `prefix`.
     async fn unfinished(&self, prefix: &str) -> Result<Vec<UnfinishedUpload>, AttemptError> {
         let (mut uploads, mut listing) = (Vec::new(), Listing::begin(prefix));
         while let Some(query) = listing.next_page() {
@@ -196,8 +197,8 @@ impl Backend for S3Backend {
         Ok(Page { objects, ..page })
     }
 
-    /// MinIO knows a key and the empty prefix, and nothing in between: what our own prefix does not show is
-    /// looked for among all of the bucket.
+    /// MinIO lists uploads only for an exact key or the empty prefix. If our prefix returns none, the whole
+    /// bucket is searched.
     async fn orphans(&self, key: Option<&str>, before_ms: i64) -> Result<Vec<Orphan>, AttemptError> {
         let prefix = key.map_or_else(|| self.prefix.clone(), |key| self.full(key));
         let mut uploads = self.unfinished(&prefix).await?;

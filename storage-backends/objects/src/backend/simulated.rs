@@ -1,4 +1,4 @@
-//! A process's side of a [`SimulatedStore`].
+//! The backend through which a process accesses a [`SimulatedStore`].
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -32,7 +32,7 @@ impl SimulatedBackend {
         Self { store, process }
     }
 
-    /// A request that only reads: waits as long as the answer takes.
+    /// Simulates the latency and faults of a read-only request.
     async fn ask(&self, request: Request) -> Result<(), AttemptError> {
         match self.store.request(self.process, request) {
             SimulatedOutcome::Refused(kind) => Err(AttemptError::none(kind, "simulated refusal")),
@@ -49,7 +49,7 @@ impl SimulatedBackend {
             SimulatedOutcome::Refused(kind) => Err(AttemptError::none(kind, "simulated refusal")),
             SimulatedOutcome::Silent => pending().await,
             SimulatedOutcome::Arrives { at, answered } => {
-                // From here on it happens, whether or not somebody waits for it.
+                // From here on, the write takes effect even if the caller stops waiting.
                 let result = self.store.issue(at, write);
                 sleep_until(at).await;
                 self.store.settle();
@@ -145,7 +145,7 @@ impl Backend for SimulatedBackend {
     }
 }
 
-/// Parts are kept by the process and sent with the last word.
+/// Buffers the parts in the process, and sends them when the upload completes.
 #[derive(Debug)]
 struct SimulatedSession {
     backend: SimulatedBackend,

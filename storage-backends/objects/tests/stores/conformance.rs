@@ -65,7 +65,7 @@ async fn minio_with_a_private_ca_conforms() {
     let of = |s3: &S3Options| StoreOptions { s3: s3.clone(), ..options() };
     run(&Subject::open("s3://bucket", &of(&trusting), 30, Orphans::All).await).await;
 
-    // A stranger's certificate, and ours under another name, are refused at once.
+    // An untrusted certificate and a host name mismatch both fail immediately.
     let strange = S3Options { ca_file: None, ..trusting.clone() };
     let misnamed = S3Options {
         endpoint: trusting.endpoint.as_ref().map(|endpoint| endpoint.replace("127.0.0.1", "localhost")),

@@ -1,4 +1,4 @@
-//! A real HDFS that loses DataNodes and its NameNode: the traps of hdfs-native, one by one.
+//! Tests of hdfs-native's failure modes, against a real HDFS that loses DataNodes and its NameNode.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ async fn a_stream_survives_a_datanode_or_fails_without_a_trace() {
         Err(error) => upload.abort().await.and(Err(error)),
     };
     if finished.is_err() {
-        // Not there, and not in the way of the next attempt under the same key.
+        // The object does not exist, and its key is free for the next attempt.
         assert_eq!(store.head("stream").await.expect_err("no trace").kind, ErrorKind::NotFound);
         store.put_new("stream", vec![whole.clone()]).await.expect("it is still free");
     }
@@ -97,7 +97,7 @@ async fn only_failing_datanodes_lower_the_replication_and_the_clusters_default_i
     assert_eq!((store.metrics().reduced_writes, hdfs.replication("/aquifer/reduced").await), (1, Some(2)));
 }
 
-/// The host of a DataNode loses its power, or its disk hangs: connections stand, and nobody answers.
+/// A DataNode loses power, or its disk hangs. Its connections stay open but silent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_datanode_holds_up_neither_reads_nor_writes() {
     let Some(hdfs) = or_skip(Hdfs::start(3).await) else { return };
@@ -155,7 +155,7 @@ async fn a_folder_goes_once_it_is_empty() {
     store.put_new("data/1/a", vec![pattern(1, 10)]).await.expect("it comes back by itself");
 }
 
-/// Without a NameNode a call would hang; when it is back, the call that waited goes on.
+/// A call blocks while the NameNode is down, and resumes when the NameNode returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_namenode_that_restarts_is_waited_for_within_limits() {
     let Some(mut hdfs) = or_skip(Hdfs::start(1).await) else { return };
@@ -174,7 +174,8 @@ async fn a_namenode_that_restarts_is_waited_for_within_limits() {
     assert!(patient.get("before").await.expect("it is there") == pattern(1, MIB));
 }
 
-/// Permission, quota and the like are no reason to try again, and their Java stacks are cut.
+/// Permanent errors, such as permission and quota errors, are not retried. Their Java stack traces are
+/// removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_impossible_path_is_told_at_once() {
     let Some(hdfs) = or_skip(Hdfs::start(1).await) else { return };

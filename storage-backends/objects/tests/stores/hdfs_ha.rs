@@ -33,7 +33,7 @@ async fn a_silent_namenode_is_left_for_the_one_that_took_over() {
     }
 }
 
-/// Java's programs may read from an Observer; for us it is too late.
+/// Java programs may read from an Observer, but its state is too stale for Aquifer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_another_broker_has_just_written_is_there_though_there_is_an_observer() {
     let Some(hdfs) = or_skip(HaHdfs::start(1).await) else { return };
@@ -66,7 +66,7 @@ async fn an_hdfs_name_service_conforms_and_outlives_its_active_namenode() {
     let error = impatient.head("ha/before").await.expect_err("nobody is active");
     assert!(matches!(error.kind, ErrorKind::Timeout | ErrorKind::Unavailable), "{error}");
 
-    // Calls that began without an active NameNode end well with the next one.
+    // Calls that started without an active NameNode succeed after the failover.
     let (put, get, activated) = tokio::join!(
         first.put_new("ha/during", vec![pattern(2, MIB)]),
         second.get("ha/before"),
@@ -75,7 +75,7 @@ async fn an_hdfs_name_service_conforms_and_outlives_its_active_namenode() {
     activated.expect("the standby takes over");
     put.expect("it waits for the standby");
     assert!(get.expect("it waits for the standby") == pattern(1, MIB));
-    // Who comes anew finds the active one behind the dead one.
+    // A new client skips the dead NameNode and finds the active one.
     for store in [open_store(&url, &named).await, open_store(&url, &filed).await] {
         assert!(store.get("ha/during").await.expect("it is there") == pattern(2, MIB));
         assert_eq!(store.list("ha").await.expect("it lists").len(), 2);

@@ -1,4 +1,4 @@
-//! Real stores under test: what each promises, what it does under faults, what the probe says of it.
+//! Tests against real stores: conformance, faults and probe results.
 
 mod conformance;
 mod encryption;

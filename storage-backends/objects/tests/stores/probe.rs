@@ -1,4 +1,4 @@
-//! What the probe says of each store.
+//! The probe's report for each store.
 
 use crate::suite::{open_store, options};
 use aquifer_objects::{HdfsOptions, Outcome, ProbeReport, S3Options, Secret, StoreOptions, probe};

@@ -64,7 +64,7 @@ async fn a_lasting_503_is_an_error_without_effect() {
     assert_eq!(site.direct.head("slow").await.expect_err("never written").kind, ErrorKind::NotFound);
 }
 
-/// MinIO says so of an object with too few drives: nobody else has to wait for it.
+/// MinIO returns this error for an object with too few drives. It must not delay requests for other objects.
 #[tokio::test]
 async fn what_one_object_lacks_holds_up_no_other() {
     let Some(site) = site().await else { return };
@@ -151,7 +151,7 @@ async fn a_lost_answer_of_a_put_is_resolved_by_looking() {
     site.proxy.inject(1, "PUT", "/lost", Fault::LoseReply);
     site.store.put_new("lost", vec![pattern(1, 3000)]).await.expect("it was a success");
     assert_eq!(site.store.get("lost").await.expect("it is there"), pattern(1, 3000));
-    // And all answers lost: only looking can tell.
+    // If all responses are lost, only reading the object reveals the outcome.
     site.proxy.inject(4, "PUT", "/all", Fault::LoseReply);
     site.store.put_new("all", vec![pattern(2, 3000)]).await.expect("it was a success");
     assert_eq!(site.proxy.heal(), 0);

@@ -1,4 +1,4 @@
-//! What only a simulated store can do.
+//! Tests that need the simulated store.
 
 use std::time::Duration;
 

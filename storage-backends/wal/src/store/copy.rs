@@ -17,7 +17,7 @@ pub(crate) struct Copy {
     pub(crate) next: u64,
     /// The checksum of the last frame's header.
     pub(crate) checksum: u32,
-    /// Whether it takes frames.
+    /// Whether the copy accepts frames.
     pub(crate) open: bool,
     pub(crate) seal: Option<Seal>,
     /// Why the copy cannot be used, if it is damaged.
@@ -194,7 +194,7 @@ impl RecoveredFrames {
         self.frames.insert(frame.header.sequence, (place, frame));
     }
 
-    /// The copy: all frames behind the last gap.
+    /// The copy: all frames after the last gap.
     ///
     /// The store's log is trimmed only of entries that no copy needs. So missing frames were trimmed by their owner, or the whole segment
     /// was released, unless a part of the log is `lost`.

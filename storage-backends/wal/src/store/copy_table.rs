@@ -33,7 +33,7 @@ pub(crate) enum LogEntry {
 impl CopyTable {
     /// Restores the copies from the recovered log. They take no more frames, as their owners have rolled to other segments.
     pub(crate) fn recover(config: MirrorStoreConfig, recovered: Recovered) -> Result<Self, String> {
-        // In any run of this mirror, as a copy that was cut short then still is.
+        // Damage in any earlier run counts, because a copy that was truncated then is still truncated.
         let doubtful = recovered.segments.iter().any(|run| run.verdict == Verdict::DamagedLast);
         let lost = recovered.absence == Absence::Unknown;
         let (copies, needed, fenced) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -166,7 +166,7 @@ impl CopyTable {
             return Err(MirrorError::OldEpoch { segment, promised, asked: epoch });
         }
         copy.open = false;
-        // A recovery that waits for other copies asks again and again.
+        // A recovery that waits for other copies repeats its request.
         if let Some(seal) = copy.seal.filter(|seal| seal.epoch == epoch) {
             return Ok(seal.place);
         }
@@ -232,7 +232,7 @@ impl CopyTable {
         }
     }
 
-    /// The first place of the log that is needed.
+    /// The first position in the log that is still needed.
     pub(crate) fn trim_point(&self) -> Option<Lsn> {
         self.needed.keys().next().copied()
     }
@@ -349,7 +349,7 @@ mod tests {
                 Ok(Lsn(logged))
             })
         };
-        // As a recovery does that waits for another copy.
+        // Repeat, like a recovery that waits for another copy.
         for _ in 0..3 {
             assert_eq!(seal(20).expect("promised"), Lsn(1), "its promise is durable once that place is");
         }

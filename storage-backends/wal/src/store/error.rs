@@ -54,7 +54,7 @@ pub enum MirrorError {
         owner: u32,
         /// Bytes granted.
         taken: u64,
-        /// What may be granted.
+        /// The maximum bytes that can be granted.
         limit: u64,
     },
     /// The copy is damaged, and cannot be used for a recovery.
@@ -72,15 +72,15 @@ pub enum MirrorError {
         segment: u64,
         /// The epoch of the latest seal.
         promised: u64,
-        /// The epoch that asked.
+        /// The epoch of the request.
         asked: u64,
     },
     /// The store's log is full. Space becomes free as segments are offloaded.
     #[error("the mirror is full: {used} of {capacity} bytes are used (wal.mirror.size)")]
     Full {
-        /// Bytes taken.
+        /// Bytes in use.
         used: u64,
-        /// Bytes that there are.
+        /// The capacity in bytes.
         capacity: u64,
     },
     /// The store's log has refused the entry.

@@ -39,7 +39,7 @@ pub use self::error::MirrorError;
 use self::read_back::{FrameReader, ReadError};
 use crate::{Identity, Lsn, OpenError, SealedTail, Usage, Wal, WalConfig, WalDead};
 
-/// Above this filling of the log, in percent, old entries are written again at the end.
+/// Above this utilization of the log, in percent, old entries are written again at the end.
 const NEARLY_FULL_PERCENT: u64 = 60;
 /// Maximum size of rewritten entries, as a multiple of received frames. Without this limit a log that is full of needed entries would be
 /// rewritten for ever.
@@ -79,7 +79,7 @@ impl MirrorStoreConfig {
     }
 }
 
-/// The progress of a copy, as its owner hears of it.
+/// The progress of a copy, as reported to its owner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Number of frames that are durable, from the first on.
@@ -193,7 +193,8 @@ impl MirrorStore {
         Ok(MirrorCopy { store: self.clone(), of })
     }
 
-    /// Seals the copy for a recovery of this epoch: it takes no more frames. Gives its end, once the seal is durable.
+    /// Seals the copy for a recovery with this epoch, so that it accepts no more frames. Returns its end once
+    /// the seal is durable.
     ///
     /// # Errors
     /// The copy is damaged, or was sealed for a later epoch.
@@ -257,7 +258,7 @@ impl MirrorStore {
         self.0.wal.failure()
     }
 
-    /// Writes all received frames, and ends.
+    /// Writes all received frames, and closes the store.
     ///
     /// # Errors
     /// The disk failed.
@@ -286,7 +287,7 @@ impl MirrorStore {
         }
         let (usage, bytes) = (self.0.wal.usage(), frame.bytes.len() as u64);
         let reserved = self.0.reserved_bytes;
-        // Entries that are being rewritten lie twice in the log for a moment. Half of the reserve is for them.
+        // Rewritten entries are briefly in the log twice. Half of the reserve is for them.
         let kept_free = reserved - self.0.rewriting_bytes.load(Ordering::Relaxed).min(reserved / 2);
         // Frames without records are always taken, as they announce a trim, which frees space.
         let full = frame.header.fragments > 0 && usage.room_bytes < bytes + kept_free;
@@ -382,7 +383,7 @@ impl MirrorCopy {
     /// Adds the next frame. [`progress`](Self::progress) counts it once it is durable.
     ///
     /// # Errors
-    /// The frame was not taken. The link to the owner must end.
+    /// The frame was rejected. The link to the owner must be closed.
     pub fn append(&self, frame: Bytes) -> Result<(), MirrorError> {
         self.store.append(self.of, frame)
     }

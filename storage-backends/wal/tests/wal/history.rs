@@ -1,5 +1,7 @@
-//! For any history, any moment of a crash and any torn subset of what was in flight, recovery gives back a prefix of what
-//! was appended that holds everything acknowledged; and rot is told from a torn tail.
+//! Property tests of recovery, with random histories, crash times and torn writes.
+//!
+//! Recovery must return a prefix of the appended records that contains all acknowledged records, and must
+//! distinguish corruption from a torn tail.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,17 +15,17 @@ use tokio::time::{sleep, timeout};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends so many records of up to so many bytes, all at once.
+    /// Appends `count` records of up to `bytes` bytes each, without waiting.
     Append { count: usize, bytes: usize },
     /// Lets time pass: frames land, the idle frame goes out, files are zeroed.
     Wait(u64),
     /// Waits until everything appended is durable.
     Settle,
-    /// Trims this part of what is durable and not trimmed, in 1/255.
+    /// Trims this fraction, in 255ths, of the durable untrimmed records.
     Trim(u8),
-    /// The power goes.
+    /// A power cut.
     Crash,
-    /// The power goes while the next process opens the log, after so many ms; and then again for good.
+    /// A power cut, and another one this many ms into the recovery.
     CrashInOpen(u64),
     /// The process dies, the machine lives.
     Kill,
@@ -45,14 +47,14 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The truth beside the log.
+/// The expected state of the log.
 struct Model {
     machine: Machine,
     node: Option<Node>,
-    /// What was appended and can still be there, by LSN.
+    /// The appended records that may still be in the log, by LSN.
     records: BTreeMap<u64, Record>,
     next_tag: u64,
-    /// The LSN after what the sink was told to be durable.
+    /// The LSN after the last record that was reported to the sink as durable.
     acknowledged: u64,
     trimmed: u64,
 }
@@ -90,7 +92,7 @@ impl Model {
             Step::Append { count, bytes } => {
                 for index in 0..count {
                     let wanted = record(self.next_tag, bytes * (index + 1) / count);
-                    // It may be full.
+                    // The log may be full.
                     if let Ok(lsn) = self.node().wal.append(wanted.clone(), self.next_tag) {
                         self.records.insert(lsn.0, wanted);
                     }
@@ -101,7 +103,7 @@ impl Model {
             Step::Settle => {
                 let appended = self.node().wal.usage().appended;
                 if appended > Lsn(0) {
-                    // A record that takes no longer than this is stuck.
+                    // A record that takes longer than this is stuck.
                     let wait =
                         timeout(Duration::from_secs(600), self.node().wal.committed(Lsn(appended.0 - 1)));
                     wait.await.expect("it is written in the end").expect("the disk works");
@@ -151,8 +153,8 @@ impl Model {
         self.node = Some(node);
     }
 
-    /// The recovered records are the appended ones from the trim, or from before it, to an end that nobody was told to lie
-    /// beyond.
+    /// Checks that the recovered records match the appended ones, from the trim point or earlier to at least
+    /// the acknowledged end.
     fn check(&mut self, recovered: &Recovered) {
         let found = flat(recovered);
         let end = found.last().map_or(self.trimmed, |(lsn, _)| lsn.0 + 1);
@@ -179,7 +181,7 @@ fn machine(seed: u64, frames_in_flight: usize) -> Machine {
     machine
 }
 
-/// `PROPTEST_CASES` asks for more.
+/// Set `PROPTEST_CASES` to run more cases.
 fn config() -> ProptestConfig {
     let asked = std::env::var_os("PROPTEST_CASES").is_some();
     let default = ProptestConfig::default();
@@ -202,8 +204,8 @@ proptest! {
         });
     }
 
-    /// After a graceful stop every frame that holds records is known to have been durable: whatever block rots, either
-    /// nothing that was needed is missing, or the log refuses to open.
+    /// After a graceful stop, all frames with records are known to have been durable. If any block is
+    /// corrupted, the log must either return all needed records or refuse to open.
     #[test]
     fn rot_is_never_taken_for_the_end(
         seed in any::<u64>(),
@@ -220,7 +222,8 @@ proptest! {
             let mut position = at.index(written as usize) as u64;
             for file in files {
                 if position < file.length {
-                    // Within a block: with the last frame and the empty one after it both gone, nobody could tell.
+                    // Corrupt only one block: the loss of both the last frame and the empty frame after it is
+                    // undetectable.
                     model.machine.disk.rot(&file.name, position, length.min(4096 - position % 4096));
                     break;
                 }
@@ -257,7 +260,7 @@ proptest! {
     }
 }
 
-/// The suite notices loss: on a disk that acknowledges and forgets, it must.
+/// Checks the suite itself: it must detect a disk that loses acknowledged writes.
 #[test]
 fn a_lying_disk_is_noticed() {
     let noticed = (0..20)

@@ -1,4 +1,4 @@
-//! The log in fair weather, and the limits and errors that its users see.
+//! The log in normal operation, and its limits and errors.
 
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ async fn a_full_log_refuses_until_it_is_trimmed() {
     assert!(last.0 * 5_000 > machine.config.capacity_bytes * 3 / 4, "most of wal.size is of use");
 
     node.wal.trim(Lsn(last.0 + 1));
-    // The frame that tells of the trim is written into the reserve.
+    // The frame that records the trim is written into the reserve.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(!node.wal.usage().throttle(), "{:?}", node.wal.usage());
     node.write(2, 5_000).await;
@@ -133,7 +133,7 @@ async fn nothing_is_acknowledged_after_a_failed_write() {
     assert!(matches!(node.wal.append(record(2, 1), 2), Err(AppendError::Dead(_))));
     assert!(node.wal.close().await.is_err());
     assert_eq!(node.durable(), [0]);
-    // The node hears of it, and does not look alive.
+    // The failure stops the node, so that it does not appear healthy.
     node.tasks.stopping().cancelled().await;
     let failure = node.tasks.failure().expect("the disk failed");
     assert!(failure.task == "wal-writer" && failure.reason.contains("simulated I/O error"), "{failure}");
@@ -253,7 +253,7 @@ async fn a_trim_of_what_is_not_durable_is_a_bug() {
     node.wal.trim(Lsn(1));
 }
 
-/// Else a crash could take the knowledge of the trim away, and what is left would look as if its beginning were lost.
+/// Otherwise a crash could lose the trim, and the remaining log would appear to have lost its beginning.
 #[tokio::test(start_paused = true)]
 async fn a_file_is_written_again_only_when_a_frame_that_tells_of_the_trim_is_durable() {
     let mut looked = 0;
@@ -268,7 +268,7 @@ async fn a_file_is_written_again_only_when_a_frame_that_tells_of_the_trim_is_dur
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
         node.wal.trim(end);
-        // The log lets in what its reserve cannot hold only when files are free again.
+        // The log accepts more than its reserve only after files have been freed.
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }

@@ -81,9 +81,9 @@ impl Node {
     }
 }
 
-/// A record that can be told from every other one.
+/// A record whose content is unique to `tag`.
 pub(crate) fn record(tag: u64, bytes: usize) -> Record {
-    // Each 16 bytes tell the record and their place in it.
+    // Each 16 bytes identify the record and their position in it.
     let mut payload: Vec<u8> = (0..=bytes as u64 / 16)
         .flat_map(|place| [tag.to_le_bytes(), place.to_be_bytes()])
         .flatten()
@@ -91,7 +91,7 @@ pub(crate) fn record(tag: u64, bytes: usize) -> Record {
     payload.truncate(bytes);
     let first_offset = tag / 3 * 10;
     let payload = Bytes::from(payload);
-    // Some come from who knows their checksum.
+    // Some records come with a known checksum.
     let checksum = Checksum::of(&payload);
     let payload = if tag.is_multiple_of(4) { payload.into() } else { SummedBytes::new(payload, checksum) };
     Record { stream: tag % 3, first_offset, end_offset: first_offset + 10, payload }

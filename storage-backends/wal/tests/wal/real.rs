@@ -21,7 +21,7 @@ async fn goes_around_its_ring_and_comes_back(engine: Engine) {
     };
     let (recovered, wal, tasks) = begin(directory.path(), 1).await;
     assert!(recovered.segments.is_empty());
-    // Three times the capacity, several on the way at any time.
+    // Three times the capacity, several records in flight at any time.
     for tag in 0..240 {
         let lsn = wal.append(record(tag, 100_000), tag).expect("appended");
         if tag % 8 == 7 {
@@ -51,7 +51,7 @@ async fn a_log_on_threads_goes_around_its_ring_and_comes_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_that_never_got_its_length_harms_no_start() {
     for (segment, file) in [(1, "identity"), (2, "ring-00000099.zeroing")] {
-        // One for each: the lock of the disk before is held until its thread has ended.
+        // Use a new directory each time, because the previous disk holds its lock until its thread exits.
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
         std::fs::write(directory.path().join(file), "").expect("written");
         let disk =

@@ -46,12 +46,13 @@ async fn damage_in_the_middle_is_refused_with_all_that_is_known() {
     }
 }
 
-/// A log keeps records for a while that are in objects, and may be larger than memory.
+/// The log also retains offloaded records for a while, and may be larger than memory.
 #[tokio::test(start_paused = true)]
 async fn only_what_is_needed_is_brought_back_and_all_of_it_counts() {
     let mut machine = ten_frames().await;
     let all = machine.open().await.expect("whole").recovered;
-    // Of the streams 0 to 2, which have three or four records of ten offsets each: a part, nothing, and deleted.
+    // Streams 0 to 2 have three or four records of ten offsets each. Stream 0 is partly needed, stream 1 is
+    // not needed, and stream 2 is deleted.
     machine.config.needed = Needed { from: HashMap::from([(0, 20), (1, 30)]), known_below: 3 };
     let (recovered, node) = machine.start().await;
     let found: Vec<_> =
@@ -62,7 +63,7 @@ async fn only_what_is_needed_is_brought_back_and_all_of_it_counts() {
     assert_eq!(node.write(10, 1_000).await, Lsn(10));
 }
 
-/// The one file of the newest segment, whose first frame says that it is its file.
+/// The newest segment has a single file, which only its first frame identifies.
 #[tokio::test(start_paused = true)]
 async fn a_segment_whose_beginning_is_damaged_is_not_taken_for_one_that_never_was() {
     let mut machine = ten_frames().await;
@@ -200,7 +201,7 @@ async fn ends_are_told_apart() {
     assert_eq!(verdicts.into_iter().collect::<Vec<_>>(), ["Clean", "DamagedLast", "Torn"]);
 }
 
-/// What was in flight at a crash may be recovered, shown, and then must stay.
+/// A record that was in flight at a crash may be recovered and served. It must then never disappear.
 #[tokio::test(start_paused = true)]
 async fn what_was_recovered_once_is_not_forgotten() {
     let mut shown_again = 0;

@@ -1,8 +1,8 @@
-//! Files past the page cache.
+//! File I/O that bypasses the page cache.
 //!
-//! What a store writes is read again from the caches above it or not for long, and a page cache that fills with it
-//! costs more CPU time than all else that an upload does: memory that was idle has to be found, cleared or
-//! reclaimed for every byte. Its write-back also comes when it likes and stalls the WAL beside it.
+//! Written objects are read from the broker's own caches, or only much later. Filling the page cache with
+//! them costs more CPU time than the rest of an upload, because memory must be found, cleared or reclaimed
+//! for every byte. Its unpredictable write-back also stalls the WAL.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -13,20 +13,20 @@ use std::path::Path;
 use aquifer_disk::{BLOCK, BufferPool};
 use bytes::Bytes;
 
-/// The flag's value is not the same everywhere.
+/// The flag's value depends on the architecture.
 #[cfg(target_arch = "x86_64")]
 const O_DIRECT: i32 = 0o40000;
 #[cfg(target_arch = "aarch64")]
 const O_DIRECT: i32 = 0o200000;
 
-/// What `open` answers where a file system has no direct I/O.
+/// The error of `open` on a file system without direct I/O.
 const EINVAL: i32 = 22;
 
-/// Opens `path` past the page cache; through it where the file system has no other way (`tmpfs` of old kernels).
+/// Opens `path` for direct I/O, or for buffered I/O if that is unsupported (`tmpfs` on old kernels).
 pub(super) fn open(options: &OpenOptions, path: &Path) -> io::Result<File> {
     match options.clone().custom_flags(O_DIRECT).open(path) {
         Err(error) if error.raw_os_error() == Some(EINVAL) => match options.open(path) {
-            // Created before its flag was refused: there is still nothing in it.
+            // The first attempt created the empty file before it rejected the flag.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 fs::remove_file(path)?;
                 options.open(path)
@@ -37,7 +37,7 @@ pub(super) fn open(options: &OpenOptions, path: &Path) -> io::Result<File> {
     }
 }
 
-/// What a file holds of `range`, fewer bytes if it ends before, and the file's size. The bytes are in a buffer of the pool.
+/// Reads `range` into a pooled buffer, or fewer bytes at the end of the file. Also returns the file's size.
 pub(super) fn read(path: &Path, range: Range<u64>, buffers: &BufferPool) -> io::Result<(Bytes, u64)> {
     let file = open(OpenOptions::new().read(true), path)?;
     let size = file.metadata()?.len();
@@ -48,7 +48,7 @@ pub(super) fn read(path: &Path, range: Range<u64>, buffers: &BufferPool) -> io::
     let mut buffer = buffers.take(length);
     while buffer.len() < length {
         match buffer.extend_from_file(&file, first + buffer.len() as u64, length - buffer.len()) {
-            // Where the file ends, a read is short and no further one may begin.
+            // A short read marks the end of the file. Another read would be unaligned.
             Ok(more) if more > 0 && more % BLOCK == 0 => {}
             Ok(_) => break,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

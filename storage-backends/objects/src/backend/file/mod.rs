@@ -21,16 +21,16 @@ use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, object, wind
 use crate::error::{AttemptError, ErrorKind};
 use crate::store::ObjectInfo;
 
-/// Reads from this size on pass the page cache by.
+/// Reads of at least this size bypass the page cache.
 const DIRECT_READ_BYTES: u64 = 128 << 10;
 /// The size of one read of a download.
 const WINDOW_BYTES: u64 = 1 << 20;
 
-/// A directory. An object is written beside its place under a name with `#`, synced, linked to its own
-/// name, which fails if that exists, and the directory is synced.
+/// A store in a directory. An object is written under a temporary name with `#`, synced, and linked to its
+/// final name, which fails if that name exists. The directory is then synced.
 #[derive(Debug)]
 pub(crate) struct FileBackend {
-    /// Small reads and deletes; all else passes the page cache by, which it cannot.
+    /// Used only for small reads and deletes, because it cannot bypass the page cache.
     files: LocalFileSystem,
     root: Arc<Root>,
     random: Random,
@@ -57,7 +57,7 @@ impl FileBackend {
         blocking(move || Ok(root.check())).await?
     }
 
-    /// What an object's absence means, if it is not merely that nobody wrote it.
+    /// Reports a missing store directory, instead of a missing object, if that is the cause.
     async fn unless_away<T>(&self, read: Result<T, AttemptError>) -> Result<T, AttemptError> {
         if read.as_ref().is_err_and(|failure| failure.kind == ErrorKind::NotFound) {
             self.check_root().await?;
@@ -65,7 +65,7 @@ impl FileBackend {
         read
     }
 
-    /// A temporary name for `key`, which is no valid key.
+    /// A temporary name for `key`. The name is not a valid key.
     fn staged(&self, key: &str) -> PathBuf {
         self.place(&format!("{key}#{:016x}", self.random.next_u64()))
     }
@@ -83,7 +83,7 @@ impl Backend for FileBackend {
                 file.write_all(&parts)?;
                 file.seal()?.publish(&name)
             };
-            // What stays is swept; better is not to fill a full disk until then.
+            // Free the space now instead of at the next sweep, because the disk may be full.
             written().inspect_err(|_| drop(fs::remove_file(&staged)))
         })
         .await
@@ -104,7 +104,7 @@ impl Backend for FileBackend {
                 let read = blocking(move || direct::read(&path, range, &buffers)).await;
                 read.map(|(bytes, object_size)| Read { bytes, object_size })
             }
-            // Small ones are indexes: their neighbours are read soon.
+            // Small reads are for indexes, and the adjacent bytes are usually read next.
             range => object::read(&self.files, key, range).await,
         };
         self.unless_away(read).await
@@ -198,7 +198,8 @@ impl Backend for FileBackend {
     }
 }
 
-/// `a/b#0123456789abcdef` is written for `a/b`. Everything else that has a `#` is somebody's: no key has one.
+/// The key of a temporary name: `a/b` for `a/b#0123456789abcdef`. Other names with `#` are foreign files,
+/// because keys never contain it.
 fn key_of_staged(handle: &str) -> Option<&str> {
     let (key, draw) = handle.rsplit_once('#')?;
     let is_draw = draw.len() == 16 && draw.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
@@ -255,7 +256,7 @@ enum State {
     Open(Staged),
     /// Complete, and perhaps published.
     Sealed(Sealed),
-    /// Something is under way, has failed, or was given up.
+    /// An operation is in progress, has failed, or was cancelled.
     Unusable,
 }
 

@@ -1,4 +1,4 @@
-//! The directory of a store, which nothing else may be taken for.
+//! Detects that a store's directory has been replaced or unmounted.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 
 use crate::error::{AttemptError, ErrorKind};
 
-/// Where a volume was that is not mounted any more there is an empty directory, or none: what is written there is lost to all who
-/// look at the volume, and what is read there seems to have been lost.
+/// A store's directory. An unmounted volume leaves an empty or missing directory, where writes would not
+/// reach the volume and existing objects would appear lost.
 #[derive(Debug)]
 pub(super) struct Root {
     path: PathBuf,
@@ -18,7 +18,7 @@ pub(super) struct Root {
 }
 
 impl Root {
-    /// Takes `path` for the store's.
+    /// Records `path` as the store's directory.
     pub(super) fn open(path: PathBuf) -> io::Result<Self> {
         let known = Mutex::new(identity(&path)?);
         Ok(Self { path, known })
@@ -28,8 +28,8 @@ impl Root {
         &self.path
     }
 
-    /// Fails unless it is the same directory still. Another one is taken for it if there is something in it, as after a volume was
-    /// mounted again.
+    /// Fails if the directory has been replaced. A different directory is accepted if it is not empty, as
+    /// after a remount.
     pub(super) fn check(&self) -> Result<(), AttemptError> {
         let is_there = || {
             let found = identity(&self.path)?;

@@ -1,4 +1,4 @@
-//! A file that is written past the page cache and appears under its name when it is whole.
+//! A file that is written with direct I/O, and gets its final name when it is complete.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -83,14 +83,15 @@ impl Staged {
     }
 }
 
-/// A whole, durable file that nobody sees yet.
+/// A complete, durable file that is not published yet.
 #[derive(Debug, Clone)]
 pub(super) struct Sealed {
     path: PathBuf,
 }
 
 impl Sealed {
-    /// Gives the file its name, durably. Again after an unknown outcome, it says that the name is taken.
+    /// Gives the file its final name, durably. A retry after an unknown outcome may report that the name
+    /// exists.
     ///
     /// # Errors
     /// [`io::ErrorKind::AlreadyExists`] if the name is taken; the temporary one is removed then, too.
@@ -104,7 +105,7 @@ impl Sealed {
         };
         match &linked {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return linked,
-            // Also if the name was taken: perhaps by an earlier attempt of ours that did not come as far as this.
+            // Sync even if the name exists: an earlier attempt may have created the link without syncing it.
             _ => sync_directory(parent(name)).map_err(unknown)?,
         }
         match fs::remove_file(&self.path) {
@@ -115,7 +116,7 @@ impl Sealed {
     }
 }
 
-/// After the link every failure leaves open whether the object is there, a full disk's too.
+/// After the link, every error has an unknown effect, even a full disk.
 fn unknown(error: io::Error) -> io::Error {
     io::Error::other(error)
 }
@@ -131,7 +132,7 @@ fn create_directories(directory: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             create_directories(parent(directory))?;
             match fs::create_dir(directory) {
-                // Somebody else was faster.
+                // Another task created the directory first.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
                 created => created?,
             }
@@ -150,7 +151,7 @@ pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// Around the chunk, around the alignment, and nothing at all.
+    /// Uses lengths around the chunk size and the alignment, and zero.
     #[test]
     fn what_was_written_is_in_the_file_whatever_its_length() {
         let directory = tempfile::tempdir().unwrap();

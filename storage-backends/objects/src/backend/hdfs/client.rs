@@ -1,4 +1,4 @@
-//! The client of HDFS: which settings it gets, and when it is replaced by another one.
+//! The configuration of the HDFS client, and its replacement after a timeout.
 
 use std::future::Future;
 use std::io;
@@ -14,22 +14,23 @@ use tracing::warn;
 use super::{kms, site};
 use crate::options::HdfsOptions;
 
-/// A NameNode that is silent for this part of an attempt's time limit is given up, so that the attempt says so itself.
+/// The NameNode timeout is an attempt's time limit divided by this, so that the attempt can report the cause.
 const NAMENODE_PART: u32 = 2;
-/// The same for a DataNode. The client may ask one three times, on two old connections and a new one, and must have time
-/// left to read from another.
+/// The divisor for the DataNode timeout. The client may try one DataNode three times, on two old connections
+/// and a new one, and needs time to read from another.
 const DATANODE_PART: u32 = 4;
-/// How often a call goes on to the next NameNode of a name service before it fails: Hadoop allows for fewer than ten.
+/// How often a call fails over to the next NameNode of a name service before it fails: Hadoop allows for
+/// fewer than ten.
 const FAILOVERS: u32 = 9;
-/// The longest pause between two rounds of all NameNodes. Longer ones are the retries' business.
+/// The longest pause between two rounds of all NameNodes. The store's retries provide longer pauses.
 const FAILOVER_PAUSE: Duration = Duration::from_millis(200);
 const PROVIDER: &str = "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider";
 
-/// Clients of one cluster, one after the other.
+/// The successive clients of one HDFS cluster.
 ///
-/// `hdfs-native` waits for a NameNode's answer for as long as the connection stands, and so for a quarter of an hour after
-/// its host has lost power, though the standby took over long ago. A client that somebody waited for in vain is thrown
-/// away with its connections.
+/// `hdfs-native` waits for a NameNode as long as the connection is open. After the host loses power, that
+/// takes 15 minutes, although the standby has long taken over. A client is therefore discarded with its
+/// connections after a timeout.
 #[derive(Debug)]
 pub(super) struct Clients {
     /// `service` or `host:port`.
@@ -43,7 +44,7 @@ pub(super) struct Clients {
 #[derive(Clone, Copy, PartialEq)]
 enum NameNodeOrder {
     Configured,
-    /// So that a silent one is not the first again and again.
+    /// Random order, so that a silent NameNode is not always tried first.
     Random,
 }
 
@@ -82,7 +83,7 @@ impl Clients {
 #[derive(Debug)]
 pub(super) struct Connected {
     pub(super) client: Client,
-    /// They end with the last owner, and with them all connections.
+    /// Dropping the last owner stops these threads and closes all connections.
     _threads: Pool,
     patience: Duration,
     /// Whether a call that opens or creates a file may also wait for a KMS.
@@ -145,7 +146,7 @@ fn connect(
     })
 }
 
-/// The client's settings, which win over Hadoop's files: ours first, the user's win.
+/// The client's settings, which override Hadoop's files. The user's settings override ours.
 fn settings(
     authority: &str,
     options: &HdfsOptions,
@@ -154,7 +155,7 @@ fn settings(
 ) -> Vec<(String, String)> {
     let mut settings = Vec::new();
     let mut set = |name: &str, value: String| settings.push((name.to_owned(), value));
-    // A pipeline that loses a DataNode and finds no other goes on with those it has.
+    // If a failed DataNode cannot be replaced, the pipeline continues with the remaining DataNodes.
     set("dfs.client.block.write.replace-datanode-on-failure.best-effort", "true".to_owned());
     set("dfs.client.socket-timeout", (time_limit / DATANODE_PART).as_millis().to_string());
     set("dfs.client.failover.sleep.base.millis", (FAILOVER_PAUSE / 2).as_millis().to_string());

@@ -9,7 +9,7 @@ use crate::error::{AttemptError, ErrorKind};
 /// none) and EAGAIN (DNS does not answer).
 const NO_KDC: [u32; 3] = [-1_765_328_228_i32 as u32, -1_765_328_230_i32 as u32, 11];
 
-/// Translates an error of the client. Java exceptions are told apart by their class, which is their kind.
+/// Translates a client error. Java exceptions are distinguished by their class.
 pub(super) fn failure(error: &HdfsError) -> AttemptError {
     match error {
         HdfsError::FileNotFound(path) => AttemptError::none(ErrorKind::NotFound, path.clone()),
@@ -27,7 +27,7 @@ pub(super) fn failure(error: &HdfsError) -> AttemptError {
             io::ErrorKind::TimedOut => AttemptError::unknown(ErrorKind::Timeout, error.to_string()),
             _ => AttemptError::unknown(ErrorKind::Unavailable, error.to_string()),
         },
-        // It passes, and says nothing about our credentials.
+        // An unreachable KDC is transient, and does not mean that the credentials are wrong.
         HdfsError::GSSAPIError(_, minor, detail) if NO_KDC.contains(minor) => AttemptError::none(
             ErrorKind::Unavailable,
             format!("the Kerberos KDC cannot be reached: {detail}"),
@@ -35,7 +35,7 @@ pub(super) fn failure(error: &HdfsError) -> AttemptError {
         HdfsError::SASLError(_) | HdfsError::GSSAPIError(..) | HdfsError::NoSASLMechanism => {
             AttemptError::none(
                 ErrorKind::Denied,
-                // The remedy first: what GSSAPI says is long and may be cut.
+                // The remedy comes first, because GSSAPI's long message may be truncated.
                 format!(
                     "Kerberos requires store.hdfs.principal and store.hdfs.keytab, or a ticket cache with an unexpired ticket: {error}"
                 ),

@@ -1,13 +1,13 @@
 use std::fs;
 
-/// Files of this size and more are no ticket cache.
+/// A file of at least this size is not treated as a ticket cache.
 const MOST_BYTES: u64 = 1 << 20;
-/// The version whose layout is read here; MIT's and Heimdal's libraries have written it for twenty years.
+/// The supported file format version, which both MIT and Heimdal write.
 const VERSION: &[u8] = &[5, 4];
-/// Key type, times, flags: what lies between the names of a credential and its lists, and how much of it.
+/// The size of the flags between a credential's times and its lists.
 const FLAGS_BYTES: usize = 1 + 4;
 
-/// When the ticket of a cache ends, in ms since 1970; `None` if the cache is no file, or holds no ticket.
+/// The expiry of a cache's ticket, in ms since 1970. `None` if the cache is not a file or has no ticket.
 ///
 /// Reads a small local file.
 pub(super) fn end_ms(cache: &str) -> Option<i64> {
@@ -19,7 +19,7 @@ pub(super) fn end_ms(cache: &str) -> Option<i64> {
     Some(i64::from(end_s) * 1000)
 }
 
-/// The latest end of the tickets that stand for a login (`krbtgt/…`), in seconds since 1970.
+/// The latest expiry of the ticket-granting tickets (`krbtgt/…`), in seconds since 1970.
 ///
 /// The layout is MIT's "credential cache file format": big-endian, every text and list with its length before it.
 fn end_of_ticket(file: &[u8]) -> Option<u32> {
@@ -28,7 +28,7 @@ fn end_of_ticket(file: &[u8]) -> Option<u32> {
     cache.skip(header)?;
     cache.principal()?; // whose cache it is
     let mut latest = None;
-    // A file that ends within a credential is being written: what was whole before counts.
+    // A file that ends within a credential is still being written. Use the complete credentials.
     while let Some((service, end)) = cache.credential() {
         if service == b"krbtgt" {
             latest = latest.max(Some(end));
@@ -37,11 +37,11 @@ fn end_of_ticket(file: &[u8]) -> Option<u32> {
     latest
 }
 
-/// What has not been read yet.
+/// The unread bytes.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// The name of the service and the end of its ticket.
+    /// The name of the service and the expiry of its ticket.
     fn credential(&mut self) -> Option<(&'a [u8], u32)> {
         self.principal()?; // the client
         let service = self.principal()?;
@@ -147,7 +147,7 @@ mod tests {
             assert!(end_of_ticket(&file[..length]) < Some(700), "{length}");
         }
         assert_eq!(end_of_ticket(b"no cache at all"), None);
-        // Lengths that nothing backs.
+        // Lengths that exceed the input.
         assert_eq!(end_of_ticket(&[5, 4, 0, 0, 0, 0, 0, 1, 255, 255, 255, 255, 0, 0]), None);
     }
 

@@ -1,4 +1,5 @@
-//! How an S3 service is reached: by our options, else by the variables that AWS's own tools share.
+//! The endpoint and credentials of an S3 service, from our options or else from the standard AWS environment
+//! variables.
 
 use std::path::PathBuf;
 
@@ -24,7 +25,7 @@ pub(super) struct Access {
     login: Login,
 }
 
-/// Who we are, in the order in which AWS's tools look for it.
+/// The sources of credentials, in the order of precedence of AWS's tools.
 enum Login {
     Keys {
         key_id: String,
@@ -46,7 +47,7 @@ enum Login {
 }
 
 impl Access {
-    /// What `options` say wins over the environment, of which `variable` returns a value by name.
+    /// Options override the environment, which is read through `variable`.
     pub(super) fn find(
         options: &S3Options,
         variable: impl Fn(&str) -> Option<String>,
@@ -120,7 +121,7 @@ impl Login {
                     "AWS_WEB_IDENTITY_TOKEN_FILE is set, so AWS_ROLE_ARN must be set too".to_owned(),
                 )
             })?;
-            // MinIO exchanges tokens where it serves objects.
+            // MinIO's security token service shares the S3 endpoint.
             let service = variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL"));
             let service = service.or_else(|| endpoint.map(Url::to_string));
             return Ok(Self::WebIdentity {
@@ -139,7 +140,7 @@ impl Login {
     }
 }
 
-/// Shows how, and no secret.
+/// Shows the login method without any secret.
 impl std::fmt::Debug for Login {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {

@@ -15,15 +15,15 @@ use rustls::{ClientConfig, RootCertStore};
 use super::encryption::is_kms_code;
 use crate::backend::object::HttpFailure;
 
-/// A connection that does not come up within this time will not.
+/// The connection timeout.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// Idle connections kept per host: more than parts and reads that are usually on their way.
+/// Idle connections kept per host: more than parts and reads that are usually in flight.
 const IDLE_CONNECTIONS: usize = 32;
 /// How much of an error page is read.
 const MAX_ERROR_BYTES: usize = 64 << 10;
 
-/// Speaks HTTP for `object_store`, and adds what that lacks: failures with their status and S3 code as
-/// a type, and create-once for multi-part uploads.
+/// The HTTP client for `object_store`. It adds typed errors with the status and S3 code, and create-once
+/// semantics for multipart uploads.
 #[derive(Clone, Debug)]
 pub(crate) struct S3Http {
     client: reqwest::Client,
@@ -92,14 +92,14 @@ impl HttpService for S3Http {
             return Ok(response);
         }
         let (parts, body) = response.into_parts();
-        // An error page that cannot be read takes nothing from the status.
+        // The status is reported even if the error page cannot be read.
         let page = body.bytes().await.unwrap_or_default();
         let page = String::from_utf8_lossy(&page[..page.len().min(MAX_ERROR_BYTES)]);
         // The response to a HEAD has no page, so MinIO repeats the code in a header.
         let kms_code = parts.headers.get("x-minio-error-code").and_then(|code| code.to_str().ok());
         let code = element(&page, "Code").or(kms_code.filter(|code| is_kms_code(code))).unwrap_or_default();
-        // These two `object_store` gives a type of its own. MinIO also responds with 404 if a KMS key is missing, which must
-        // not be mistaken for a missing object.
+        // `object_store` has its own error types for these two statuses. MinIO also responds with 404 if a
+        // KMS key is missing, which must not be mistaken for a missing object.
         if status == 412 || (status == 404 && code != "NoSuchBucket" && !is_kms_code(code)) {
             return Ok(HttpResponse::from_parts(parts, Bytes::new().into()));
         }

@@ -1,4 +1,4 @@
-//! The listing of multi-part uploads that nobody has finished, which `object_store` does not have.
+//! Lists incomplete multipart uploads, which `object_store` cannot do.
 
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
@@ -7,7 +7,8 @@ use url::form_urlencoded;
 
 use super::http::element;
 
-/// Pages of one listing, of a thousand uploads each as a rule; what is beyond waits for the next one.
+/// The maximum number of pages per listing, usually of 1000 uploads each. Further uploads wait for the next
+/// listing.
 const MOST_PAGES: usize = 1000;
 
 #[derive(Debug, PartialEq)]
@@ -69,7 +70,7 @@ impl<'a> Listing<'a> {
         self.pages += 1;
         let more = element(xml, "IsTruncated") == Some("true") && self.pages < MOST_PAGES;
         let next = Some((text(xml, "NextKeyMarker", encoded), text(xml, "NextUploadIdMarker", false)));
-        // A store that repeats itself has no more to say.
+        // A repeated marker ends the listing.
         self.after = next.filter(|next| more && !next.0.is_empty() && Some(next) != self.after.as_ref());
         xml.split("<Upload>").skip(1).filter_map(|upload| unfinished(upload, encoded)).collect()
     }

@@ -17,7 +17,7 @@ pub(crate) async fn an_object_is_read_as_it_was_written(subject: &Subject) {
 pub(crate) async fn an_object_is_created_once(subject: &Subject) {
     let store = &subject.store;
     store.put_new("create/once", vec![pattern(1, 100)]).await.expect("it is new");
-    // The same bytes are refused too: whoever writes them did not create the object.
+    // A second write fails even with the same bytes, because it did not create the object.
     for seed in [1, 2] {
         let error = store.put_new("create/once", vec![pattern(seed, 100)]).await.expect_err("it exists");
         assert_eq!((error.kind, error.effect), (ErrorKind::AlreadyExists, Effect::None), "{error}");

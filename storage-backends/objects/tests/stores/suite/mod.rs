@@ -1,4 +1,4 @@
-//! What every store promises: one list of cases, run against each of them.
+//! The conformance cases, which run against every store.
 
 mod create;
 mod downloads;
@@ -13,22 +13,22 @@ use aquifer_objects::{SimulatedStore, Store, StoreOptions, open};
 use aquifer_runtime::{Clock, Random};
 use bytes::Bytes;
 
-/// A store under test and what it can be asked for.
+/// A store under test, and its capabilities.
 pub(crate) struct Subject {
     pub(crate) store: Store,
-    /// The same store as another process has it, to be left in the lurch in mid-upload.
+    /// A second process's handle to the store, whose uploads the tests abandon.
     pub(crate) crashing: Store,
     /// How many objects the paging case writes: some stores are slow at small ones.
     pub(crate) many: usize,
-    /// Which left-overs of a crash it can find.
+    /// Which leftovers of a crash the store can find.
     pub(crate) orphans: Orphans,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Orphans {
-    /// It has none: they die with the process.
+    /// There are no leftovers, because parts are lost with the process.
     None,
-    /// All of them.
+    /// All leftovers can be listed.
     All,
 }
 

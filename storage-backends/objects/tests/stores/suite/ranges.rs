@@ -44,7 +44,7 @@ pub(crate) async fn an_empty_range_is_refused(subject: &Subject) {
 }
 
 pub(crate) async fn a_read_larger_than_the_limit_goes_alone(subject: &Subject) {
-    // The limits of the suite are far below this, so nothing may wait for itself.
+    // The object far exceeds the suite's in-flight limits, which must not cause a deadlock.
     let whole = pattern(3, 40 << 20);
     subject.store.put_new("ranges/giant", vec![whole.clone()]).await.expect("it is new");
     assert!(subject.store.get("ranges/giant").await.expect("it is there") == whole);

@@ -103,7 +103,7 @@ pub(crate) async fn a_crashed_stream_is_swept_when_it_is_old(subject: &Subject) 
     let is_ours = |key: &str| key.starts_with("upload/");
     let young = store.sweep(Duration::from_secs(3600), is_ours).await.expect("it sweeps");
     assert_eq!(young.removed, 0, "a young upload may be running");
-    // An upload is old enough the moment after it began; the store's clock has milliseconds.
+    // Let the upload age measurably: the store's clock has millisecond resolution.
     tokio::time::sleep(Duration::from_millis(20)).await;
     let strange = store.sweep(Duration::ZERO, |key| key == "upload/other").await.expect("it sweeps");
     assert_eq!(strange, Swept::default(), "it may be another program's");

@@ -1,4 +1,4 @@
-//! An owner, its mirrors, and the little of the metadata that segments need.
+//! An owner, its mirrors, and a minimal model of the segment metadata.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -19,7 +19,7 @@ pub(crate) struct Host {
     pub(crate) id: u128,
     pub(crate) store: Option<MirrorStore>,
     pub(crate) wire: Wire,
-    /// For how many its log has room.
+    /// The number of segments that the mirror's log can hold.
     pub(crate) segments: u64,
     node: u32,
     tasks: TaskGroup,
@@ -53,7 +53,7 @@ impl Host {
         Ok(())
     }
 
-    /// The process dies, or with `power` the machine.
+    /// Kills the process or, with `power`, cuts the machine's power.
     pub(crate) fn strike(&mut self, power: bool) {
         if power {
             self.disk.crash();
@@ -85,7 +85,7 @@ pub(crate) struct Cluster {
     pub(crate) tasks: TaskGroup,
     pub(crate) wal: Wal<u64>,
     pub(crate) segments: BTreeMap<u64, Listed>,
-    /// How many copies an acknowledgement takes, at most all there are.
+    /// The copies that an acknowledgement needs, capped at the number of copies.
     needed: usize,
     index: u64,
     durable: Arc<Mutex<Vec<u64>>>,
@@ -129,7 +129,7 @@ impl Cluster {
         }
     }
 
-    /// The metadata's log is longer already.
+    /// Advances the metadata log index to `index`.
     pub(crate) fn index_from(&mut self, index: u64) {
         self.index = index;
     }
@@ -142,7 +142,8 @@ impl Cluster {
         self.next_tag += 1;
     }
 
-    /// Takes in what was acknowledged: in LSN order, each once, nothing that was not appended.
+    /// Collects the acknowledgements, and checks that they are in LSN order, unique, and for appended
+    /// records.
     pub(crate) fn note_acknowledged(&mut self) {
         for tag in std::mem::take(&mut *self.durable.lock().expect("whole")) {
             let found = &self.records[&self.acknowledged];
@@ -157,7 +158,7 @@ impl Cluster {
         self.wal.trim(Lsn(self.trimmed));
     }
 
-    /// Freezes, closes the segment there and opens the next one with who is there.
+    /// Freezes and closes the segment, and opens the next segment with the available mirrors.
     pub(crate) async fn roll(&mut self) {
         let frozen = self.wal.freeze().await.expect("the owner's disk works");
         self.note_acknowledged();
@@ -211,7 +212,8 @@ impl Cluster {
         Ok(found)
     }
 
-    /// What was found is a prefix of what was appended, from the trim on or before it, with everything acknowledged.
+    /// Checks that `found` matches the appended records, from the trim point or earlier to at least the
+    /// acknowledged end.
     pub(crate) fn check(&self, found: &BTreeMap<u64, Record>) {
         for (lsn, record) in found {
             assert_eq!(Some(record), self.records.get(lsn), "LSN {lsn}");

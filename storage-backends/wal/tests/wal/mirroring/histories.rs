@@ -1,5 +1,7 @@
-//! For any history, any moment of a crash of the owner and of its mirrors, and any enough of the copies: what a recovery
-//! gives back is a prefix of what was appended that holds everything acknowledged.
+//! Property tests of recovery from mirrors, with random histories and crashes of the owner and the mirrors.
+//!
+//! Any sufficient set of copies must return a prefix of the appended records that contains all acknowledged
+//! records.
 
 use std::time::Duration;
 
@@ -11,13 +13,13 @@ use super::cluster::Cluster;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends so many records of up to so many bytes, all at once.
+    /// Appends `count` records of up to `bytes` bytes each, without waiting.
     Append {
         count: usize,
         bytes: usize,
     },
     Wait(u64),
-    /// Waits for a while until everything is acknowledged; it need not become so.
+    /// Waits a limited time for all acknowledgements, which may never arrive.
     Settle,
     Trim(u8),
     /// A mirror's connection ends, or gets stuck.
@@ -27,7 +29,7 @@ enum Step {
     Kill(usize),
     PowerOff(usize),
     Start(usize),
-    /// The owner goes on in another segment, with the mirrors that are up.
+    /// The owner continues in another segment, with the mirrors that are up.
     Roll,
 }
 
@@ -73,7 +75,7 @@ async fn perform(cluster: &mut Cluster, step: &Step) {
     }
 }
 
-/// `PROPTEST_CASES` asks for more.
+/// Set `PROPTEST_CASES` to run more cases.
 fn config() -> ProptestConfig {
     let asked = std::env::var_os("PROPTEST_CASES").is_some();
     let default = ProptestConfig::default();
@@ -115,7 +117,8 @@ proptest! {
                 cluster.hosts[host].start(0).await.expect("nothing of this is corruption");
             }
             cluster.note_acknowledged();
-            // With A = W one copy is enough; with one less both mirrors must answer, as the owner's own is gone.
+            // With A = W, one copy is enough. With A = W - 1, both mirrors must respond, because the owner's
+            // copy is lost.
             let all_needed = cluster.segments.values().all(|listed| listed.needed == listed.members.len() + 1);
             let asked: &[usize] = if all_needed && cluster.segments.values().all(|listed| listed.members.len() == 2) {
                 &[lost]

@@ -1,4 +1,4 @@
-//! The way from a writer to a mirror in the same process, with a wire that can be slow, stuck or cut.
+//! An in-process link from a writer to a mirror, which can be delayed, stalled or cut.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// What happens to all frames and answers between two nodes. Outlives links.
+/// The network conditions between two nodes. They outlive individual links.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Wire {
     latency_ms: Arc<AtomicU64>,
@@ -25,7 +25,7 @@ impl Wire {
         wire
     }
 
-    /// Nothing arrives any more, and nobody is told.
+    /// Stops all delivery without reporting an error.
     pub(crate) fn stick(&self) {
         self.stuck.store(true, Ordering::Relaxed);
     }
@@ -48,7 +48,7 @@ pub(crate) struct Link(mpsc::UnboundedSender<Bytes>);
 
 impl Mirror for Link {
     fn send(&mut self, frame: Bytes) {
-        // The other end is gone once the wire is cut; the acks said so.
+        // Sending fails once the wire is cut, which has already been reported through the acks.
         let _ = self.0.send(frame);
     }
 }

@@ -1,4 +1,5 @@
-//! A log and its mirrors: whatever is acknowledged is on enough disks, and any enough of them give it back.
+//! Tests of mirroring: acknowledged records are on enough disks, and any sufficient set of copies recovers
+//! them.
 
 mod cluster;
 mod histories;

@@ -85,7 +85,7 @@ async fn nobody_waits_for_our_own_disk_in_a_log_that_has_ended() {
     assert!(cluster.wal.synced(Lsn(0)).await.is_ok(), "what synced, synced");
 }
 
-/// Whoever closes it has others to stop, too: it must not take the limit that somebody sets.
+/// Closing must not use up the shutdown timeout, because other components must stop too.
 #[tokio::test(start_paused = true)]
 async fn a_log_that_closes_does_not_wait_for_a_mirror_that_was_silent_before() {
     let mut cluster = Cluster::new(5, 3, 2).await;
@@ -93,7 +93,7 @@ async fn a_log_that_closes_does_not_wait_for_a_mirror_that_was_silent_before() {
     assert!(committed(&cluster, 0).await);
     cluster.hosts[0].wire.stick();
     cluster.append(100);
-    // Long enough to be found slow; nobody rolls.
+    // Long enough for the mirror to be marked slow. The test does not roll the segment.
     sleep(Duration::from_secs(2)).await;
     let closed = timeout(Duration::from_secs(2), cluster.wal.close()).await.expect("soon");
     assert!(closed.is_err(), "not all of it was acknowledged");
@@ -117,7 +117,7 @@ async fn a_log_that_closes_in_the_middle_of_a_roll_that_nobody_ends_gives_up_soo
 async fn each_of_several_rolls_in_a_row_ends_the_segment_that_the_one_before_began() {
     let mut cluster = Cluster::new(3_467_011_259_857_472_296, 2, 2).await;
     for round in 0..5_u64 {
-        // Bytes on their way keep the segment from beginning at once.
+        // Bytes in flight delay the start of the segment.
         cluster.append(3_000);
         cluster.roll().await;
         let ended: Vec<u64> =
@@ -281,7 +281,7 @@ async fn a_sealed_copy_never_grows() {
     assert!(matches!(store.seal(elsewhere, 70).await, Err(MirrorError::OtherDisk { .. })));
 }
 
-/// Trims what is committed, as uploads do, until all is.
+/// Trims committed records, as uploads do, until all records are committed.
 async fn catch_up(cluster: &mut Cluster) {
     for _ in 0..200 {
         sleep(Duration::from_millis(10)).await;
@@ -331,7 +331,7 @@ async fn a_queue_larger_than_the_window_of_a_member_that_came_back_is_committed_
 async fn a_frame_that_fills_a_window_ends_with_a_whole_record() {
     let mut cluster = Cluster::new(1, 1, 1).await;
     cluster.hosts[0].strike(false);
-    // A window is smaller than a frame may be.
+    // The window is smaller than the maximum frame.
     cluster.hosts[0].segments = 12;
     cluster.hosts[0].start(0).await.expect("starts");
     cluster.wal.freeze().await.expect("the disk works");
@@ -354,7 +354,7 @@ async fn a_window_of_any_size_has_room_to_tell_of_every_trim() {
         cluster.wal.freeze().await.expect("the disk works");
         (0..20).for_each(|_| cluster.append(50_000));
         cluster.roll().await;
-        // Files of the log are freed one after the other, and each is told by a frame that the member keeps.
+        // The log's files are freed one by one, and each trim is recorded in a frame that the member stores.
         for _ in 0..60 {
             sleep(Duration::from_millis(10)).await;
             cluster.trim(20);
@@ -377,7 +377,8 @@ async fn a_record_of_most_of_a_window_has_room_once_what_was_there_is_trimmed() 
     assert!(committed(&cluster, 4).await, "{:?}", cluster.wal.usage());
 }
 
-/// An owner whose frames rest with a mirror, and another one that writes to the same mirror from now on; it has the host.
+/// An idle owner whose frames remain on a mirror, and a busy owner that uses the same mirror and owns its
+/// host.
 async fn resting_and_busy(frames: u64, bytes: usize) -> (Cluster, Cluster, MirrorStore) {
     let mut resting = Cluster::new(1, 2, 1).await;
     for lsn in 0..frames {
@@ -394,11 +395,11 @@ async fn resting_and_busy(frames: u64, bytes: usize) -> (Cluster, Cluster, Mirro
 
 #[tokio::test(start_paused = true)]
 async fn a_mirror_takes_many_times_its_log_while_one_segment_rests() {
-    // Many small frames: to write two of them again for each large one that comes would not do.
+    // With many small frames, rewriting two of them for each new large frame would be too slow.
     let (mut resting, mut busy, store) = resting_and_busy(100, 100).await;
     let mut last = 0;
     for round in 0..400 {
-        // One at a time, and then several on their way at once.
+        // One record at a time at first, and then several in flight.
         let records = if round < 200 { 1 } else { 6 };
         (0..records).for_each(|_| busy.append(60_000));
         last += records;
@@ -413,7 +414,7 @@ async fn a_mirror_takes_many_times_its_log_while_one_segment_rests() {
     resting.check(&found);
 }
 
-/// More than the log is made for comes at once, again and again, beside frames that rest.
+/// Repeated bursts exceed the log's capacity, while it also holds an idle owner's frames.
 #[tokio::test(start_paused = true)]
 async fn a_mirror_that_was_full_takes_frames_again() {
     let (resting, mut busy, store) = resting_and_busy(80, 5_000).await;
